@@ -53,7 +53,10 @@ def read_identity(data: bytes) -> Identity:
 
 
 def read_assignment(data: bytes) -> Assignment:
-    return msgspec.json.decode(data, type=Assignment)
+    given = msgspec.json.decode(data, type=Assignment)
+    if given.identity is not None and not given.identity.eligible:
+        return Assignment(error=given.error)  # Karapace names an instance even if none may write.
+    return given
 
 
 def choose(members: Mapping[str, Identity]) -> Assignment:

@@ -29,7 +29,15 @@ class Match(Struct, frozen=True, kw_only=True):
         if found is not None:
             return found
         wanted = self._plain(schema).md5
-        return next((one for one in versions if wanted in self._forms(one.schema, schema)), None)
+        found = next((one for one in versions if wanted in self._forms(one.schema, schema)), None)
+        return found or next((one for one in versions if one.reprinted and self.is_same(one.schema, schema)), None)
+
+    def is_same(self, one: Schema, other: Schema) -> bool:
+        """Return True if two schemas have the same normal form."""
+        try:
+            return one.type == other.type and self._normal_digest(one) == self._normal_digest(other)
+        except InvalidSchema:
+            return False
 
     def _forms(self, stored: Schema, wanted: Schema) -> Iterator[bytes]:
         """Yield the digests of the forms in which a stored schema may be sent."""
@@ -39,11 +47,7 @@ class Match(Struct, frozen=True, kw_only=True):
         yield plain.md5
         try:
             if self.normalize:
-                if plain not in self.digests:
-                    if len(self.digests) >= DIGESTS_MAX:
-                        self.digests.clear()
-                    self.digests[plain] = canonical(plain, self.resolve, normalize=True, check=False).md5
-                yield self.digests[plain]
+                yield self._normal_digest(plain)
             if stored.references and not wanted.references:
                 # The wanted text may have the types in it that the stored one refers to.
                 text = formatted(stored, self.resolve, "resolved")
@@ -51,6 +55,13 @@ class Match(Struct, frozen=True, kw_only=True):
                     yield structs.replace(plain, text=text, references=()).md5
         except InvalidSchema:
             return
+
+    def _normal_digest(self, schema: Schema) -> bytes:
+        if schema not in self.digests:
+            if len(self.digests) >= DIGESTS_MAX:
+                self.digests.clear()
+            self.digests[schema] = canonical(schema, self.resolve, normalize=True, check=False).md5
+        return self.digests[schema]
 
     def _plain(self, schema: Schema) -> Schema:
         metadata = without_version(schema.metadata) if self.unversioned else schema.metadata

@@ -39,6 +39,8 @@ class StoredSchema(Struct, frozen=True, kw_only=True):
     schema: Schema
     deleted: bool = False
     timestamp_ms: int = -1
+    reprinted: bool = False
+    """True if its record has no digest. Karapace writes such records, and prints their text in its own way."""
 
 
 class SchemaValue(Struct, frozen=True, rename="camel"):
@@ -48,6 +50,7 @@ class SchemaValue(Struct, frozen=True, rename="camel"):
     version: int
     id: int
     schema: str
+    md5: str | None = None
     schema_type: str | None = None
     references: tuple[Reference, ...] | None = None
     metadata: Metadata | None = None
@@ -100,6 +103,7 @@ def read_schema(value: bytes, timestamp_ms: int) -> StoredSchema:
         schema=schema,
         deleted=found.deleted,
         timestamp_ms=timestamp_ms,
+        reprinted=found.md5 is None,
     )
 
 
@@ -162,10 +166,11 @@ def write_ids_max(ids: IdsMax) -> TopicRecord:
     """The highest ids that were given, for when a schema is deleted and its record compacted away.
 
     Confluent's registry forgets them then, and gives an id again. It ignores every record of this type, whatever the
-    value. Its own have the keys in the other order, so compaction does not take them for newer ones of this.
+    value. The key of its own has no space, so compaction does not take them for newer ones of this. The fields keep
+    their usual order: after a key with another order, Karapace writes all keys in its old form.
     """
     others = {"contexts": ids.contexts} if ids.contexts else {}
-    return TopicRecord(_json({"magic": 0, "keytype": "NOOP"}), _json({"id": ids.id, **others}))
+    return TopicRecord(b'{"keytype":"NOOP", "magic":0}', _json({"id": ids.id, **others}))
 
 
 def _owner(subject: str | None) -> dict[str, str]:

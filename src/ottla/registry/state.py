@@ -12,6 +12,7 @@ import msgspec
 from msgspec import structs
 
 from ottla.registry import contexts
+from ottla.registry.matching import Match
 from ottla.registry.records import (
     IdsMax,
     Key,
@@ -24,6 +25,7 @@ from ottla.registry.records import (
 )
 from ottla.registry.schemas import InvalidSchema, Reference, Resolve, Schema
 from ottla.registry.settings import Config
+from ottla.registry.types import TYPES
 from ottla.services.topic_machine import TopicRecord
 
 IGNORED_KEYS: Final = frozenset(("ASSOC",))
@@ -190,6 +192,9 @@ class State:
         known = versions.get(stored.version)
         context, _ = contexts.split(stored.subject)
         ids = self.ids.setdefault(context, Ids())
+        first = ids.schemas.get(stored.id)
+        if first is not None and first != stored.schema and self._is_reprint(stored, first):
+            stored = structs.replace(stored, schema=first)
         if known is not None and known.schema != stored.schema:
             ids.highest = max(ids.highest, stored.id)
             self.covered[stored.subject, stored.version] = known
@@ -199,6 +204,13 @@ class State:
             versions[stored.version] = ids.take(stored)
         else:
             versions[stored.version] = structs.replace(stored, schema=known.schema)
+
+    def _is_reprint(self, stored: StoredSchema, first: Schema) -> bool:
+        """Return True if a version has the schema ``first`` in another layout. Karapace writes that, without metadata
+        and rules, when it deletes a version or gives a known id to another subject."""
+        if stored.reprinted:
+            first = structs.replace(first, metadata="", rules="")
+        return first.type in TYPES and Match(resolve=self.resolver(stored.subject)).is_same(first, stored.schema)
 
     def _remove(self, subject: str, version: int) -> None:
         versions = self.subjects.get(subject, {})
