@@ -136,7 +136,7 @@ def test_a_fresh_node_leads_registers_and_serves(tmp_path: Path) -> None:
         "clusterId": "",
         "leaderId": 1,
         "leaderEpoch": 1,
-        "votedId": -1,
+        "votedId": 1,
         "appliedOffset": 0,
         "currentVoters": [{"voterId": 1}],
         "data_version": 0,
