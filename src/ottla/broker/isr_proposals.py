@@ -20,9 +20,9 @@ log = get_logger(__name__)
 Alter = Callable[[Sequence[IsrProposal]], Awaitable[list[IsrOutcome]]]
 Proposed = tuple[Partition, IsrChange]
 
-OUTDATED = frozenset((ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.FENCED_LEADER_EPOCH))
-"""The controller has a newer state of the partition, perhaps by this proposal, if its answer was lost. The proposal
-stays pending until that state arrives as metadata."""
+OUTDATED = frozenset((ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.FENCED_LEADER_EPOCH, ErrorCode.NEW_LEADER_ELECTED))
+"""The controller has a newer state of the partition, perhaps by this proposal. The proposal stays pending until that
+state arrives as metadata, so that the high watermark waits for the proposed replicas."""
 
 
 def isr_proposals(alter: Alter, supervisor: Supervisor) -> Callable[[Partition, IsrChange], None]:

@@ -102,3 +102,16 @@ def test_the_offset_of_a_log_that_diverges_does_not_count(make_bench, one_led, m
         assert fetch(4) == (None, 3)
 
     asyncio.run(main())
+
+
+def test_an_offset_beyond_the_log_does_not_count(make_bench, one_led, make_batch):
+    async def main():
+        bench = make_bench(FlushPolicy.NEVER)
+        bench.publish(orders=[one_led(isr=(1, FOLLOWER))])
+        partition = bench.partitions.get("orders", 0)
+        partition.append(make_batch(b"x"), origin=Origin.CLIENT, required_acks=-1, now_ms=bench.clock.now_ms())
+        limits = FetchLimits(max_bytes=1, min_bytes=1, isolation=Isolation.LOG_END, replica_id=FOLLOWER, now_ms=0)
+        (found,) = read_once(bench.partitions, [replace(TARGET, fetch_offset=5)], limits).partitions
+        assert (found.error.code.name, partition.high_watermark) == ("OFFSET_OUT_OF_RANGE", 0)
+
+    asyncio.run(main())

@@ -84,13 +84,31 @@ def test_proposals_go_out_together_and_are_asked_again(make_bench, one_led, monk
         await settle()
         assert controller.asked == [[0], [1, 2, 3]]
         controller.failures = [KafkaError(ErrorCode.STALE_BROKER_EPOCH)]
-        controller.error = ErrorCode.INVALID_UPDATE_VERSION
+        controller.error = ErrorCode.INELIGIBLE_REPLICA
         for partition, change in bench.proposals[1:]:
             propose(partition, change)
         await settle()
         await settle()
         assert controller.asked[2:] == [[1, 2, 3], [1, 2, 3]]
         assert not any(partition.waits_for(change) for partition, change in bench.proposals)
+        await supervisor.stop()
+
+    in_loop(scenario)
+
+
+@pytest.mark.parametrize("error", ["INVALID_UPDATE_VERSION", "FENCED_LEADER_EPOCH", "NEW_LEADER_ELECTED"])
+def test_a_proposal_that_may_have_been_accepted_stays_pending(make_bench, one_led, error: str) -> None:
+    async def scenario() -> None:
+        bench, controller, supervisor = make_bench(), FakeController(), Supervisor()
+        controller.error = ErrorCode[error]
+        bench.publish(orders=[replace(one_led(), recovering=True)])
+        ((partition, change),) = bench.proposals
+        isr_proposals(controller.alter, supervisor)(partition, change)
+        await settle()
+        assert controller.asked == [[0]]
+        assert partition.waits_for(change)
+        bench.publish(orders=[one_led(partition_epoch=1)])
+        assert not partition.waits_for(change)
         await supervisor.stop()
 
     in_loop(scenario)
