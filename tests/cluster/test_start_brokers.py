@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
+
 from harness.clusters import ottla_command
 from harness.processes import end, first_line, free_port, spawn, wait_until
 from harness.several import read_all, wait_in_sync
@@ -41,9 +43,7 @@ def nodes_of(process: subprocess.Popen[bytes]) -> dict[int, int]:
 
 def test_a_killed_node_starts_again_and_records_outlive_the_cluster(tmp_path: Path) -> None:
     data = tmp_path / "data"
-    # The controller takes a node back only when the session of the killed process has ended.
-    session = ("-c", "broker.session.timeout.ms=2000", "-c", "broker.heartbeat.interval.ms=400")
-    with brokers(data, *session) as (process, bootstrap):
+    with brokers(data) as (process, bootstrap):
         assert len(bootstrap.split(",")) == 3
         with Admin(bootstrap) as admin:
             admin.create_topic("kept", partitions=1, replication_factor=3)
@@ -80,6 +80,41 @@ def test_a_single_broker_with_data_grows(tmp_path: Path) -> None:
     done = start_fails(data, "--brokers", "2")
     assert done.returncode == 2, "one of three voters must not lead alone"
     assert "--brokers 3" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("others", "options", "reason"),
+    [(["data-2"], (), "belongs to another cluster"), ([], ("-c", "node.id=7"), "belongs to node 7")],
+)
+def test_directories_of_other_brokers_stay_as_they_are(
+    tmp_path: Path, others: list[str], options: tuple[str, ...], reason: str
+) -> None:
+    def files() -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
+
+    for name in ("data", *others):
+        with brokers(tmp_path / name, *options, count=1):
+            pass
+    before = files()
+    done = start_fails(tmp_path / "data", "--brokers", "3", "--port", "0")
+    assert files() == before
+    assert done.returncode == 2
+    assert reason in done.stderr
+
+
+def test_a_backup_with_a_number_in_its_name_is_no_broker(tmp_path: Path) -> None:
+    data = tmp_path / "data"
+    with brokers(data, count=1):
+        pass
+    shutil.copytree(data, tmp_path / "data-20260101")
+    with brokers(data) as (_, bootstrap):
+        assert len(bootstrap.split(",")) == 3
+
+
+def test_a_second_directory_of_a_broker_is_refused(tmp_path: Path) -> None:
+    done = start_fails(tmp_path / "data", "--brokers", "3", "--port", "0", "-c", f"metadata.log.dir={tmp_path}/meta")
+    assert done.returncode == 2
+    assert "each broker one directory" in done.stderr
 
 
 def test_services_stand_beside_the_cluster(tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ from typing import Final
 import click
 from msgspec import Struct
 
-from ottla.cli.node_directories import node_directory, prepare_directories
+from ottla.cli.node_directories import node_directory, prepare_directories, stored_cluster_id
 from ottla.cli.output import say
 from ottla.services.launcher import ServicesProcess, restart_seconds
 
@@ -60,11 +60,12 @@ class ClusterPlan(Struct, frozen=True, kw_only=True):
 def plan_cluster(count: int, *, host: str, port: int, data: Path) -> ClusterPlan:
     """Choose ports and prepare the directories. With ``port`` 0 all ports are free ones, else clients use the next
     ``count`` ports. Raises ``WrongBrokers``. Blocking."""
+    cluster_id = stored_cluster_id(data, count) or new_cluster_id()
     voters = prepare_directories(data, count)
     ports = free_ports(host, count) if port == 0 else [port + index for index in range(count)]
     directories = [node_directory(data, number) for number in range(1, count + 1)]
     listed = [f"{number}@{LOCAL}:{free}" for number, free in enumerate(free_ports(LOCAL, voters), 1)]
-    shared = (f"controller.quorum.voters={','.join(listed)}", f"ottla.cluster.id={cluster_id(directories)}")
+    shared = (f"controller.quorum.voters={','.join(listed)}", f"ottla.cluster.id={cluster_id}")
     return ClusterPlan(
         nodes=tuple(
             NodePlan(
@@ -79,14 +80,8 @@ def plan_cluster(count: int, *, host: str, port: int, data: Path) -> ClusterPlan
     )
 
 
-def cluster_id(directories: Sequence[Path]) -> str:
-    """Return the id of the cluster that has these directories, or a new one if all are empty."""
-    from ottla.storage.checkpoints import read_meta_properties
-    from ottla.storage.disk import Disk
-
-    found = (read_meta_properties(Disk(), str(directory)) for directory in directories)
-    known = next((one.cluster_id for one in found if one is not None), None)
-    return known or urlsafe_b64encode(secrets.token_bytes(16)).decode().rstrip("=").replace("-", "A", 1)
+def new_cluster_id() -> str:
+    return urlsafe_b64encode(secrets.token_bytes(16)).decode().rstrip("=").replace("-", "A", 1)
 
 
 def free_ports(host: str, count: int) -> list[int]:

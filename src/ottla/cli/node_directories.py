@@ -5,16 +5,20 @@ The two new voters get a copy of its metadata log before they run. With empty lo
 themselves, and the cluster would lose its topics.
 """
 
+import glob
 import json
+import os
 import shutil
 from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
+from ottla.storage.checkpoints import read_meta_properties
+from ottla.storage.disk import Disk
 from ottla.storage.names import CLUSTER_METADATA, LOCK
 
 VOTERS: Final = 3
-IDENTITY: Final = "meta.properties"
 QUORUM_STATE: Final = "quorum-state"
 
 
@@ -24,7 +28,7 @@ class WrongBrokers(Exception):
 
 def node_directory(data: Path, number: int) -> Path:
     """Return the directory of a node. The first one is ``data`` itself."""
-    return data if number == 1 else data.with_name(f"{data.name}-{number}")
+    return data if number == 1 else Path(f"{os.path.abspath(data)}-{number}")
 
 
 def check_starts_alone(data: Path) -> None:
@@ -38,13 +42,35 @@ def check_starts_alone(data: Path) -> None:
 
 
 def used_directories(data: Path) -> int:
-    """Return the highest number of a node that has data."""
+    """Return the highest number of a node that has data. A directory that only has such a name does not count."""
     numbers = [1]
-    for found in data.absolute().parent.glob(f"{data.absolute().name}-*"):
-        number = found.name.rpartition("-")[2]
-        if number.isdecimal() and (found / IDENTITY).exists():
-            numbers.append(int(number))
+    for found in glob.glob(f"{glob.escape(os.path.abspath(data))}-*/"):
+        identity = read_meta_properties(Disk(), found) if found.rstrip("/").rpartition("-")[2].isdecimal() else None
+        if identity is not None and Path(found) == node_directory(data, identity.node_id):
+            numbers.append(identity.node_id)
     return max(numbers)
+
+
+def stored_cluster_id(data: Path, count: int) -> str | None:
+    """Return the id of the cluster that has the directories of ``count`` brokers, or None if all are new.
+
+    Raises ``WrongBrokers`` if one of them belongs to another cluster or to another node.
+    """
+    cluster_id = None
+    for number in range(1, count + 1):
+        directory = node_directory(data, number)
+        identity = read_meta_properties(Disk(), str(directory))
+        if identity is None:
+            continue
+        cluster_id = cluster_id or identity.cluster_id
+        if identity.cluster_id != cluster_id:
+            raise WrongBrokers(f"broker {number} needs {directory}, which belongs to another cluster: move it away")
+        if identity.node_id != number:
+            raise WrongBrokers(
+                f"broker {number} needs {directory}, which belongs to node {identity.node_id}. Choose another --data, "
+                "or start each node with its own `ottla start`"
+            )
+    return cluster_id
 
 
 def prepare_directories(data: Path, count: int) -> int:
@@ -88,14 +114,14 @@ def _has_changeable_voters(data: Path) -> bool:
 
 def _add_voters(first: Path, others: Sequence[Path]) -> None:
     """Give the metadata log of the only voter to the others, and then store in ``first`` that they vote, too."""
-    from ottla.storage.disk import Disk
-
     disk, source = Disk(), first / str(CLUSTER_METADATA)
-    try:
-        lock = disk.lock(str(first / LOCK))
-    except BlockingIOError:
-        raise WrongBrokers(f"{first} is in use by another process: stop that one first") from None
-    try:
+    with ExitStack() as locks:
+        for directory in (first, *others):
+            disk.sync_new_names(disk.make_directories(str(directory)))
+            try:
+                locks.callback(disk.close, disk.lock(str(directory / LOCK)))
+            except BlockingIOError:
+                raise WrongBrokers(f"{directory} is in use by another process: stop that one first") from None
         for other in others:
             copy = other / str(CLUSTER_METADATA)
             shutil.rmtree(copy, ignore_errors=True)
@@ -105,5 +131,3 @@ def _add_voters(first: Path, others: Sequence[Path]) -> None:
         state = json.loads((source / QUORUM_STATE).read_bytes())
         state["currentVoters"] = [{"voterId": number} for number in range(1, len(others) + 2)]
         disk.replace_file(str(source / QUORUM_STATE), json.dumps(state).encode(), durable=True)
-    finally:
-        disk.close(lock)

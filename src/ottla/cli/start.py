@@ -100,6 +100,11 @@ def command(
         if brokers > 1:
             if not config.is_broker:
                 raise click.UsageError("--brokers starts brokers, but process.roles is just 'controller'")
+            if {*config.log_dirs, config.metadata_log_dir} != {config.log_dirs[0]}:
+                raise click.UsageError(
+                    "--brokers gives each broker one directory. With several log.dirs or a metadata.log.dir, start "
+                    "each node with its own `ottla start`"
+                )
             shared = ["--log-level", log_level, *(part for one in assignments for part in ("-c", one))]
             shared += [] if config_file is None else ["--config", str(config_file)]
             return loop.run(_serve_cluster(config, services, brokers, shared))
