@@ -28,7 +28,8 @@ class ExactCopy:
         self.failures: list[str] = []
         self._sent = 0
         self._is_writing = self._is_copying = True
-        self._threads = [threading.Thread(target=self._run, args=(part,)) for part in (self._write, self._copy)]
+        parts = (self._write, self._copy)
+        self._threads = [threading.Thread(target=self._run, args=(part,), daemon=True) for part in parts]
 
     def __enter__(self) -> Self:
         for thread in self._threads:
@@ -38,7 +39,8 @@ class ExactCopy:
     def __exit__(self, *_failure: object) -> None:
         self._is_writing = self._is_copying = False
         for thread in self._threads:
-            thread.join()
+            thread.join(60)
+            assert not thread.is_alive(), "a call of librdkafka does not return"
 
     def wait_progress(self, numbers: int = 200, *, seconds: float = 60.0) -> None:
         """Wait until that many more numbers are copied. So the cluster serves now, whatever the test did to it."""

@@ -36,6 +36,14 @@ def leaders(node) -> dict[str, set[int]]:
     return {name: {one.leader for one in partitions} for name, partitions in topics(node).items()}
 
 
+def elect_preferred(node, replicas: dict[str, list[list[int]]]) -> None:
+    """Let the first replicas lead, with Apache Kafka's tool."""
+    elected = java("org.apache.kafka.tools.LeaderElectionCommand", *ELECTION, "--bootstrap-server", node.bootstrap)
+    assert elected.returncode == 0, elected.stdout + elected.stderr
+    preferred = {name: {brokers[0] for brokers in lists} for name, lists in replicas.items()}
+    wait_until(lambda: leaders(node) == preferred, seconds=30, what="the preferred leaders", pause=0.2)
+
+
 def has_full_isr(node) -> bool:
     return all(set(one.isrs) == {1, 11} for partitions in topics(node).values() for one in partitions)
 
@@ -76,17 +84,17 @@ def test_both_kinds_lead_and_follow_each_other(brokers, tmp_path):
     apache, ottla = brokers
     with ExactCopy(bootstrap(brokers)) as load:
         load.wait_progress()
-        move_topics(apache, {name: [[1, 11], [11, 1]] for name in TOPICS}, tmp_path / "moves.json")
+        # The group's coordinator is not killed. If it is, librdkafka's send_offsets_to_transaction may wait for that
+        # broker for ever, whatever its timeout is.
+        replicas = {name: [[1, 11], [11, 1]] for name in TOPICS} | {"__consumer_offsets": [[1, 11], [1, 11]]}
+        move_topics(apache, replicas, tmp_path / "moves.json")
+        elect_preferred(apache, replicas)
         load.wait_progress()
         ottla.kill()
         load.wait_progress()
         ottla.start()
         wait_until(lambda: has_full_isr(apache), seconds=60, what="the broker to catch up")
-        elected = java(
-            "org.apache.kafka.tools.LeaderElectionCommand", *ELECTION, "--bootstrap-server", apache.bootstrap
-        )
-        assert elected.returncode == 0, elected.stdout + elected.stderr
-        assert leaders(apache) == {name: {1, 11} for name in TOPICS}
+        elect_preferred(apache, replicas)
         load.wait_progress()
         load.finish()
     wait_until(lambda: has_full_isr(apache), seconds=60, what="the followers to catch up")

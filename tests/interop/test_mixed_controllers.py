@@ -82,6 +82,11 @@ def wait_leader(admin: Admin, nodes: Container[int]) -> int:
     return found[-1]
 
 
+def wait_topics(admin: Admin, names: set[str]) -> None:
+    """Wait until the cluster has exactly these topics. A broker learns of a new one a little after the controller."""
+    wait_until(lambda: {topic.name for topic in admin.list_topics()} == names, seconds=30, what=f"the topics {names}")
+
+
 def test_voters_of_both_kinds_elect_each_other(apache_kafka, tmp_path: Path) -> None:
     apaches = make_brokers(tmp_path, 2, config=CONFIG)
     address = f"127.0.0.1:{free_port()}"
@@ -109,8 +114,7 @@ def test_voters_of_both_kinds_elect_each_other(apache_kafka, tmp_path: Path) -> 
             with Admin(",".join(node.bootstrap for node in nodes.values())) as admin:
                 led.append(wait_leader(admin, nodes))
                 admin.create_topic(f"topic-{len(led)}", partitions=3, replication_factor=2)
-                names = {topic.name for topic in admin.list_topics()}
-            assert names >= {f"topic-{number + 1}" for number in range(len(led))}
+                wait_topics(admin, {f"topic-{number + 1}" for number in range(len(led))})
             nodes[led[-1]].kill()
             nodes[led[-1]].start()
         assert {11} < set(led), "both kinds have led"
@@ -175,7 +179,7 @@ def test_a_directory_with_changeable_voters_goes_to_apache_kafka_and_back(apache
             node.start()
             with Admin(node.bootstrap) as admin:
                 admin.create_topic(f"topic-{number}", partitions=1)
-                assert len({topic.name for topic in admin.list_topics()}) == number + 1
+                wait_topics(admin, {f"topic-{earlier}" for earlier in range(number + 1)})
                 assert admin.describe_features()["kraft.version"].level == 1
             node.stop()
     finally:
