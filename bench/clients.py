@@ -330,12 +330,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 @contextmanager
 def _broker(options: argparse.Namespace) -> Iterator[str]:
-    from harness.clusters import BENCH_SERVER_FLAGS, make_node
+    from harness.clusters import make_bench_node
 
     config = dict(pair.split("=", 1) for pair in options.config)
-    flags: dict[str, object] = {"flags": BENCH_SERVER_FLAGS} if options.cluster == "apache" else {}
     with tempfile.TemporaryDirectory(prefix="ottla-bench-") as scratch:
-        node = make_node(options.cluster, Path(scratch) / "data", config=config, **flags)
+        node = make_bench_node(options.cluster, Path(scratch) / "data", config=config)
         node.start()
         try:
             yield node.bootstrap

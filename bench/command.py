@@ -20,7 +20,7 @@ HERE = Path(__file__).resolve().parent
 for place in (HERE, HERE.parent / "tests", HERE.parent / "tools"):
     sys.path.insert(0, str(place))
 
-from harness.clusters import make_node, ottla_command  # noqa: E402  # the path above comes first
+from harness.clusters import make_bench_node, ottla_command  # noqa: E402  # the path above comes first
 
 HELP_MS, CLUSTER_MS = 100, 250
 LIMITS = {
@@ -45,7 +45,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     with tempfile.TemporaryDirectory(prefix="ottla-command-") as scratch:
-        node = make_node(options.cluster, Path(scratch) / "data")
+        node = make_bench_node(options.cluster, Path(scratch) / "data")
         node.start()
         try:
             environment = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": node.bootstrap, "XDG_CONFIG_HOME": scratch}

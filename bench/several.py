@@ -19,7 +19,7 @@ from typing import Self
 from confluent_kafka import Producer
 
 from harness.apache_brokers import make_brokers
-from harness.clusters import ApacheNode, OttlaNode, ottla_command
+from harness.clusters import BENCH_SERVER_FLAGS, ApacheNode, OttlaNode, ottla_command
 from harness.processes import Usage, end, first_line, free_port, spawn, usage
 from harness.several import wait_in_sync
 from measure import IDLE_SECONDS, INTERNAL_TOPICS, PARTITIONS, WARM_UP_RECORDS, Bench, Values, touch_memory
@@ -46,7 +46,8 @@ class Brokers:
         self.directory = directory
         self.nodes: dict[int, ApacheNode | OttlaNode]
         if kind == "apache":
-            self.nodes = dict(enumerate(make_brokers(directory, COUNT, config=THREE_REPLICAS), 1))
+            nodes = make_brokers(directory, COUNT, config=THREE_REPLICAS, flags=BENCH_SERVER_FLAGS)
+            self.nodes = dict(enumerate(nodes, 1))
             return
         voters = ",".join(f"{number}@127.0.0.1:{free_port()}" for number in range(1, COUNT + 1))
         shared = {**THREE_REPLICAS, "controller.quorum.voters": voters}
@@ -177,6 +178,7 @@ class Heartbeat:
 
     def __init__(self, bootstrap: str, topic: str) -> None:
         self.answered: list[float] = []
+        self._errors: list[object] = []
         self._topic = topic
         self._enough = threading.Event()
         self._producer = Producer({"bootstrap.servers": bootstrap, "acks": "all", "linger.ms": 0, "log_level": 0})
@@ -189,8 +191,8 @@ class Heartbeat:
     def __exit__(self, *_: object) -> None:
         self._enough.set()
         self._thread.join()
-        if self._producer.flush(60) or not self.answered:
-            raise RuntimeError("records were not acknowledged")
+        if self._producer.flush(60) or self._errors or not self.answered:
+            raise RuntimeError(f"records were not acknowledged: {self._errors[:3]}")
 
     def wait_for_answer(self, after: float) -> None:
         """Wait until a record is acknowledged after this moment."""
@@ -207,8 +209,9 @@ class Heartbeat:
 
     def _on_delivery(self, error: object, _: object) -> None:
         if error is not None:
-            raise RuntimeError(f"a record was lost: {error}")
-        self.answered.append(time.monotonic())
+            self._errors.append(error)
+        else:
+            self.answered.append(time.monotonic())
 
 
 def start(clusters: Clusters, kind: str) -> Values:

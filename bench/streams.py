@@ -24,7 +24,7 @@ HERE = Path(__file__).resolve().parent
 for place in (HERE.parent / "tests", HERE.parent / "tools"):
     sys.path.insert(0, str(place))
 
-from harness.clusters import make_node  # noqa: E402  # the path above comes first
+from harness.clusters import make_bench_node  # noqa: E402  # the path above comes first
 from harness.processes import end, spawn, usage  # noqa: E402
 from ottla.client import Admin, KafkaError, Producer, TopicPartition  # noqa: E402
 
@@ -129,7 +129,7 @@ def main() -> None:
     if subprocess.run([options.quix, "-c", "import quixstreams"], capture_output=True, check=False).returncode:
         parser.error("quixstreams is not installed: make an environment with it, and name its interpreter with --quix")
     with tempfile.TemporaryDirectory() as scratch:
-        node = make_node(options.cluster, Path(scratch) / "data")
+        node = make_bench_node(options.cluster, Path(scratch) / "data")
         node.start()
         try:
             asyncio.run(measure(options, node.bootstrap, Path(scratch)))

@@ -13,9 +13,10 @@ from harness.processes import wait_until
 REASSIGN = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
 
 
-def make_brokers(directory: Path, count: int = 3, *, config: Mapping[str, str] | None = None) -> list[ApacheNode]:
+def make_brokers(
+    directory: Path, count: int = 3, *, config: Mapping[str, str] | None = None, flags: Sequence[str] = SERVER_FLAGS
+) -> list[ApacheNode]:
     """Return the nodes, not started, with the ids from 1 on."""
-    flags = [flag for flag in SERVER_FLAGS if not flag.startswith("-Xm")] + ["-Xms128m", "-Xmx384m"]
     nodes = [ApacheNode(directory / f"broker-{number + 1}", flags=flags) for number in range(count)]
     voters = ",".join(f"{number}@127.0.0.1:{node.controller_port}" for number, node in enumerate(nodes, 1))
     for number, node in enumerate(nodes, 1):

@@ -22,17 +22,18 @@ from harness.raw import ProtocolFailure, RawConnection
 
 START_SECONDS = 90.0
 LOG_FLAG = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
-# The flags of Apache Kafka's start script, with a smaller heap.
-SERVER_FLAGS = (
-    "-Xmx512m",
-    "-Xms512m",
+# The flags of Apache Kafka's start script.
+BENCH_SERVER_FLAGS = (
+    "-Xmx1G",
+    "-Xms1G",
     "-XX:+UseG1GC",
     "-XX:MaxGCPauseMillis=20",
     "-XX:InitiatingHeapOccupancyPercent=35",
     "-XX:+ExplicitGCInvokesConcurrent",
     LOG_FLAG,
 )
-BENCH_SERVER_FLAGS = tuple(flag.replace("512m", "1G") for flag in SERVER_FLAGS)
+# A test's broker runs for seconds. The optimising compiler would only take CPU time from other tests.
+SERVER_FLAGS = ("-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", LOG_FLAG)
 # Flags for a fast start, because a tool runs for a second or two only.
 TOOL_FLAGS = ("-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", LOG_FLAG)
 
@@ -223,6 +224,11 @@ def make_node(kind: str, data: Path, **options: object) -> OttlaNode | ApacheNod
     """Return a node of the kind `ottla` or `apache`, not started."""
     node = {"ottla": OttlaNode, "apache": ApacheNode}[kind]
     return node(data, **options)  # type: ignore[arg-type]  # the options both kinds share
+
+
+def make_bench_node(kind: str, data: Path, **options: object) -> OttlaNode | ApacheNode:
+    """Return a node to be measured: Apache Kafka gets the flags of its start script."""
+    return make_node(kind, data, **options, **({"flags": BENCH_SERVER_FLAGS} if kind == "apache" else {}))
 
 
 def ottla_command() -> list[str]:

@@ -27,7 +27,7 @@ LOOKED_TWICE = "is larger than topic endOffset"
 """The driver's last question is whether all transactions are over. It asks for the ends of the partitions twice, and
 gives up where the second lies behind the first: a marker that the application, which goes on, has written in between is
 enough, on any broker. One such verdict is none."""
-FLAGS = ("-Xmx512m", "-XX:+UseSerialGC", LOG_FLAG)
+FLAGS = ("-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", LOG_FLAG)
 
 
 def run_smoke_test(bootstrap: str, directory: Path, restart: Callable[[int], None], options: str = "") -> str:

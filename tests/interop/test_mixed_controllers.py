@@ -126,7 +126,7 @@ def test_voters_of_both_kinds_elect_each_other(apache_kafka, tmp_path: Path) -> 
 @pytest.mark.parametrize("founder", [1, 11])
 def test_both_kinds_join_each_other_in_changeable_voters(apache_kafka, tmp_path: Path, founder: int) -> None:
     """Node 1 is of Apache Kafka, the others are of Ottla. Two nodes join the founder, and then it is lost."""
-    apache = ApacheNode(tmp_path / "1", flags=make_brokers(tmp_path, 1)[0].flags)
+    apache = ApacheNode(tmp_path / "1")
     nodes = {1: apache, 11: OttlaNode(tmp_path / "11"), 12: OttlaNode(tmp_path / "12")}
     ports = {1: apache.controller_port, 11: free_port(), 12: free_port()}
     first_of_all = sorted(nodes, key=lambda number: number != founder)
