@@ -59,6 +59,20 @@ def test_a_killed_node_starts_again_and_records_outlive_the_cluster(tmp_path: Pa
         assert read_all(bootstrap, "kept", 1) == [b"one"]
 
 
+@pytest.mark.parametrize("lost", ["data", "data-3"])
+def test_a_directory_is_lost_while_the_cluster_is_stopped(tmp_path: Path, lost: str) -> None:
+    data, values = tmp_path / "data", [b"0", b"1", b"2"]
+    session = ("-c", "broker.session.timeout.ms=2000", "-c", "broker.heartbeat.interval.ms=400")
+    with brokers(data) as (_, bootstrap), Admin(bootstrap) as admin, Producer(bootstrap) as producer:
+        admin.create_topic("kept", partitions=3, replication_factor=3)
+        for partition, value in enumerate(values):
+            producer.send("kept", value=value, partition=partition)
+    shutil.rmtree(tmp_path / lost)
+    with brokers(data, *session) as (_, bootstrap), Admin(bootstrap) as admin:
+        wait_in_sync(admin, "kept")
+        assert sorted(read_all(bootstrap, "kept", 3)) == values
+
+
 def test_a_single_broker_with_data_grows(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with brokers(data, count=1) as (_, bootstrap), Admin(bootstrap) as admin, Producer(bootstrap) as producer:

@@ -74,7 +74,7 @@ def decide_register_broker(state: ControllerState, command: Registration, now_ms
     if existing is not None and same_incarnation:
         epoch, fenced, shutting_down = existing.epoch, existing.fenced, existing.in_controlled_shutdown
     elif existing is not None:
-        records.extend(_departure_records(state, existing, clean=command.previous_epoch == existing.epoch))
+        records.extend(_departure_records(state, existing, command))
     versions = state.image.versions
     registration = BrokerRegistration(
         broker_id=command.broker_id,
@@ -117,9 +117,11 @@ def decide_fence_expired(state: ControllerState, now_ms: int) -> MetadataDecisio
         session = state.sessions.session(broker_id)
         broker = state.image.brokers.get(broker_id)
         state.sessions.forget(broker_id)
-        if broker is None or broker.fenced or session is None or session.epoch != broker.epoch:
+        if broker is None or session is None or session.epoch != broker.epoch:
             continue
-        return Decision(records=tuple(_fence(state, broker)))
+        # A broker that has not completed its restart is fenced, but may still be in an ISR.
+        if records := _fence(state, broker):
+            return Decision(records=tuple(records))
     return Decision()
 
 
@@ -206,21 +208,24 @@ def _invalid(message: str) -> KafkaError:
 
 
 def _departure_records(
-    state: ControllerState, existing: BrokerRegistration, *, clean: bool
+    state: ControllerState, existing: BrokerRegistration, command: Registration
 ) -> Iterator[MetadataRecord]:
     """Yield the changes for the end of a broker's last incarnation.
 
     After an unclean end, its log may lack records that it has acknowledged, so it must leave the ISR and the ELR.
     """
     broker_id = existing.broker_id
+    clean = command.previous_epoch == existing.epoch
     if state.image.elr_enabled and not clean:
-        departure = Departure(unclean=broker_id)
+        new_disks = bool(existing.log_dirs) and set(existing.log_dirs).isdisjoint(command.log_dirs)
+        departure = Departure(unclean=broker_id, has_no_records=new_disks)
         yield from leader_and_isr_changes(state, lambda part: broker_id in part.isr, departure)
         yield from leader_and_isr_changes(
-            state, lambda part: broker_id in part.elr and broker_id not in part.isr, departure
+            state, lambda part: broker_id in (*part.elr, *part.last_known_elr) and broker_id not in part.isr, departure
         )
     else:
-        yield from leader_and_isr_changes(state, lambda part: broker_id in part.isr, Departure(leaving=broker_id))
+        departure = Departure(leaving=broker_id, has_all_records=clean)
+        yield from leader_and_isr_changes(state, lambda part: broker_id in part.isr, departure)
 
 
 def _next_standing(

@@ -46,6 +46,8 @@ class PartitionChange(Struct, kw_only=True):
     assignment: Assignment
     recovering: bool
     unclean_shutdown: frozenset[int] = frozenset()
+    empty_replica: int | None = None
+    """A replica that has lost its disk."""
     directory: tuple[int, Uuid] | None = None
     """The broker of a replica, and its new log directory."""
     default_dir: Callable[[int], Uuid] | None = None
@@ -68,6 +70,7 @@ class PartitionChange(Struct, kw_only=True):
             shrinks = any(replica not in record.isr for replica in self.partition.isr)
             record.leader = self.partition.leader if shrinks else NO_LEADER_CHANGE
         self._remember_leader(record)
+        self._replace_empty_last_leader(record)
         self._write_assignment(record)
         if record.leader_recovery_state == -1 and self.recovering != self.partition.recovering:
             record.leader_recovery_state = int(self.recovering)
@@ -162,6 +165,14 @@ class PartitionChange(Struct, kw_only=True):
         elif self.elr_enabled and record.leader >= 0 and remembered:
             record.last_known_elr = []
 
+    def _replace_empty_last_leader(self, record: PartitionChangeRecord) -> None:
+        """Remember another replica if the last leader has lost its disk: as leader it would make all logs empty."""
+        remembered = self.partition.last_known_elr if record.last_known_elr is None else record.last_known_elr
+        if self.empty_replica in remembered:
+            others = [replica for replica in self.assignment.replicas if replica != self.empty_replica]
+            if others:
+                record.last_known_elr = [next(filter(self.acceptable, others), others[0])]
+
     def _write_assignment(self, record: PartitionChangeRecord) -> None:
         partition, target = self.partition, self.assignment
         if target.replicas != partition.replicas:
@@ -219,6 +230,10 @@ class Departure(Struct, frozen=True, kw_only=True):
     leaving: int | None = None
     arriving: int | None = None
     unclean: int | None = None
+    has_all_records: bool = False
+    """The leaving broker has started again and has lost nothing."""
+    has_no_records: bool = False
+    """The unclean broker has started again, and all its log directories are new."""
 
 
 def leader_and_isr_changes(
@@ -230,15 +245,23 @@ def leader_and_isr_changes(
     def alive(replica: int) -> bool:
         return replica not in gone and (replica == departure.arriving or state.is_active(replica))
 
+    def runs(replica: int) -> bool:
+        return state.is_active(replica) and state.sessions.has_heartbeat(replica)
+
     records: list[MetadataRecord] = []
     for topic in state.image.topics.values():
         for index, partition in enumerate(topic.partitions):
             if not wanted(partition):
                 continue
             change = partition_change(state, topic, index, alive=alive)
-            change.target_isr = tuple(replica for replica in partition.isr if replica not in gone)
+            rest = tuple(replica for replica in partition.isr if replica not in gone)
+            # After a restart of the whole cluster the other members may be lost. If every broker that returns left the
+            # ISR, only the lost one would remain in it (decision 0022).
+            stays = departure.has_all_records and bool(rest) and not any(map(runs, rest))
+            change.target_isr = partition.isr if stays else rest
             if departure.unclean is not None:
                 change.unclean_shutdown = frozenset((departure.unclean,))
+                change.empty_replica = departure.unclean if departure.has_no_records else None
             record = change.build()
             if record is not None:
                 records.append(record)

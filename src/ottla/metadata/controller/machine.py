@@ -40,7 +40,7 @@ class Controller:
     # --- the driver's side ------------------------------------------------------------------------------------------
 
     def activate(self, now_ms: int) -> MetadataDecision:
-        """Take the first decision of a new leader. Every unfenced broker gets a new session.
+        """Take the first decision of a new leader. Every broker that is unfenced or in an ISR gets a new session.
 
         The broker of this node is the exception. Only this process can hold the node's directories, so the incarnation
         that the log contains has ended.
@@ -49,8 +49,9 @@ class Controller:
         state.last_append_ms = now_ms
         state.next_rebalance_ms = now_ms + state.settings.leader_rebalance_interval_ms
         self.state.expect_growth(now_ms)
+        in_sync = {one for topic in state.image.topics.values() for part in topic.partitions for one in part.isr}
         for broker in state.image.brokers.values():
-            if not broker.fenced and broker.broker_id != state.settings.node_id:
+            if (not broker.fenced or broker.broker_id in in_sync) and broker.broker_id != state.settings.node_id:
                 state.sessions.touch(broker.broker_id, broker.epoch, now_ms)
         return decide_activation(state, in_transaction=self._transaction.is_open)
 

@@ -41,6 +41,11 @@ class BrokerSessions:
         session = self._sessions.get(broker_id)
         return session is not None and session.epoch == epoch and now_ms < session.last_contact_ms + self._timeout_ms
 
+    def has_heartbeat(self, broker_id: int) -> bool:
+        """Return True if this controller has received a heartbeat in the broker's present session."""
+        session = self._sessions.get(broker_id)
+        return session is not None and session.metadata_offset >= 0
+
     def expired(self, now_ms: int) -> list[int]:
         """Return the brokers whose session has expired, the one with the oldest heartbeat first."""
         silent = [
