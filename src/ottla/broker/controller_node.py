@@ -66,9 +66,7 @@ class ControllerNode:
         """Start the node. When this returns, it has the metadata of the cluster. Raises as ``Node.start``."""
         self._listeners.bind()
         try:
-            await self._assemble()
-            if self._supervisor.failure.done():
-                raise self._supervisor.failure.result()
+            await self._supervisor.run_unless_failed(self._assemble())
         except BaseException:
             self._listeners.close()
             await self._close(clean=False)

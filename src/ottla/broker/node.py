@@ -124,9 +124,7 @@ class Node:
         """
         self._listeners.bind()
         try:
-            await self._assemble()
-            if self._supervisor.failure.done():
-                raise self._supervisor.failure.result()
+            await self._supervisor.run_unless_failed(self._assemble())
         except BaseException:
             self._listeners.close()
             await self._abandon()

@@ -96,7 +96,7 @@ class VoterNetwork:
         self._refusals: dict[int, int] = {}
         """The last refusal of each node that was logged."""
         self._stopping = False
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: dict[asyncio.Task[None], None] = {}
         self._supervisor: Supervisor
         self._deliver: Callable[[Event], None]
 
@@ -147,8 +147,8 @@ class VoterNetwork:
 
     def _spawn(self, coroutine: Any, name: str) -> None:
         task = self._supervisor.spawn(coroutine, name)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
 
     # --- elections and epochs ---------------------------------------------------------------------------------------
 

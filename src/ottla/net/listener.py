@@ -53,7 +53,7 @@ class Listener:
         self._spawn = spawn
         self._limits = limits
         self._sockets: list[socket.socket] = []
-        self._connections: set[Connection] = set()
+        self._connections: dict[Connection, None] = {}
         self._per_address: Counter[str] = Counter()
         self.port = 0
 
@@ -186,19 +186,18 @@ class Listener:
         if self._limits.send_buffer_bytes > 0:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, self._limits.send_buffer_bytes)
         self._per_address[host] += 1
-        self._connections.add(
-            Connection(
-                sock,
-                peer,
-                limits=self._limits.connection,
-                serve=self._serve,
-                spawn=self._spawn,
-                on_close=self._forget,
-            )
+        connection = Connection(
+            sock,
+            peer,
+            limits=self._limits.connection,
+            serve=self._serve,
+            spawn=self._spawn,
+            on_close=self._forget,
         )
+        self._connections[connection] = None
 
     def _forget(self, connection: Connection) -> None:
-        self._connections.discard(connection)
+        self._connections.pop(connection, None)
         host = connection.peer[0]
         self._per_address[host] -= 1
         if self._per_address[host] <= 0:

@@ -17,16 +17,30 @@ class Supervisor:
     """Owns a set of tasks on the running event loop."""
 
     def __init__(self) -> None:
-        self._tasks: set[asyncio.Task[Any]] = set()
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+        """In the order of their start, so that a stop is the same in every run of a simulation."""
         self._stopping = False
         self.failure: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
 
     def spawn(self, coroutine: Coroutine[Any, Any, Any], name: str) -> asyncio.Task[Any]:
         """Start a task. If it raises an exception, the node fails. Cancellation is not a failure."""
         task = asyncio.get_running_loop().create_task(coroutine, name=name)
-        self._tasks.add(task)
+        self._tasks[task] = None
         task.add_done_callback(self._finished)
         return task
+
+    async def run_unless_failed(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        """Run ``coroutine`` to its end. If the node fails meanwhile, cancel it and raise that failure: it may be
+        waiting for the task that has failed."""
+        task = asyncio.get_running_loop().create_task(coroutine)
+        self.failure.add_done_callback(lambda _: task.cancel())
+        try:
+            await task
+        except asyncio.CancelledError:
+            if not self.failure.done():
+                raise
+        if self.failure.done():
+            raise self.failure.result()
 
     def fail(self, error: BaseException) -> None:
         """Report an error from outside a task, for example a broken invariant in a callback."""
@@ -45,7 +59,7 @@ class Supervisor:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     def _finished(self, task: asyncio.Task[Any]) -> None:
-        self._tasks.discard(task)
+        del self._tasks[task]
         if task.cancelled():
             return
         error = task.exception()

@@ -66,3 +66,16 @@ def test_only_the_first_failure_is_kept(count: int) -> None:
         assert str(await supervisor.failure) == "0"
 
     asyncio.run(main())
+
+
+async def test_a_failure_ends_a_start_that_waits() -> None:
+    supervisor = Supervisor()
+
+    async def start() -> None:
+        supervisor.fail(OSError("no room"))
+        await asyncio.Event().wait()
+
+    running = asyncio.create_task(supervisor.run_unless_failed(start()))
+    await asyncio.wait([running], timeout=5)
+    with pytest.raises(OSError, match="no room"):
+        running.result()
