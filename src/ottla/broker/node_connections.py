@@ -41,6 +41,12 @@ class NodeConnections:
         """Send one request and return the response. Raises ``PeerLost`` and ``KafkaError(UNSUPPORTED_VERSION)``."""
         return await (await self.peer(address)).request(api_key, message, version, seconds=seconds)
 
+    def disconnect(self, address: Address) -> None:
+        """Close the connection to ``address``, if there is one. Requests in progress fail with ``PeerLost``."""
+        peer = self._peers.pop(address, None)
+        if peer is not None:
+            peer.close()
+
     def close(self) -> None:
         """Close all connections. Requests in progress fail with ``PeerLost``."""
         for peer in self._peers.values():

@@ -14,6 +14,7 @@ The leader must serve Fetch 15 or later, as Apache Kafka does since 3.5.
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from itertools import groupby
 from typing import cast
 
@@ -100,6 +101,8 @@ class ReplicaFetchers:
 
     def on_image(self, delta: ImageDelta, image: ClusterImage) -> None:
         """Apply a new image. Call ``Partitions.on_image`` before."""
+        for broker_id in delta.changed_brokers:
+            self._disconnect_if_restarted(broker_id, image)
         self._image = image
         for topic in delta.deleted_topics.values():
             for index in range(len(topic.partitions)):
@@ -111,6 +114,13 @@ class ReplicaFetchers:
             elif key not in self._leaders or before is None or before.leader_epoch != now.leader_epoch:
                 self._unfollow(key)
                 self._follow(key, topic_delta.name, now)
+
+    def _disconnect_if_restarted(self, broker_id: int, image: ClusterImage) -> None:
+        """End the fetch from a broker's earlier process. After a power cut there, only its timeout would end it."""
+        before, now = self._image.brokers.get(broker_id), image.brokers.get(broker_id)
+        if before is not None and (now is None or now.epoch != before.epoch):
+            with suppress(KafkaError):
+                self.connections.disconnect(self.address_of(broker_id))
 
     def _follow(self, key: Key, topic: str, image: PartitionImage) -> None:
         leader_id = image.leader
