@@ -240,6 +240,8 @@ async def flushes_of(partitions: Iterable[Partition], seconds_max: float) -> int
     for wait in done:
         # Mark the error as retrieved. The partition answers later requests with it.
         wait.exception()
+    for wait in late:
+        wait.cancel()
     return len(late)
 
 
