@@ -31,6 +31,7 @@ def main() -> int:
             plan = Plan(
                 seed=seed,
                 nodes=options.nodes,
+                min_isr=options.min_isr,
                 seconds=options.seconds,
                 faults=tuple(name for name in options.faults.split(",") if name != "none"),
             )
@@ -52,6 +53,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--seed", default="0", help="one seed, or many as in 0-199 (default 0)")
     parser.add_argument("--nodes", type=int, default=defaults.nodes, help=f"default {defaults.nodes}")
+    parser.add_argument("--min-isr", type=int, default=defaults.min_isr, help=f"default {defaults.min_isr}")
     parser.add_argument("--seconds", type=float, default=defaults.seconds, help="simulated seconds of load and faults")
     parser.add_argument("--faults", default=",".join(FAULTS), help="comma-separated (default: all)")
     parser.add_argument("--bug", choices=sorted(BUGS), help="plant this bug in the nodes; the verdict has to see it")

@@ -21,9 +21,6 @@ Mend = Callable[[], None]
 Fault = Callable[["Nemesis", "Machine"], Mend]
 FAULTS: dict[str, Fault] = {}
 
-STOPS = frozenset({"kill", "power", "stop"})
-"""The faults that end a process."""
-
 
 def fault(begin: Fault) -> Fault:
     """Add a fault to the table."""
@@ -35,6 +32,17 @@ def fault(begin: Fault) -> Fault:
 def kill(_: Nemesis, machine: Machine) -> Mend:
     """End a node as ``kill -9`` does, and start it again later."""
     machine.kill()
+    return machine.start
+
+
+@fault
+def kill_all(nemesis: Nemesis, machine: Machine) -> Mend:
+    """Kill all nodes that have no other fault. This one starts again later, the others at once."""
+    machine.kill()
+    for other in nemesis.machines:
+        if nemesis.is_healthy(other):
+            other.kill()
+            other.start()
     return machine.start
 
 
@@ -179,6 +187,10 @@ class Nemesis:
         for machine in list(self._active):
             self._mend(machine)
 
+    def is_healthy(self, machine: Machine) -> bool:
+        """Return True if the machine's node runs and has no fault."""
+        return machine not in self._active and machine.process is not None
+
     def _seconds(self, mean: float) -> float:
         return min(self.world.rng.expovariate(1 / mean), 5 * mean)
 
@@ -195,7 +207,7 @@ class Nemesis:
 
     def _may_begin(self, name: str, machine: Machine) -> bool:
         """Return True if the cluster must survive this fault now."""
-        if machine in self._active or machine.process is None:
+        if not self.is_healthy(machine):
             return False
         return name != "power" or all(other.serves for other in self.machines)
 

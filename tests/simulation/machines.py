@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
@@ -91,13 +93,20 @@ class Machine:
             self.serves = True
             await node.wait_stopped()
         except Exception as error:
-            if self.storage.full:
+            if self.storage.full or os.strerror(errno.ENOSPC) in str(error):
                 # As in Apache Kafka, a node ends that cannot write the metadata.
-                world.after(0, self.kill)
+                world.after(0, self._end_without_room, process)
                 return
             if process.alive:
                 world.fail(f"{self.name} failed: {error!r}")
             raise
+
+    def _end_without_room(self, process: Process) -> None:
+        """End the process, and start another one if the disk has room again by now."""
+        if self.process is process:
+            self.kill()
+            if not self.storage.full:
+                self.start()
 
     def stop(self) -> None:
         """Stop the node in order. Its process ends when that is done."""

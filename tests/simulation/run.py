@@ -36,6 +36,7 @@ class Plan(Struct, frozen=True, kw_only=True):
     seed: int
     nodes: int = 3
     partitions: int = 2
+    min_isr: int = 2
     seconds: float = 30.0
     faults: tuple[str, ...] = tuple(FAULTS)
     pause: float = 0.5
@@ -62,7 +63,10 @@ class Outcome(Struct, frozen=True, kw_only=True):
         lines = [summary(self.history, self.verdict)]
         lines += [f"  BUG  {failure}" for failure in self.failures]
         if not self.kept:
-            lines.append(f"  again        python -m tests.simulation --seed {self.plan.seed}")
+            plan = self.plan
+            options = f"--seed {plan.seed} --nodes {plan.nodes} --min-isr {plan.min_isr} --seconds {plan.seconds:g}"
+            faults = ",".join(plan.faults) or "none"
+            lines.append(f"  again        python -m tests.simulation {options} --faults {faults}")
         return "\n".join(lines)
 
 
@@ -156,7 +160,10 @@ class _Run:
             dice = Random(self.plan.seed)
             replicas = min(3, self.plan.nodes)
             body = create_topic_body(
-                TOPIC, self.plan.partitions, {"min.insync.replicas": str(min(2, replicas))}, replicas=replicas
+                TOPIC,
+                self.plan.partitions,
+                {"min.insync.replicas": str(min(self.plan.min_isr, replicas))},
+                replicas=replicas,
             )
             while True:
                 try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from simulation.bugs import BUGS
+from simulation.faults import FAULTS
 from simulation.run import Plan, fingerprint, run
 
 SEEDS = 200
@@ -15,6 +16,27 @@ SEEDS_A_TEST = 10
 def test_promises_are_kept(first):
     for seed in range(first, first + SEEDS_A_TEST):
         outcome = run(Plan(seed=seed))
+        assert outcome.kept, outcome.report
+
+
+FAILED_ONCE = {
+    "a node that failed during its start did not end": Plan(seed=160),
+    "a node ended after its disk had room again": Plan(seed=340),
+    "the wait for a slow flush failed unobserved": Plan(seed=1064, min_isr=1),
+    "followers waited on the connection to a leader's earlier process": Plan(seed=1647, min_isr=1),
+}
+
+
+@pytest.mark.parametrize("cause", FAILED_ONCE)
+def test_a_seed_that_failed_once(cause):
+    outcome = run(FAILED_ONCE[cause])
+    assert outcome.kept, outcome.report
+
+
+def test_the_default_minimum_of_one_replica_keeps_them_without_power_cuts():
+    """A power cut of the last replica in sync may lose records: docs/how-to/run-a-cluster.md."""
+    for seed in range(10):
+        outcome = run(Plan(seed=seed, min_isr=1, faults=tuple(name for name in FAULTS if name != "power")))
         assert outcome.kept, outcome.report
 
 
