@@ -327,6 +327,7 @@ class Simulation:
         self.transmit(sender, to, answer)
 
     def fetched(self, sender: int, message: AnswerFetch, asked: events.FetchRequested) -> events.Event:
+        assert not 0 <= message.high_watermark < asked.high_watermark, "a leader never names a lower high watermark"
         entries = self.nodes[sender].disk.entries[message.from_offset : message.upper]
         batches: list[events.FetchedBatch] = []
         while entries:

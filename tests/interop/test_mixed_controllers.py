@@ -110,12 +110,18 @@ def test_voters_of_both_kinds_elect_each_other(apache_kafka, tmp_path: Path) -> 
             list(pool.map(lambda node: node.start(), nodes.values()))
         led: list[int] = []
         # The leader is stopped each time, so that another one takes over.
-        while not ({11} < set(led)) and len(led) < 8:
+        while len(led) < 12:
             with Admin(",".join(node.bootstrap for node in nodes.values())) as admin:
                 led.append(wait_leader(admin, nodes))
                 admin.create_topic(f"topic-{len(led)}", partitions=3, replication_factor=2)
                 wait_topics(admin, {f"topic-{number + 1}" for number in range(len(led))})
+            if {11} < set(led):
+                break
             nodes[led[-1]].kill()
+            if led.count(11) > 1:
+                # Ottla is back so soon that it is elected again. The first time, that is part of the test.
+                with Admin(apaches[0].bootstrap) as admin:
+                    wait_leader(admin, (1, 2))
             nodes[led[-1]].start()
         assert {11} < set(led), "both kinds have led"
     finally:

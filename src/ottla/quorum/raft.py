@@ -181,6 +181,15 @@ class Raft:
     def is_leader(self) -> bool:
         return isinstance(self.role, Leader)
 
+    @property
+    def leader_high_watermark(self) -> int:
+        """The high watermark for answers to other nodes: -1 until this leader has committed a record of its epoch.
+
+        Before that, a follower may know a higher one, and Apache Kafka ends its process if it gets a lower one.
+        """
+        is_known = isinstance(self.role, Leader) and self.high_watermark > self.role.epoch_start_offset
+        return self.high_watermark if is_known else -1
+
     # --- timers -------------------------------------------------------------------------------------------------
 
     def _on_tick(self, _event: Tick, now_ms: int) -> None:
@@ -522,7 +531,7 @@ class Raft:
             self._answer_fetch(event.token, event.fetch_offset, diverging=diverging)
             return
         self._record_fetch(leader, event, now_ms)
-        news = event.fetch_offset < self.ledger.end_offset or event.high_watermark < self.high_watermark
+        news = event.fetch_offset < self.ledger.end_offset or event.high_watermark < self.leader_high_watermark
         if news or event.max_wait_ms <= 0:
             self._answer_fetch(event.token, event.fetch_offset)
         else:
@@ -605,7 +614,7 @@ class Raft:
                 leader_id=self.leader_id,
                 from_offset=from_offset,
                 upper=from_offset if diverging or snapshot else self.ledger.end_offset,
-                high_watermark=self.high_watermark,
+                high_watermark=self.leader_high_watermark,
                 diverging=diverging,
                 snapshot=snapshot,
             )
