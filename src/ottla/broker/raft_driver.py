@@ -43,6 +43,7 @@ log = get_logger(__name__)
 
 SUBMISSIONS_MAX: Final = 10_000
 IDLE_WAIT_S: Final = 3600.0
+QUORUM_WARNING_S: Final = 5.0
 APPLY_BYTES: Final = 512 * 1024
 """The most bytes of committed records that one round applies, if the node is one of several voters. It must not forget
 to fetch and to vote meanwhile."""
@@ -172,12 +173,21 @@ class RaftDriver:
     async def wait_caught_up(self) -> None:
         """Wait until this node knows the leader and has applied all metadata that was committed before. Raises
         ``KafkaError(NOT_CONTROLLER)`` if the driver stops."""
-        while not self._is_caught_up():
-            if self._closed:
-                raise KafkaError(ErrorCode.NOT_CONTROLLER, "The node stops.")
-            if self._caught_up is None:
-                self._caught_up = asyncio.get_running_loop().create_future()
-            await asyncio.shield(self._caught_up)
+        loop = asyncio.get_running_loop()
+        warning = loop.call_later(QUORUM_WARNING_S, self._warn_waiting)
+        try:
+            while not self._is_caught_up():
+                if self._closed:
+                    raise KafkaError(ErrorCode.NOT_CONTROLLER, "The node stops.")
+                if self._caught_up is None:
+                    self._caught_up = loop.create_future()
+                await asyncio.shield(self._caught_up)
+        finally:
+            warning.cancel()
+
+    def _warn_waiting(self) -> None:
+        voters = ",".join(map(str, self.raft.voters.ids))
+        log.warning("waiting for the metadata quorum, which needs more than half of its voters", voters=voters)
 
     async def submit(self, command: Command) -> Any:
         """Return the controller's answer when it is committed and published. Raises the errors of the command, and
