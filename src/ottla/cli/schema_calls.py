@@ -156,7 +156,10 @@ def type_of(name: str, text: str) -> str:
         return "PROTOBUF" if re.search(r"^\s*(syntax|message|package|import|enum)\b", text, re.MULTILINE) else "AVRO"
     if isinstance(schema, dict):
         named = schema.get("type")
-        return "AVRO" if isinstance(named, str) and named in AVRO_NAMED else "JSON"
+        is_named = isinstance(named, str) and named.lower() in AVRO_NAMED
+        # A record whose type is missing would be a JSON Schema that accepts everything.
+        has_fields = named != "object" and isinstance(schema.get("fields"), list)
+        return "AVRO" if is_named or has_fields else "JSON"
     return "JSON" if isinstance(schema, bool) else "AVRO"
 
 

@@ -22,7 +22,8 @@ def decode_schema(data: bytes, name: str) -> str:
         ) from None
     if not text.strip():
         raise ValueError(f"{name} is empty")
-    return text
+    # A comment ends at LF. With CR alone as line end, it would hide the rest of the file.
+    return text if "\n" in text else text.replace("\r", "\n")
 
 
 def schema_text(schema: Any) -> Any:
