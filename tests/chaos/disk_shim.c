@@ -1,6 +1,7 @@
 /* Put before libc by LD_PRELOAD: every sync of a file does what the file named by OTTLA_SHIM says, re-read each time:
  * "sleep MILLISECONDS" (a slow disk), "fail" (EIO), or anything else for a sync that changes nothing. Asynchronous
- * syncs pass libc by, so there are none: io_setup is not implemented here. */
+ * syncs pass libc by, so there are none: io_setup is not implemented here.
+ * While a file of that name with ".full" behind it exists, every pwrite fails with ENOSPC. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -10,6 +11,7 @@
 #include <string.h>
 #include <sys/syscall.h>
 #include <time.h>
+#include <unistd.h>
 
 static int ask(void) {
     const char *path = getenv("OTTLA_SHIM");
@@ -34,6 +36,16 @@ int fsync(int fd) {
 
 int fdatasync(int fd) {
     return ask() ? -1 : ((int (*)(int))dlsym(RTLD_NEXT, "fdatasync"))(fd);
+}
+
+ssize_t pwrite64(int fd, const void *data, size_t size, off64_t position) {
+    const char *path = getenv("OTTLA_SHIM");
+    char mark[4096];
+    if (path && snprintf(mark, sizeof mark, "%s.full", path) > 0 && !access(mark, F_OK)) {
+        errno = ENOSPC;
+        return -1;
+    }
+    return ((ssize_t (*)(int, const void *, size_t, off64_t))dlsym(RTLD_NEXT, "pwrite64"))(fd, data, size, position);
 }
 
 long syscall(long number, ...) {

@@ -24,6 +24,8 @@ from harness.proxy import Weather
 QUIET_SHARE = 0.25
 DOWN_SECONDS = (0.0, 1.0)
 DISK_MILLISECONDS = (50, 800)
+FAILURE_SECONDS = 1.0
+"""The time in which a node logs that a write has failed."""
 # Produce and the requests that add partitions and groups to a transaction: a late attempt must be harmless for all
 # clients. A late end of a transaction or a late commit is not: clients before transaction version 2 have no protection
 # against it (see README).
@@ -97,6 +99,23 @@ def _fast_disk(target: Target) -> None:
     target.shim_order.write_text("")
 
 
+def _fill_disk(target: Target, _: random.Random) -> str:
+    """Make all writes fail. The mark has the present length of the node's log."""
+    Path(f"{target.shim_order}.full").write_text(str(len(target.node.log_text())))
+    return ""
+
+
+def _free_disk(target: Target) -> None:
+    """Make room, and start the node again if it has failed, as it does when it cannot write the metadata."""
+    mark = Path(f"{target.shim_order}.full")
+    logged = int(mark.read_text())
+    mark.unlink()
+    time.sleep(FAILURE_SECONDS)
+    if "node failed" in target.node.log_text()[logged:]:
+        target.node.kill()
+        _start(target)
+
+
 def _weather(
     make: Callable[[random.Random], Weather], *, between_brokers: bool = False
 ) -> Callable[[Target, random.Random], str]:
@@ -147,6 +166,7 @@ FAULTS = {
         Fault(name="power", area="node", begin=_power, end=_start, seconds=DOWN_SECONDS),
         Fault(name="client", area="client", begin=_kill_client, end=lambda _: None, seconds=DOWN_SECONDS),
         Fault(name="disk", area="disk", begin=_slow_disk, end=_fast_disk),
+        Fault(name="full-disk", area="node", begin=_fill_disk, end=_free_disk),
         Fault(name="blackhole", area="network", begin=_weather(lambda _: Weather(blackhole=True)), end=_clear),
         Fault(name="half-open", area="network", begin=_weather(lambda _: Weather(swallow_answers=True)), end=_clear),
         Fault(

@@ -144,7 +144,7 @@ def _cluster(plan: Plan, faults: Sequence[Fault], directory: Path) -> Iterator[d
     with run_brokers(
         plan.cluster, directory, count=plan.brokers, seed=plan.seed, config=plan.config, **options
     ) as targets:
-        shim = build_shim(directory) if any(fault.name == "disk" for fault in faults) else None
+        shim = build_shim(directory) if any(fault.name in ("disk", "full-disk") for fault in faults) else None
         for target in targets.values():
             if shim is not None:
                 control_disk(target, shim)

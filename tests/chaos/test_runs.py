@@ -83,6 +83,15 @@ def test_three_brokers_keep_their_promises(cluster_kind, request, seed, tmp_path
 
 
 @pytest.mark.usefixtures("librdkafka")
+def test_three_brokers_survive_a_full_disk_each(seed, tmp_path):
+    require("full-disk")
+    plan = Plan(workloads=("log",), faults=("full-disk",), rounds=3, seconds=0, seed=seed, brokers=3, interval=0.5)
+    verdict = carry_out(plan, tmp_path).verdict
+    assert verdict.faults["full-disk"] >= 3
+    assert verdict.acknowledged > 0
+
+
+@pytest.mark.usefixtures("librdkafka")
 def test_acknowledged_records_survive_kill_9(cluster_kind, request, seed, tmp_path):
     """Send 500 records per second on average to four partitions, with exact retries and open transactions."""
     rounds = request.config.getoption("--chaos-rounds")
@@ -112,7 +121,7 @@ def test_the_same_seed_breaks_the_same_things_in_the_same_order(tmp_path):
         marks = Marks()
         target = Target(node=Nothing(), proxy=Nothing(), shim_order=tmp_path / "order")
         target.node.env = {}
-        faults = [fault for fault in FAULTS.values() if fault.name != "power"]
+        faults = [fault for fault in FAULTS.values() if fault.name not in ("power", "full-disk")]
         nemesis = Nemesis([target], faults, marks, seed=seed, interval=1)
         nemesis.enough.set()
         for _ in range(100):
