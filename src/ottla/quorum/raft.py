@@ -5,8 +5,8 @@ of voters has all records below the high watermark on disk; committed records ne
 (randomised by the injected ``Random``); ``next_deadline`` returns the next one. A single voter elects itself in
 ``start`` by the same steps as any other voter, and commits alone after its flush.
 
-This module has elections, and the part of the leader that serves the log. ``following`` has the part of the follower,
-``voter_changes`` that of the leader when voters are added and removed.
+This module has elections. ``leading`` has the part of the leader that serves the log, ``following`` that of the
+follower, ``voter_changes`` that of the leader when voters are added and removed.
 """
 
 from collections.abc import Callable, Mapping
@@ -16,11 +16,9 @@ from typing import Any, ClassVar, assert_never
 from msgspec import Struct
 
 from ottla.model import Uuid
-from ottla.quorum import following, voter_changes
+from ottla.quorum import following, leading, voter_changes
 from ottla.quorum.effects import (
     AnswerEpochChange,
-    AnswerFetch,
-    AnswerFetchSnapshot,
     AnswerVote,
     Effects,
     LeaderChange,
@@ -31,7 +29,6 @@ from ottla.quorum.effects import (
     SendBeginQuorumEpoch,
     SendEndQuorumEpoch,
     SendVote,
-    SnapshotId,
 )
 from ottla.quorum.events import (
     AddVoterRequested,
@@ -58,12 +55,11 @@ from ottla.quorum.events import (
 )
 from ottla.quorum.ledger import LogLedger
 from ottla.quorum.pending import PendingEffects
-from ottla.quorum.progress import ReplicaProgress, majority_offset
+from ottla.quorum.progress import ReplicaProgress
 from ottla.quorum.roles import (
     Candidate,
     Follower,
     Leader,
-    ParkedFetch,
     Prospective,
     Resigned,
     Role,
@@ -195,7 +191,7 @@ class Raft:
     def _on_tick(self, _event: Tick, now_ms: int) -> None:
         match self.role:
             case Leader() as leader:
-                self._answer_parked(leader, now_ms)
+                leading.answer_parked(self, leader, now_ms)
                 voter_changes.expire(self, leader, now_ms)
                 self._keep_leading(leader, now_ms)
             case Follower() as follower:
@@ -317,7 +313,7 @@ class Raft:
         self.fetch_in_flight_until = None
         self._note_role()
         for fetch in parked:
-            self._refuse_fetch(fetch.token, Refusal.NOT_LEADER)
+            leading.refuse_fetch(self, fetch.token, Refusal.NOT_LEADER)
         voter_changes.abandon(self, change)
 
     def _on_resign_request(self, _event: ResignRequested, now_ms: int) -> None:
@@ -330,7 +326,7 @@ class Raft:
         by_progress = sorted((v for v in self.voters.ids if v != me), key=lambda v: -leader.voters[v].end_offset)
         preferred = tuple(by_progress)
         for fetch in leader.parked:
-            self._refuse_fetch(fetch.token, Refusal.NOT_LEADER)
+            leading.refuse_fetch(self, fetch.token, Refusal.NOT_LEADER)
         voter_changes.abandon(self, leader.change)
         deadline = self._election_deadline(now_ms)
         if self.is_electable:
@@ -502,126 +498,15 @@ class Raft:
         if not self.learn(event.epoch, event.leader_id, now_ms) and isinstance(self.role, Leader):
             self.role.acknowledged.add(event.sender)
 
-    # --- leading ------------------------------------------------------------------------------------------------
-
-    def _on_proposed(self, event: Proposed, _now_ms: int) -> None:
-        if not isinstance(self.role, Leader):
-            return
-        for record_count, payload in event.batches:
-            self.append(record_count, payload, epoch=self.epoch)
-        self.serve_news()
+    # --- the log -------------------------------------------------------------------------------------------------
 
     def serve_news(self) -> None:
         """Answer the fetches that wait for new records."""
-        if isinstance(self.role, Leader):
-            self._serve_parked(self.role, lambda fetch: fetch.fetch_offset < self.ledger.end_offset)
-
-    def _on_fetch_request(self, event: FetchRequested, now_ms: int) -> None:
-        refusal, leader = self._refusal_of(event.epoch), self.role
-        if refusal is not None or not isinstance(leader, Leader):
-            self._refuse_fetch(event.token, refusal or Refusal.NOT_LEADER)
-            return
-        snapshot = self.ledger.snapshot_for(epoch=event.last_fetched_epoch, offset=event.fetch_offset)
-        if snapshot is not None:
-            leader.progress_of(event.replica_id, event.directory_id, self.voters).last_fetch_ms = now_ms
-            self._answer_fetch(event.token, event.fetch_offset, snapshot=snapshot)
-            return
-        if not self.ledger.is_prefix(epoch=event.last_fetched_epoch, offset=event.fetch_offset):
-            diverging = self.ledger.end_offset_for(event.last_fetched_epoch)
-            self._answer_fetch(event.token, event.fetch_offset, diverging=diverging)
-            return
-        self._record_fetch(leader, event, now_ms)
-        news = event.fetch_offset < self.ledger.end_offset or event.high_watermark < self.leader_high_watermark
-        if news or event.max_wait_ms <= 0:
-            self._answer_fetch(event.token, event.fetch_offset)
-        else:
-            leader.parked.append(
-                ParkedFetch(
-                    token=event.token,
-                    replica_id=event.replica_id,
-                    fetch_offset=event.fetch_offset,
-                    high_watermark=event.high_watermark,
-                    deadline=now_ms + event.max_wait_ms,
-                )
-            )
-
-    def _refusal_of(self, epoch: int) -> Refusal | None:
-        """Return the reason why this node does not answer a fetch in ``epoch``, or None if it leads that epoch."""
-        if epoch < self.epoch:
-            return Refusal.FENCED_LEADER_EPOCH
-        if epoch > self.epoch:
-            return Refusal.UNKNOWN_LEADER_EPOCH
-        return None if isinstance(self.role, Leader) else Refusal.NOT_LEADER
-
-    def _on_snapshot_request(self, event: FetchSnapshotRequested, now_ms: int) -> None:
-        refusal = self._refusal_of(event.epoch)
-        if isinstance(self.role, Leader) and refusal is None:
-            self.role.progress_of(event.replica_id, event.directory_id, self.voters).last_fetch_ms = now_ms
-        self.out.send.append(
-            AnswerFetchSnapshot(token=event.token, epoch=self.epoch, leader_id=self.leader_id, refusal=refusal)
-        )
-
-    def _on_flushed(self, event: LogFlushed, now_ms: int) -> None:
-        self.ledger.record_flush(event.end_offset)
-        self._advance_high_watermark(now_ms)
-
-    def _record_fetch(self, leader: Leader, event: FetchRequested, now_ms: int) -> None:
-        if event.replica_id == self.settings.node_id:
-            return
-        progress = leader.progress_of(event.replica_id, event.directory_id, self.voters)
-        progress.record_fetch(fetch_offset=event.fetch_offset, leader_end_offset=self.ledger.end_offset, now_ms=now_ms)
-        self._advance_high_watermark(now_ms)
-
-    def _advance_high_watermark(self, now_ms: int) -> None:
-        leader = self.role
-        if not isinstance(leader, Leader):
-            return
-        if self.is_voter:
-            leader.voters[self.settings.node_id].end_offset = self.ledger.flushed_offset
-        candidate = majority_offset(progress.end_offset for progress in leader.voters.values())
-        # Records of earlier epochs are committed only together with one of this epoch (Raft, section 5.4.2).
-        if candidate <= leader.epoch_start_offset or candidate <= self.high_watermark:
-            return
-        self.raise_high_watermark(candidate)
-        self._serve_parked(leader, lambda fetch: fetch.high_watermark < self.high_watermark)
-        voter_changes.commit(self, leader, now_ms)
+        leading.serve_news(self)
 
     def raise_high_watermark(self, offset: int) -> None:
         self.high_watermark = offset
         self.out.commit_through = offset
-
-    def _serve_parked(self, leader: Leader, ready: Callable[[ParkedFetch], bool]) -> None:
-        served = [fetch for fetch in leader.parked if ready(fetch)]
-        leader.parked = [fetch for fetch in leader.parked if not ready(fetch)]
-        for fetch in served:
-            self._answer_fetch(fetch.token, fetch.fetch_offset)
-
-    def _answer_parked(self, leader: Leader, now_ms: int) -> None:
-        self._serve_parked(leader, lambda fetch: now_ms >= fetch.deadline)
-
-    def _answer_fetch(
-        self,
-        token: int,
-        from_offset: int,
-        *,
-        diverging: tuple[int, int] | None = None,
-        snapshot: SnapshotId | None = None,
-    ) -> None:
-        self.out.send.append(
-            AnswerFetch(
-                token=token,
-                epoch=self.epoch,
-                leader_id=self.leader_id,
-                from_offset=from_offset,
-                upper=from_offset if diverging or snapshot else self.ledger.end_offset,
-                high_watermark=self.leader_high_watermark,
-                diverging=diverging,
-                snapshot=snapshot,
-            )
-        )
-
-    def _refuse_fetch(self, token: int, refusal: Refusal) -> None:
-        self.out.send.append(AnswerFetch(token=token, epoch=self.epoch, leader_id=self.leader_id, refusal=refusal))
 
     def append(self, record_count: int, payload: object, *, epoch: int, quorum: QuorumRecords | None = None) -> None:
         """Append one batch. ``quorum`` has the records in it that change the voters, which count at once."""
@@ -689,9 +574,9 @@ class Raft:
         BeginQuorumEpochRequested: _on_begin_epoch,
         EndQuorumEpochRequested: _on_end_epoch,
         EpochChangeAnswered: _on_epoch_change_answer,
-        FetchRequested: _on_fetch_request,
+        FetchRequested: leading.on_fetch_request,
         FetchAnswered: following.on_fetch_answer,
-        FetchSnapshotRequested: _on_snapshot_request,
+        FetchSnapshotRequested: leading.on_snapshot_request,
         FetchSnapshotAnswered: following.on_snapshot_answer,
         FetchFailed: following.on_fetch_failed,
         VoterUpdated: following.on_voter_updated,
@@ -700,7 +585,7 @@ class Raft:
         RemoveVoterRequested: voter_changes.on_remove_request,
         UpdateVoterRequested: voter_changes.on_update_request,
         UpgradeRequested: voter_changes.on_upgrade_request,
-        Proposed: _on_proposed,
-        LogFlushed: _on_flushed,
+        Proposed: leading.on_proposed,
+        LogFlushed: leading.on_flushed,
         ResignRequested: _on_resign_request,
     }
