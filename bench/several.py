@@ -96,7 +96,7 @@ class Clusters:
         """Return the cluster of a kind. Stop the others: three nodes that do nothing still need some of two cores."""
         for other in [other for other in self._running if other != kind]:
             self._running[other].stop()
-            del self._running[other]
+            shutil.rmtree(self._running.pop(other).directory)
         if kind not in self._running:
             directory = self.bench.scratch / f"{kind}-{next(_topics)}"
             self._running[kind] = brokers = Brokers(directory, kind)
