@@ -23,12 +23,13 @@ from ottla.broker.metadata_loader import MetadataLoader
 from ottla.broker.metadata_log import MetadataBatch, MetadataLog
 from ottla.broker.metadata_snapshots import SnapshotContent
 from ottla.metadata.controller import Controller, ControllerSettings
+from ottla.metadata.controller.sessions import LastContact
 from ottla.metadata.image import Provenance
 from ottla.metadata.snapshot import to_records
 from ottla.model import Decision
 from ottla.net.deferred import Deferred
 from ottla.quorum.effects import Answer, Effects, Persist, Request, RoleChange, SnapshotId
-from ottla.quorum.events import Event, LogFlushed, Proposed, ResignRequested, Tick
+from ottla.quorum.events import Event, FetchAnswered, LogFlushed, Proposed, ResignRequested, Tick
 from ottla.quorum.ledger import LogLedger
 from ottla.quorum.raft import Raft, RaftSettings
 from ottla.quorum.roles import Follower
@@ -121,6 +122,7 @@ class RaftDriver:
         self._appended: deque[MetadataBatch] = deque()
         """Batches that this node has written itself and not applied yet. It reads all others from the log."""
         self._epoch_start = 0
+        self._leader_contact: LastContact | None = None
         self._wake = asyncio.Event()
         self._caught_up: asyncio.Future[None] | None = None
         self._closed = False
@@ -203,6 +205,8 @@ class RaftDriver:
 
     def deliver(self, event: Event) -> None:
         """Handle an answer of another voter."""
+        if isinstance(event, FetchAnswered) and not event.refused:
+            self._leader_contact = LastContact(node_id=event.sender, at_ms=self._clock.now_ms())
         self._events.append(event)
         self._wake.set()
 
@@ -439,7 +443,8 @@ class RaftDriver:
         controller.state.skip_to(self.raft.ledger.end_offset)
         self.controller = controller
         proposals: list[tuple[Any, ...]] = []
-        decision = controller.activate(now_ms)
+        decision = controller.activate(now_ms, self._leader_contact)
+        self._leader_contact = None
         if decision.records:
             self._apply(controller, decision, proposals, now_ms)
         log.info("controller active", epoch=self.raft.epoch, offset=self.raft.ledger.end_offset)

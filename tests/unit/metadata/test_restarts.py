@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from ottla.metadata.controller.sessions import LastContact
 from ottla.metadata.controller.topics import CreateTopics, NewTopic
 from ottla.model import Uuid
 
@@ -76,3 +77,17 @@ def test_the_last_leader_does_not_return_with_a_new_disk(cluster: Any) -> None:
     cluster.register(2, run=1, log_dirs=(Uuid(b"the next disk id"),))
     cluster.beat(2)
     assert cluster.image.partition("t", 0).leader == 4
+
+
+@pytest.mark.parametrize(("silent_ms", "remaining_ms"), [(0, 9000), (3000, 6000), (60_000, 4500)])
+def test_the_session_of_the_former_leader_counts_from_its_last_answer(
+    cluster: Any, silent_ms: int, remaining_ms: int
+) -> None:
+    contact = LastContact(node_id=2, at_ms=cluster.now_ms - silent_ms)
+    cluster.take(cluster.controller.activate(cluster.now_ms, contact))
+    cluster.advance(remaining_ms - 1)
+    assert cluster.image.partition("t", 0).isr == BROKERS
+    cluster.beat(3)
+    cluster.beat(4)
+    cluster.advance(1)
+    assert cluster.image.partition("t", 0).isr == (3, 4)

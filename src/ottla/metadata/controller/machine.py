@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from ottla.metadata.controller import brokers, configs, directories, features, isr, partitions, producer_ids, topics
 from ottla.metadata.controller.activation import decide_activation
+from ottla.metadata.controller.sessions import LastContact
 from ottla.metadata.controller.state import ControllerSettings, ControllerState, MetadataDecision
 from ottla.metadata.image import ClusterImage, ConfigResource, ControllerRegistration
 from ottla.metadata.record import MetadataRecord
@@ -39,11 +40,12 @@ class Controller:
 
     # --- the driver's side ------------------------------------------------------------------------------------------
 
-    def activate(self, now_ms: int) -> MetadataDecision:
+    def activate(self, now_ms: int, former_leader: LastContact | None = None) -> MetadataDecision:
         """Take the first decision of a new leader. Every broker that is unfenced or in an ISR gets a new session.
 
         The broker of this node is the exception. Only this process can hold the node's directories, so the incarnation
-        that the log contains has ended.
+        that the log contains has ended. The session of the former leader's broker counts from the last contact with
+        that node, so the election does not add to the time for which its partitions have no leader.
         """
         state = self.state
         state.last_append_ms = now_ms
@@ -53,6 +55,8 @@ class Controller:
         for broker in state.image.brokers.values():
             if (not broker.fenced or broker.broker_id in in_sync) and broker.broker_id != state.settings.node_id:
                 state.sessions.touch(broker.broker_id, broker.epoch, now_ms)
+        if former_leader is not None:
+            state.sessions.backdate(former_leader)
         return decide_activation(state, in_transaction=self._transaction.is_open)
 
     def apply(self, record: MetadataRecord, offset: int) -> None:

@@ -11,6 +11,13 @@ class BrokerSession(Struct, kw_only=True):
     """During a controlled shutdown: the metadata offset that all other brokers must reach before this one may stop."""
 
 
+class LastContact(Struct, frozen=True, kw_only=True):
+    """The time of the last answer of a node."""
+
+    node_id: int
+    at_ms: int
+
+
 class BrokerSessions:
     """The sessions of all brokers that sent a heartbeat, or were unfenced when this controller started.
 
@@ -30,6 +37,12 @@ class BrokerSessions:
         session.last_contact_ms = now_ms
         session.metadata_offset = max(session.metadata_offset, metadata_offset)
         return session
+
+    def backdate(self, contact: LastContact) -> None:
+        """Count a new session from an earlier contact. Half of it remains, for a broker to find this controller."""
+        session = self._sessions.get(contact.node_id)
+        if session is not None:
+            session.last_contact_ms = max(contact.at_ms, session.last_contact_ms - self._timeout_ms // 2)
 
     def forget(self, broker_id: int) -> None:
         self._sessions.pop(broker_id, None)
