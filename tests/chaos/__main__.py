@@ -80,7 +80,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seed", type=int, help="repeat a run; without it one is drawn and printed")
     parser.add_argument("--faults", default="kill", help="comma-separated (default kill)")
     parser.add_argument("--workload", default="log", help="comma-separated (default log)")
-    parser.add_argument("--cluster", choices=("ottla", "apache"), default="ottla")
+    parser.add_argument("--cluster", choices=("ottla", "apache", "mixed"), default="ottla")
     parser.add_argument("--brokers", type=int, default=1, help="how many; topics have up to three replicas (default 1)")
     parser.add_argument("--rate", type=float, default=100.0, help="operations a second (default 100)")
     parser.add_argument("--records", type=int, default=10_000, help="how much a copy workload copies (default 10000)")

@@ -27,6 +27,7 @@ from ottla.wire.messages.metadata_request import MetadataRequest, MetadataReques
 
 Node = OttlaNode | ApacheNode
 
+CLUSTER_ID = "Y2hhb3MtY2x1c3Rlci0wMQ"
 LOOK_UP_SECONDS = 1.0
 LEADER_NOT_AVAILABLE = 5
 # Fewer logs make the starts faster, which take most of the time of a run.
@@ -142,6 +143,8 @@ def run_brokers(
     kind: str, directory: Path, *, count: int, seed: int, config: Mapping[str, str], **options: Any
 ) -> Iterator[dict[int, Target]]:
     """Return the brokers, not started, by their ids. At the end they are killed."""
+    if kind == "mixed" and count == 1:
+        raise ValueError("a mixed cluster needs several brokers: add --brokers 3")
     with ExitStack() as stack:
         make = _make_one if count == 1 else _make_several
         targets = make(kind, directory, stack, count=count, seed=seed, config={**FEW_LOGS, **config}, **options)
@@ -181,11 +184,12 @@ def _make_several(
             "controller.listener.names": "CONTROLLER",
             "inter.broker.listener.name": "PEERS",
         }
-        node = make_node(kind, directory / "data" / f"node-{number}", port=client, config=settings, **options)
-        if isinstance(node, ApacheNode) and targets:
-            first = targets[1].node
-            assert isinstance(first, ApacheNode)
-            node.cluster_id = first.cluster_id
+        own_kind = ("ottla", "apache")[(number + seed) % 2] if kind == "mixed" else kind
+        node = make_node(own_kind, directory / "data" / f"node-{number}", port=client, config=settings, **options)
+        if isinstance(node, ApacheNode):
+            node.cluster_id = CLUSTER_ID
+        elif kind == "mixed":
+            node.config["ottla.cluster.id"] = CLUSTER_ID
         targets[number] = Target(node=node, proxy=behind[0], peers=behind[1:], name=f"broker {number}")
     (directory / "data").mkdir(parents=True, exist_ok=True)
     return targets
