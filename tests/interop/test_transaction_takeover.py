@@ -15,7 +15,9 @@ from harness.raw_transactions import (
 )
 from harness.twins import Twin
 
-TOPIC, GROUP = "handed", "handed"
+TOPIC, GROUP = "handed", "orders"
+IDS = ("idle", "still-open", "decided-writer")
+"""The group and two of these have a negative hash."""
 CONFIG = {"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
 
 
@@ -41,7 +43,7 @@ def hand_over(tmp_path, kinds, hard):
         with first.connect() as link:
             link.create_topic(TOPIC, 1)
         wait_for_coordinators(first)
-        idle, open_, decided = (TransactionalProducer(first, name, TOPIC, GROUP) for name in ("idle", "open", "done"))
+        idle, open_, decided = (TransactionalProducer(first, name, TOPIC, GROUP) for name in IDS)
         links += [one.link for one in (idle, open_, decided)]
         for producer in (idle, open_, decided):
             producer.init()

@@ -46,6 +46,7 @@ from ottla.broker.topic_creation import TopicCreator
 from ottla.broker.transaction_coordinator import TransactionCoordinator
 from ottla.broker.transaction_markers import LocalMarkers, MarkerSender, remote_markers
 from ottla.broker.transaction_verification import TransactionVerification, other_coordinators
+from ottla.broker.upgrade import upgrade_directories
 from ottla.config.broker import BrokerConfig
 from ottla.config.cleaner import CleanerConfig
 from ottla.config.log import LogConfig
@@ -271,6 +272,9 @@ class Node:
         store.recovery_threads = self._dynamic.current.storage.recovery_threads
         store.topic_id_of = lambda name: topic.topic_id if (topic := loader.image.topics.get(name)) else None
         store.load(self._log_config_of(loader), now_ms=now_ms)
+        upgrade_directories(
+            store, loader.image, self._log_config_of(loader), node_id=self.config.node_id, now_ms=now_ms
+        )
         loader.add_listener(self.partitions.on_image)
         self.partitions.set_strays_aside()
         loader.add_listener(self._copy_partitions)

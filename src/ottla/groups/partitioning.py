@@ -11,5 +11,11 @@ def string_hash(text: str) -> int:
 
 
 def partition_for(key: str, partitions: int) -> int:
-    """Return the coordinator partition of a group id or a transactional id. The sign bit is masked, not negated."""
+    """Return the coordinator partition of a group id or a transactional id. Kafka's ``Utils.abs`` negates a negative
+    hash, and takes 0 for the lowest one."""
+    return (abs(string_hash(key)) & 0x7FFFFFFF) % partitions
+
+
+def partition_in_format_1(key: str, partitions: int) -> int:
+    """Return the partition in a directory of format 1, which masked the sign bit instead."""
     return (string_hash(key) & 0x7FFFFFFF) % partitions

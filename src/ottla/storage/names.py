@@ -33,6 +33,7 @@ CLEANER_CHECKPOINT: Final = "cleaner-offset-checkpoint"
 META_PROPERTIES: Final = "meta.properties"
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
 RUNNING: Final = ".ottla_running"
+FORMAT_2: Final = ".ottla_format_2"
 LOCK: Final = ".lock"
 CLUSTER_METADATA: Final = TopicPartition("__cluster_metadata", 0)
 

@@ -21,7 +21,8 @@ def test_the_hash_is_that_of_a_java_string(text, expected):
     assert string_hash(text) == expected
 
 
-def test_the_sign_bit_is_masked():
+def test_a_negative_hash_is_negated():
+    assert (string_hash("my-group"), partition_for("my-group", 50)) == (-1906497762, 12)
     assert partition_for("polygenelubricants", 50) == 0
     assert partition_for("", 50) == 0
     assert partition_for("hello", 50) == 99162322 % 50
