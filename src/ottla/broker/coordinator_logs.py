@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ottla.broker.machine_driver import NO_PRODUCER, BatchProducer
+from ottla.broker.machine_driver import NO_PRODUCER, BatchProducer, read_region
 from ottla.records.batch import BatchHeader, Codec, iter_headers, stamp
 from ottla.records.control import read_end_transaction
 from ottla.records.reader import read_records
@@ -83,10 +83,7 @@ class CoordinatorLog:
     def _batches(self) -> Iterator[tuple[BatchHeader, memoryview]]:
         offset, end = self.log.log_start_offset, self.log.log_end_offset
         while (region := self.log.read(offset, READ_BYTES, upper=end, at_least_one=True)) is not None:
-            try:
-                data = memoryview(region.pread())
-            finally:
-                region.release()
+            data = memoryview(read_region(region))
             for position, header in iter_headers(data, partial_tail=True):
                 yield header, data[position : position + header.size]
                 offset = header.next_offset

@@ -282,7 +282,7 @@ class MachineDriver(Generic[MachineT, RecordT]):
             region = self.partition.read(offset, self._load_bytes, isolation=Isolation.LOG_END, at_least_one=True)
             if region is None:
                 break
-            data = await asyncio.get_running_loop().run_in_executor(None, _read_region, region)
+            data = await asyncio.get_running_loop().run_in_executor(None, read_region, region)
             if self.state is DriverState.LOADING:
                 # Otherwise the log may have been truncated while it was read.
                 offset = await self._replay(data, offset)
@@ -530,7 +530,8 @@ def _is_committed(error: KafkaError | None) -> bool:
     return error is None or error.code is ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND
 
 
-def _read_region(region: FileRegion) -> bytes:
+def read_region(region: FileRegion) -> bytes:
+    """Return the bytes of a region, and release it. Blocking."""
     try:
         return region.pread()
     finally:
