@@ -6,13 +6,13 @@ standard input ends then.
 
 import asyncio
 import subprocess
-import sys
 from collections.abc import AsyncGenerator
 from contextlib import suppress
 from typing import Final
 
 import msgspec
 
+from ottla.runtime.children import module_command
 from ottla.runtime.telemetry import get_logger
 from ottla.storage.cleaning_orders import GO, STOP, Cleaned, CleaningOrder, Failed, Finished, Reply
 
@@ -60,7 +60,7 @@ class CleanerWorker:
         loop = asyncio.get_running_loop()
         # Starting the process takes one or two milliseconds. A thread for that would continue after a cancelled caller.
         process = self._process = subprocess.Popen(  # noqa: ASYNC220
-            [sys.executable, "-m", "ottla.storage.cleaner_process"],
+            module_command("ottla.storage.cleaner_process"),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             bufsize=0,

@@ -24,6 +24,7 @@ from msgspec import Struct
 
 from ottla.cli.node_directories import node_directory, prepare_directories, stored_cluster_id
 from ottla.cli.output import say
+from ottla.runtime.children import module_command
 from ottla.services.launcher import ServicesProcess, restart_seconds
 
 LOCAL: Final = "127.0.0.1"
@@ -176,7 +177,7 @@ class NodeProcess:
 
 def node_command(plan: NodePlan, shared: Sequence[str]) -> list[str]:
     """Return the command line of one node. ``shared``: the options that all nodes get from this command."""
-    command = [sys.executable, "-m", "ottla", "start", *shared, "--ends-with-stdin"]
+    command = module_command("ottla", "start", *shared, "--ends-with-stdin")
     command += ["--host", plan.host, "--port", str(plan.port), "--data", str(plan.directory), "--services", "none"]
     return [*command, *(part for setting in plan.settings for part in ("-c", setting))]
 

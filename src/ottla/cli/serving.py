@@ -18,6 +18,7 @@ from msgspec import Struct
 from ottla.cli.connection import Connection
 from ottla.cli.options import HELP_NAMES, Number, connection_options
 from ottla.cli.output import say
+from ottla.runtime.children import module_command
 
 if TYPE_CHECKING:
     import socket
@@ -60,7 +61,7 @@ class Specification(Struct, frozen=True):
 def child_command(config: Mapping[str, str], descriptors: Mapping[str, int], at_once: tuple[str, ...]) -> list[str]:
     """Return the command line of the services' process."""
     specification = Specification(dict(config), dict(descriptors), at_once)
-    return [sys.executable, "-m", "ottla.cli.serving", msgspec.json.encode(specification).decode()]
+    return module_command("ottla.cli.serving", msgspec.json.encode(specification).decode())
 
 
 def open_socket(host: str, port: int) -> "socket.socket":
