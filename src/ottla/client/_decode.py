@@ -139,7 +139,7 @@ def record_maker(key: Deserialize | None, value: Deserialize | None) -> Callable
         except Exception as error:
             where: Any = {"topic": topic, "partition": partition, "offset": offset}
             fetch = getattr(error, "fetch", None)
-            if fetch is not None or getattr(error, "retriable", False):
+            if fetch is not None or getattr(error, "retriable", False) or getattr(error, "fatal", False):
                 message = f"the {part} of {topic}-{partition} at offset {offset} cannot be read yet: {error}"
                 unavailable = SchemaUnavailableError(ErrorCode.NETWORK_EXCEPTION, message, **where)
                 unavailable.fetch = fetch

@@ -21,20 +21,38 @@ TIMEOUT_SECONDS: Final = 10.0
 MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 NOT_FOUND: Final = 404
 SERVER_ERROR: Final = 500
+SCHEMA_NOT_FOUND: Final = 40403
 
 
 class RegistryClientError(Exception):
-    """The registry refused, or could not be asked."""
+    """The registry rejected a request, or is unavailable.
 
-    def __init__(self, message: str, status: int = 0, code: int = 0) -> None:
+    ``status`` is the HTTP status, 0 without a response; ``code`` is the registry's ``error_code``. An error that is
+    neither ``retriable`` nor ``fatal`` means that the schema id of a record does not exist.
+    """
+
+    def __init__(self, message: str, status: int = 0, code: int = 0, *, fatal: bool = False) -> None:
         super().__init__(message)
         self.status = status
         self.code = code
+        self._fatal = fatal
+
+    @property
+    def missing(self) -> bool:
+        """True if the registry itself says that the subject, version or schema does not exist. A plain 404 may come
+        from a gateway or a wrong path."""
+        return self.code // 100 == NOT_FOUND
 
     @property
     def retriable(self) -> bool:
-        """True if it says nothing of the schema: the registry did not answer, or not to this client."""
-        return self.status != NOT_FOUND
+        """True if the same request may succeed later."""
+        transient = self.status in (0, NOT_FOUND, 408, 429) or self.status >= SERVER_ERROR
+        return transient and not self.missing and not self._fatal
+
+    @property
+    def fatal(self) -> bool:
+        """True if no retry helps and no record is at fault: wrong credentials, or an incompatible schema."""
+        return self._fatal or not (self.retriable or self.code == SCHEMA_NOT_FOUND)
 
 
 class Reference(Struct, frozen=True):

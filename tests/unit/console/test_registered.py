@@ -24,7 +24,7 @@ class Registry:
         if not self.answers:
             raise RegistryClientError("no answer")
         if number > 2:
-            raise RegistryClientError("there is none", 404)
+            raise RegistryClientError("there is none", 404, 40403)
         return RegisteredSchema(number, *(("AVRO", DAY), ("JSON", "{}"))[number - 1])
 
 

@@ -209,7 +209,7 @@ def test_records_are_not_left_out_while_the_registry_does_not_answer(place: str)
 
 def test_a_schema_that_the_registry_does_not_have_is_a_fault_of_the_record() -> None:
     def ask(_: bytes) -> Any:
-        raise RegistryClientError("there is no schema with id 7", 404)
+        raise RegistryClientError("there is no schema with id 7", 404, 40403)
 
     app = App("shop", "127.0.0.1:1")
     app.stream("orders", value=Serde("order", bytes, ask)).to("out")

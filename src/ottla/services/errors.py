@@ -1,0 +1,156 @@
+"""The one place that classifies exceptions, for streams, SQL, Connect and the tools, and their shared backoff.
+
+Invariant: only ``ErrorClass.BAD_RECORD`` may be skipped or dead-lettered. An outage, a missing ACL or a damaged store
+fails every record alike, so skipping would lose them all.
+
+An exception is classified by the outermost recognized exception of its ``__cause__`` chain, so wrapping it with
+``raise ... from`` does not change its class. ``__context__`` is not followed: it may be unrelated.
+"""
+
+import asyncio
+import errno
+import socket
+from collections.abc import Iterator
+from enum import IntEnum
+from random import uniform
+from typing import Final
+
+from ottla.client import (
+    AuthenticationError,
+    AuthorizationError,
+    DeserializationError,
+    ErrorCode,
+    FencedError,
+    InvalidRecordError,
+    KafkaError,
+    RecordTooLargeError,
+    SchemaUnavailableError,
+)
+from ottla.formats.registry_client import RegistryClientError
+from ottla.runtime.futures import wait_for
+
+_RETRIABLE_CODES: Final = frozenset({ErrorCode.REBALANCE_IN_PROGRESS, ErrorCode.UNKNOWN_SERVER_ERROR})
+"""Not retriable in the protocol's table, but Java's client retries them."""
+_NETWORK_ERRNOS: Final = frozenset({errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENETUNREACH})
+_SYSTEM_ERRNOS: Final = frozenset(
+    {errno.EACCES, errno.EDQUOT, errno.EIO, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOSPC, errno.EROFS}
+)
+_JITTER: Final = 0.2
+
+
+class ErrorClass(IntEnum):
+    """What to do about an exception, in ascending order of severity."""
+
+    BAD_RECORD = 1
+    """The record itself is bad and will fail again. The user's error policy decides: stop, skip or dead-letter."""
+    RETRIABLE = 2
+    """The same work may succeed later: back off, then resume from the last commit."""
+    FATAL = 3
+    """Nothing changes until an operator acts: stop, and report the cause."""
+
+
+class FatalError(Exception):
+    """Base class of errors that are never a record's fault and that no retry fixes, such as a damaged state store."""
+
+
+def classify(error: BaseException, default: ErrorClass = ErrorClass.FATAL) -> ErrorClass:
+    """Return the class of an exception, or ``default`` if nothing in its cause chain is recognized.
+
+    An exception group has the most severe class of its members.
+    """
+    for cause in causes(error):
+        if isinstance(cause, BaseExceptionGroup):
+            return max(classify(member, default) for member in cause.exceptions)
+        if (error_class := _class_of(cause)) is not None:
+            return error_class
+    return default
+
+
+def is_bad_record(error: BaseException) -> bool:
+    """Return True if an exception that was raised while one record was converted or processed is that record's fault.
+
+    Unrecognized exceptions are: parsers and users' functions raise anything.
+    """
+    return classify(error, ErrorClass.BAD_RECORD) is ErrorClass.BAD_RECORD
+
+
+def is_retriable(error: BaseException) -> bool:
+    """Return True if the work that raised an exception may succeed when it resumes from its last commit."""
+    return classify(error) is ErrorClass.RETRIABLE
+
+
+def causes(error: BaseException) -> Iterator[BaseException]:
+    """Yield an exception and its causes, outermost first. An exception group continues with its first member."""
+    seen: set[int] = set()
+    cause: BaseException | None = error
+    while cause is not None and id(cause) not in seen:
+        seen.add(id(cause))
+        yield cause
+        cause = cause.exceptions[0] if isinstance(cause, BaseExceptionGroup) else cause.__cause__
+
+
+class Backoff:
+    """Exponential backoff: the delay doubles from ``initial_seconds`` to ``max_seconds``, less up to 20 % of jitter."""
+
+    def __init__(self, initial_seconds: float = 1.0, max_seconds: float = 30.0) -> None:
+        self._initial_seconds = initial_seconds
+        self._max_seconds = max_seconds
+        self._seconds = initial_seconds
+
+    def next_seconds(self) -> float:
+        """Return the delay before the next attempt."""
+        seconds = min(self._seconds, self._max_seconds)
+        self._seconds = 2 * seconds
+        return seconds * uniform(1 - _JITTER, 1)
+
+    def reset(self) -> None:
+        """Start from the initial delay again, after a success."""
+        self._seconds = self._initial_seconds
+
+    async def wait(self, stopping: asyncio.Event) -> None:
+        """Wait for the next delay, or until ``stopping`` is set."""
+        await wait_for(stopping, self.next_seconds())
+
+
+def _class_of(error: BaseException) -> ErrorClass | None:
+    """Return the class of one exception without regard to its cause, or None if it is not recognized."""
+    if isinstance(error, FatalError | MemoryError | ImportError):
+        return ErrorClass.FATAL
+    if isinstance(error, RegistryClientError):
+        if error.fatal:
+            return ErrorClass.FATAL
+        return ErrorClass.RETRIABLE if error.retriable else ErrorClass.BAD_RECORD
+    if isinstance(error, KafkaError):
+        return _class_of_kafka_error(error)
+    if isinstance(error, OSError):
+        return _class_of_os_error(error)
+    # A user's own exception can ask for a retry with the attribute that Kafka's errors have.
+    return ErrorClass.RETRIABLE if getattr(error, "retriable", False) is True else None
+
+
+def _class_of_kafka_error(error: KafkaError) -> ErrorClass:
+    # The consumer wraps whatever a deserializer raises in one of these two.
+    if isinstance(error, DeserializationError | SchemaUnavailableError):
+        default = ErrorClass.RETRIABLE if error.retriable else ErrorClass.BAD_RECORD
+        return default if error.__cause__ is None else classify(error.__cause__, default)
+    if isinstance(error, RecordTooLargeError | InvalidRecordError):
+        return ErrorClass.BAD_RECORD
+    # Checked before ``abortable``: the next transaction would lack the same ACL.
+    if isinstance(error, AuthenticationError | AuthorizationError) or _is_denied(error.code):
+        return ErrorClass.FATAL
+    # A producer is also fenced when its transaction times out; a new one resumes from the last commit.
+    if error.retriable or error.abortable or isinstance(error, FencedError) or error.code in _RETRIABLE_CODES:
+        return ErrorClass.RETRIABLE
+    return ErrorClass.FATAL
+
+
+def _is_denied(code: ErrorCode) -> bool:
+    """Return True for a missing ACL, and for a ``group.instance.id`` that another process has taken."""
+    return code.name.endswith("_AUTHORIZATION_FAILED") or code is ErrorCode.FENCED_INSTANCE_ID
+
+
+def _class_of_os_error(error: OSError) -> ErrorClass | None:
+    if isinstance(error, ConnectionError | TimeoutError | socket.gaierror) or error.errno in _NETWORK_ERRNOS:
+        return ErrorClass.RETRIABLE
+    # Others can depend on the record: ``gzip.BadGzipFile``, or a missing file that the record names.
+    return ErrorClass.FATAL if error.errno in _SYSTEM_ERRNOS else None
