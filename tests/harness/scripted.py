@@ -50,6 +50,8 @@ class ScriptedCluster:
         self.brokers = list(range(nodes))
         """The node ids in the answer to Metadata."""
         self.controller = 0
+        self.coordinator = 0
+        """The node that coordinates all groups."""
         self.versions: dict[ApiKey, int] = {}
         """The newest version that is served of an API, where that is not the latest."""
         self.start, self.log = 0, b""
@@ -65,6 +67,8 @@ class ScriptedCluster:
         """The time that each answer takes."""
         self.accepted = [0] * nodes
         """The number of connections that each node has accepted."""
+        self.frozen: set[int] = set()
+        """The nodes that accept connections and read requests, but answer nothing."""
         self.ports: list[int] = []
         self._servers: list[asyncio.Server] = []
         self._connections: list[set[asyncio.StreamWriter]] = []
@@ -132,8 +136,8 @@ class ScriptedCluster:
         return FetchResponse(session_id=5, responses=answers)
 
     def _find_coordinator(self, _node: int, request: Any) -> FindCoordinatorResponse:
-        """Answer that the first node coordinates all groups."""
-        found = Coordinator(key=request.coordinator_keys[0], node_id=0, host="127.0.0.1", port=self.ports[0])
+        node = self.coordinator
+        found = Coordinator(key=request.coordinator_keys[0], node_id=node, host="127.0.0.1", port=self.ports[node])
         return FindCoordinatorResponse(coordinators=[found])
 
     def _serve(self, node: int) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], Any]:
@@ -154,6 +158,8 @@ class ScriptedCluster:
         api_key = ApiKey(header.api_key)
         request = decode(API_SPECS[api_key].load_request(), frame[position:], header.api_version)
         self.requests.append((node, api_key, request, asyncio.get_running_loop().time()))
+        if node in self.frozen:
+            return
         if api_key is ApiKey.API_VERSIONS:
             answer: Any = ApiVersionsResponse(
                 api_keys=[

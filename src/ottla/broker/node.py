@@ -278,6 +278,7 @@ class Node:
         loader.add_listener(self.partitions.on_image)
         self.partitions.set_strays_aside()
         loader.add_listener(self._copy_partitions)
+        loader.add_listener(lambda _delta, image: self._leave_fenced_brokers(image))
 
     def _copy_partitions(self, delta: ImageDelta, image: ClusterImage) -> None:
         """Copy the partitions that other brokers lead. A single broker does not even import this part."""
@@ -437,6 +438,10 @@ class Node:
         )
         self._other_brokers.append(brokers)
         return brokers
+
+    def _leave_fenced_brokers(self, image: ClusterImage) -> None:
+        for brokers in self._other_brokers:
+            brokers.on_image(image)
 
     def _verifies_transactions(self) -> bool:
         return self._dynamic.current.transactions.verify_partitions

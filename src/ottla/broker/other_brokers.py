@@ -30,6 +30,8 @@ class OtherBrokers:
         self._client_id = client_id
         self._seconds_max = seconds_max
         self._connections: NodeConnections | None = None
+        self._addresses: dict[int, tuple[str, int]] = {}
+        """The address at which each broker was last asked."""
 
     async def request(self, node_id: int, api_key: ApiKey, message: Message) -> Any:
         """Send a request to a broker and return the response. Raises ``ConnectionError``, also if the metadata has no
@@ -43,8 +45,17 @@ class OtherBrokers:
             from ottla.broker.node_connections import NodeConnections  # noqa: PLC0415
 
             self._connections = NodeConnections(self._client_id)
-        address = endpoint.host, endpoint.port
+        address = self._addresses[node_id] = endpoint.host, endpoint.port
         return await self._connections.request(address, api_key, message, seconds=self._seconds_max)
+
+    def on_image(self, image: ClusterImage) -> None:
+        """Fail the requests to brokers that were fenced or removed: a frozen broker closes no connection, and its
+        partitions have other leaders now."""
+        for node_id, address in list(self._addresses.items()):
+            broker = image.brokers.get(node_id)
+            if self._connections is not None and (broker is None or broker.fenced):
+                del self._addresses[node_id]
+                self._connections.disconnect(address)
 
     def close(self) -> None:
         """Close all connections. Requests in progress fail with ``ConnectionError``."""

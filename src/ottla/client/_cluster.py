@@ -15,7 +15,9 @@ from msgspec import Struct
 
 from ottla.client._connections import Connections
 from ottla.client._errors import ClusterUnreachable, ConfigError, error_of
-from ottla.client._metadata import BrokerAddress, Metadata, PartitionMetadata, TopicMetadata, topic_error
+from ottla.client._failure_detector import SILENCE_SECONDS, FailureDetector
+from ottla.client._hedging import first_success
+from ottla.client._metadata import Address, BrokerAddress, Metadata, PartitionMetadata, TopicMetadata, topic_error
 from ottla.client._outages import Outages, logger
 from ottla.client._retry import Tries
 from ottla.client._topic_search import TopicSearch, usable
@@ -48,6 +50,22 @@ __all__ = [
 
 DEFAULT_PORT: Final = 9092
 START_TRIES: Final = 5
+REPEATABLE: Final = frozenset(
+    {
+        ApiKey.API_VERSIONS,
+        ApiKey.DESCRIBE_ACLS,
+        ApiKey.DESCRIBE_CLIENT_QUOTAS,
+        ApiKey.DESCRIBE_CLUSTER,
+        ApiKey.DESCRIBE_CONFIGS,
+        ApiKey.DESCRIBE_QUORUM,
+        ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS,
+        ApiKey.FIND_COORDINATOR,
+        ApiKey.LIST_CONFIG_RESOURCES,
+        ApiKey.LIST_PARTITION_REASSIGNMENTS,
+        ApiKey.METADATA,
+    }
+)
+"""Requests that may be under way to several brokers at once: a second copy changes nothing."""
 
 RecoveryStrategy = Literal["rebootstrap", "none"]
 
@@ -98,6 +116,7 @@ class Cluster:
         self._connections = Connections(
             client_id, self.limits, tls=tls, sasl=sasl, node_of=self._metadata.node_of, outages=self.outages
         )
+        self._detector = FailureDetector(self._connections, self._metadata, self._apply)
         self._searches: dict[bool, TopicSearch] = {}
         """One search for topics that the cluster may create, one for others."""
         self.generation = 0
@@ -177,6 +196,7 @@ class Cluster:
 
     def close(self) -> None:
         """Close all connections, and end all pauses."""
+        self._detector.stop()
         self._connections.close()
         for search in self._searches.values():
             search.wake()
@@ -249,9 +269,7 @@ class Cluster:
                 raise ClusterUnreachable("the bootstrap addresses, too, lead to a broker that sends us back to them")
         if response.error_code != ErrorCode.NONE:
             raise error_of(response.error_code, "the cluster gives no metadata")
-        errors = self._metadata.apply(response, all_topics=wanted is None)
-        self._changed()
-        return errors
+        return self._apply(response, all_topics=wanted is None)
 
     async def topic(self, name: str, *, create: bool = False, seconds: float = 60.0) -> TopicMetadata:
         """Return a topic of which at least one partition has a leader; wait for a topic that is being created.
@@ -289,25 +307,28 @@ class Cluster:
         """Send a request to any broker: to connected brokers first, then to the other known ones, then, if ``Recovery``
         allows it, to the bootstrap addresses.
 
-        ``request`` may be a function of the request's version. Raises ``ClusterUnreachable`` with the reason for every
-        address.
+        If an address is silent, the next one is tried meanwhile: with the request if that is ``REPEATABLE``, otherwise
+        only until a connection is open. ``request`` may be a function of the request's version. Raises
+        ``ClusterUnreachable`` with the reason for every address.
         """
-        reasons: dict[tuple[str, int], str] = {}
-        broken = False
-        for address in self._candidates():
-            if address in reasons:
-                continue
-            try:
-                peer = await self._connections.get(address)
-                version = peer.version_of(api_key)
-                message = request(version) if callable(request) else request
-                return await peer.request(api_key, message, version, seconds=seconds)
-            except PeerLost as error:
-                reasons[address] = str(error)
-                broken = broken or not isinstance(error, PeerUnreachable | PeerTimeout)
-            if self.closed:
-                break
-        raise ClusterUnreachable("; ".join(reasons.values()) or "the client is closed", broken=broken)
+        failures: dict[Address, PeerLost] = {}
+
+        async def ask(address: Address) -> Any:
+            peer = await self._connections.get(address)
+            version = peer.version_of(api_key)
+            message = request(version) if callable(request) else request
+            return await peer.request(api_key, message, version, seconds=seconds)
+
+        for addresses in self._candidates():
+            while not self.closed and (untried := [address for address in addresses if address not in failures]):
+                if api_key not in REPEATABLE:
+                    peer = await first_success(untried, self._connections.get, failures, delay_seconds=SILENCE_SECONDS)
+                    untried = [] if peer is None else [peer.address]
+                response = await first_success(untried, ask, failures, delay_seconds=SILENCE_SECONDS)
+                if response is not None:
+                    return response
+        broken = any(not isinstance(error, PeerUnreachable | PeerTimeout) for error in failures.values())
+        raise ClusterUnreachable("; ".join(map(str, failures.values())) or "the client is closed", broken=broken)
 
     async def _start(self) -> None:
         """Get the first metadata. If no broker listens, this fails at once, or after ``startup_seconds``; it always
@@ -356,22 +377,26 @@ class Cluster:
             self._asking -= 1
             self._asked_in_vain = loop.time() - self._asking_since
 
+    def _apply(self, response: MetadataResponse, *, all_topics: bool = False) -> dict[str, ErrorCode]:
+        errors = self._metadata.apply(response, all_topics=all_topics)
+        self._detector.start()
+        self._changed()
+        return errors
+
     def _changed(self) -> None:
         self.generation += 1
         for listener in self.listeners:
             listener()
 
-    def _candidates(self) -> Iterator[tuple[str, int]]:
-        """Yield the addresses to try, one after the other; the caller stops at the first that answers."""
+    def _candidates(self) -> Iterator[Sequence[Address]]:
+        """Yield the known addresses, best first; then, if none of them has answered, the bootstrap addresses."""
         brokers = self._metadata.brokers
         peers = set(self._connections.peers)
         connected = self._connections.connected()
-        busy = [address for address, peer in connected.items() if peer.throttled]
-        others = [(one.host, one.port) for one in brokers.values() if (one.host, one.port) not in connected]
+        others = [address for address in self._metadata.addresses() if address not in connected]
         self.rng.shuffle(others)
-        yield from [address for address in connected if address not in busy]
-        yield from others
-        yield from busy
+        slow = self._detector.silent() | {address for address, peer in connected.items() if peer.throttled}
+        yield sorted(dict.fromkeys([*connected, *others]), key=lambda address: address in slow)
         if brokers and not self._recovery.rebootstrap:
             return
         waiting = any(peer.connected and peer.throttled for peer in peers)
@@ -379,7 +404,7 @@ class Cluster:
             # No known broker answered. Close their connections: if no bootstrap address answers either, any broker that
             # comes back can be used.
             self._connections.disconnect(peers)
-        yield from self.addresses
+        yield tuple(dict.fromkeys(self.addresses))
 
 
 def parse_bootstrap(servers: str | Sequence[str]) -> tuple[tuple[str, int], ...]:

@@ -10,7 +10,9 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from ottla.client._metadata import BrokerAddress
+from msgspec import Struct
+
+from ottla.client._metadata import Address, BrokerAddress
 from ottla.client._outages import Outages
 from ottla.client._shared_work import SharedWork
 from ottla.net.dial import Dialer
@@ -22,10 +24,17 @@ if TYPE_CHECKING:
 
     from ottla.client._security import Credentials, Sasl, Tls
 
-Address = tuple[str, int]
-
 MAIN_CONNECTION_SECONDS: Final = 1.0
 """How long a named connection waits for the main one, to learn the broker's versions from it."""
+
+
+class _Attempt(Struct):
+    """An attempt to open a connection."""
+
+    started_at: float
+    wait: asyncio.Timeout
+    abandoned: PeerLost | None = None
+    """The reason, if the attempt was ended early."""
 
 
 class Connections:
@@ -50,6 +59,7 @@ class Connections:
         self._dialer = Dialer()
         self._peers: dict[tuple[str, int, str], Peer] = {}
         self._opening: dict[tuple[str, int, str], SharedWork[Peer]] = {}
+        self._attempts: dict[tuple[str, int, str], _Attempt] = {}
         self._outages = outages
         self._waits: set[asyncio.Timeout] = set()
         """Pauses and attempts to connect, which ``close`` ends."""
@@ -62,8 +72,7 @@ class Connections:
         self.closed = True
         self.disconnect(self._peers.values())
         for wait in self._waits:
-            if not wait.expired():
-                wait.reschedule(asyncio.get_running_loop().time())
+            _expire(wait)
 
     async def pause(self, seconds: float) -> None:
         """Wait for ``seconds``, or until ``close``."""
@@ -87,6 +96,25 @@ class Connections:
             if peer in chosen:
                 del self._peers[key]
                 peer.close()
+
+    def silent(self, seconds: float, *, ignoring: str) -> set[Address]:
+        """Return the addresses that have owed a response, or the opening of a connection, for ``seconds``.
+
+        Connections with the name ``ignoring`` do not count.
+        """
+        since = asyncio.get_running_loop().time() - seconds
+        keys = [key for key, peer in self._peers.items() if peer.silent_for(seconds)]
+        keys += [key for key, attempt in self._attempts.items() if attempt.started_at <= since]
+        return {(host, port) for host, port, name in keys if name != ignoring}
+
+    def abandon(self, address: Address, reason: PeerLost) -> None:
+        """Close all connections to an address and end the attempts to open one. Their callers get ``reason``."""
+        for key in [key for key in self._peers if key[:2] == address]:
+            self._peers.pop(key).close(reason)
+        for key, attempt in self._attempts.items():
+            if key[:2] == address:
+                attempt.abandoned = reason
+                _expire(attempt.wait)
 
     def usable(self, address: Address, name: str = "") -> Peer | None:
         """Return the open connection with this name if it can take another request."""
@@ -113,12 +141,7 @@ class Connections:
 
     async def _add(self, address: Address, name: str) -> Peer:
         try:
-            async with self._until_closed():
-                peer = await self._open(address, await self._main_connection(address) if name else None)
-        except TimeoutError:
-            if not self.closed:
-                raise
-            raise PeerLost("the client is closed") from None
+            peer = await self._attempt(address, name)
         except PeerLost as error:
             if not self.closed and (broker := self._broker_at(address)) is not None:
                 self._outages.lost(broker, error)
@@ -132,6 +155,21 @@ class Connections:
         if callback is not None:
             callback()
         return peer
+
+    async def _attempt(self, address: Address, name: str) -> Peer:
+        """Open a connection, unless ``close`` or ``abandon`` comes first."""
+        try:
+            async with self._until_closed() as wait:
+                attempt = self._attempts[*address, name] = _Attempt(asyncio.get_running_loop().time(), wait)
+                return await self._open(address, await self._main_connection(address) if name else None)
+        except TimeoutError:
+            if self.closed:
+                raise PeerLost("the client is closed") from None
+            if attempt.abandoned is not None:
+                raise attempt.abandoned from None
+            raise
+        finally:
+            del self._attempts[*address, name]
 
     async def _main_connection(self, address: Address) -> Peer | None:
         """Return the main connection, if it is open or being opened: it knows the broker's versions."""
@@ -150,12 +188,12 @@ class Connections:
         return None if node_id is None else BrokerAddress(node_id=node_id, host=address[0], port=address[1])
 
     @asynccontextmanager
-    async def _until_closed(self) -> AsyncIterator[None]:
+    async def _until_closed(self) -> AsyncIterator[asyncio.Timeout]:
         """End the block with ``TimeoutError`` when the client is closed."""
         async with asyncio.timeout(0 if self.closed else None) as wait:
             self._waits.add(wait)
             try:
-                yield
+                yield wait
             finally:
                 self._waits.discard(wait)
 
@@ -178,3 +216,8 @@ class Connections:
             tls=self._credentials.context,
             authenticate=self._credentials.authenticate,
         )
+
+
+def _expire(wait: asyncio.Timeout) -> None:
+    if not wait.expired():
+        wait.reschedule(asyncio.get_running_loop().time())

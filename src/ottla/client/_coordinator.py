@@ -112,8 +112,10 @@ class CoordinatorLink:
 
     def _lose(self, error: ConnectionError) -> str:
         """Forget the coordinator after a connection error. Return the reason in words."""
-        if not self._cluster.closed:
-            self._outages.lost(self._cluster.brokers.get(self.node_id), error)
+        broker = self._cluster.brokers.get(self.node_id)
+        # A coordinator that the metadata no longer lists has left a cluster that still answers.
+        if not self._cluster.closed and (broker is not None or self.node_id < 0):
+            self._outages.lost(broker, error)
         self.node_id = -1
         return str(error)
 

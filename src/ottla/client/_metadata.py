@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from ottla.wire.messages.fetch_response import NodeEndpoint as FetchEndpoint
     from ottla.wire.messages.produce_response import NodeEndpoint
 
+Address = tuple[str, int]
+
 
 class BrokerAddress(Struct, frozen=True, kw_only=True):
     """A broker as the cluster advertises it."""
@@ -54,6 +56,8 @@ class Metadata:
     def __init__(self) -> None:
         self.brokers: dict[int, BrokerAddress] = {}
         """Each answer replaces this object, so its identity tells whether there was an answer since."""
+        self.ever_advertised: set[Address] = set()
+        """The addresses of all present and former brokers."""
         self.topics: dict[str, TopicMetadata] = {}
         self.controller_id = -1
         self.cluster_id: str | None = None
@@ -64,6 +68,7 @@ class Metadata:
             broker.node_id: BrokerAddress(node_id=broker.node_id, host=broker.host, port=broker.port, rack=broker.rack)
             for broker in response.brokers
         }
+        self.ever_advertised.update(self.addresses())
         self.controller_id, self.cluster_id = response.controller_id, response.cluster_id
         if all_topics:
             self.topics.clear()
@@ -82,7 +87,11 @@ class Metadata:
         topic = self.topics.get(partition.topic)
         return None if topic is None else topic.partitions.get(partition.partition)
 
-    def node_of(self, address: tuple[str, int]) -> int | None:
+    def addresses(self) -> list[Address]:
+        """Return the addresses of the known brokers."""
+        return [(broker.host, broker.port) for broker in self.brokers.values()]
+
+    def node_of(self, address: Address) -> int | None:
         """Return the broker at an address; ``None`` if there is none."""
         return next((one.node_id for one in self.brokers.values() if (one.host, one.port) == address), None)
 
@@ -129,6 +138,7 @@ class Metadata:
         ]
         news = {broker.node_id: broker for broker in addresses if self.brokers.get(broker.node_id) != broker}
         self.brokers.update(news)
+        self.ever_advertised.update((broker.host, broker.port) for broker in news.values())
         return bool(news)
 
 

@@ -78,6 +78,7 @@ class _Pending(Struct):
     api_key: int
     version: int
     answer: Deferred[Any]
+    sent_at: float
     deadline: float
     read: Callable[[bytes], Any] | None
     """Decodes a response of the expected form faster. Returns None for any other response."""
@@ -104,6 +105,8 @@ class Peer:
         self._expires_at = math.inf
         self._used_at = self._loop.time()
         """Loop time of the last request."""
+        self._posted_at = -math.inf
+        """Loop time of the last request that gets no response."""
         self._waiting: deque[asyncio.Future[None]] = deque()
         """The callers that wait to send, in their order."""
         self._woken = 0
@@ -244,6 +247,17 @@ class Peer:
         """True while the broker throttles this client."""
         return self._throttled_until > self._loop.time()
 
+    def silent_for(self, seconds: float) -> bool:
+        """Return True if the broker has owed a response for ``seconds``, or takes no more bytes.
+
+        Requests without a response (acks=0) prove nothing about the broker, so it counts as silent while they are sent.
+        """
+        if self._failure is not None or self._link is None:
+            return False
+        since = self._loop.time() - seconds
+        oldest = next(iter(self._pending.values()), None)
+        return (oldest is not None and oldest.sent_at <= since) or self._link.paused or self._posted_at > since
+
     def submit_now(
         self, api_key: ApiKey, message: Message, version: int, *, seconds: float | None = None
     ) -> Deferred[Any]:
@@ -274,7 +288,7 @@ class Peer:
         answer: Deferred[Any] = Deferred()
         self._used_at = self._loop.time()
         deadline = self._used_at + seconds
-        self._pending[correlation_id] = _Pending(api_key, version, answer, deadline, read)
+        self._pending[correlation_id] = _Pending(api_key, version, answer, self._used_at, deadline, read)
         if deadline < self._expires_at:
             self._set_timer(deadline)
         if len(parts) == 1:
@@ -338,7 +352,7 @@ class Peer:
     def post_now(self, api_key: ApiKey, message: Message, version: int) -> None:
         """Send a request without a response (Produce with acks=0). Only while ``ready``. Raises ``EncodeError``."""
         assert self._link is not None, "only while ready is true"
-        self._used_at = self._loop.time()
+        self._used_at = self._posted_at = self._loop.time()
         header = RequestHeader(api_key, version, self.next_correlation_id(), self.client_id)
         self._link.transport.write(encode_request(header, message))
 
