@@ -11,8 +11,7 @@ import signal
 import sys
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -20,16 +19,14 @@ import pytest
 
 from harness.clusters import Cluster
 from harness.processes import end, spawn
+from harness.streams import SECONDS, WORDS, counting, create, read_counts, run, running, send_lines
 from ottla.client import Admin, Consumer, ErrorCode, KafkaError, OffsetAndMetadata, Producer, TopicPartition
-from ottla.runtime import loop
-from ottla.streams import App, RecordError, TopologyError, topics, worker, writer
+from ottla.streams import App, RecordError, TopologyError, topics, worker
 from ottla.streams.worker import Worker
 from ottla.streams.writer import Writer
 
 pytestmark = pytest.mark.timeout(400)
 
-SECONDS = 90
-WORDS = [f"word{number}" for number in range(300)]
 PROGRAM = """
 import sys
 from ottla.streams import App
@@ -42,49 +39,10 @@ app.run()
 """
 
 
-def run(main: Awaitable[None], seconds: float = SECONDS) -> None:
-    async def limited() -> None:
-        await asyncio.wait_for(main, seconds)
-
-    loop.run(limited())
-
-
 @pytest.fixture
 def name(unique: Callable[[str], str]) -> str:
     """The name of a program, which begins the names of its topics."""
     return unique("streams")
-
-
-async def create(bootstrap: str, topics: dict[str, int]) -> None:
-    async with Admin(bootstrap) as admin:
-        for topic, partitions in topics.items():
-            await admin.create_topic(topic, partitions=partitions)
-        while not topics.keys() <= {topic.name for topic in await admin.list_topics()}:
-            await asyncio.sleep(0.05)  # Apache Kafka's brokers learn of it later than its controller.
-
-
-async def send_lines(producer: Producer, topic: str, count: int, rng: random.Random) -> Counter[str]:
-    """Write lines of words. Return how often each word is in them."""
-    lines = [rng.choices(WORDS, k=5) for _ in range(count)]
-    await (await producer.send_many(topic, [(b"%d" % n, " ".join(line).encode()) for n, line in enumerate(lines)]))
-    return Counter(word for line in lines for word in line)
-
-
-async def read_counts(bootstrap: str, topic: str, expected: Counter[str], *, exactly: bool = True) -> None:
-    """Read committed counts until they are the expected ones. No count may come twice, or go back."""
-    counts: dict[str, int] = {}
-    async with Consumer(
-        bootstrap, topics=[topic], auto_offset_reset="earliest", isolation_level="read_committed"
-    ) as consumer:
-        while any(counts.get(word, 0) < count for word, count in expected.items()):
-            for record in await consumer.get_many(10_000, 1.0):
-                assert record.key is not None
-                assert record.value is not None
-                word, count = record.key.decode(), int.from_bytes(record.value, "big")
-                assert count > counts.get(word, 0) or not exactly, (word, count, counts[word])
-                counts[word] = count
-        if exactly:
-            assert counts == expected
 
 
 def test_counts_equal_the_input_though_processes_are_killed(
@@ -116,24 +74,6 @@ def test_counts_equal_the_input_though_processes_are_killed(
         assert statuses == [0, 0], (tmp_path / "log").read_text()[-3000:]
 
     run(main(), SECONDS + 15 * kills)
-
-
-def counting(name: str, bootstrap: str, **options: Any) -> App:
-    app = App(name, bootstrap, **options)
-    words = app.stream(f"{name}-lines", value=str).flat_map(str.split).group_by(str, key=str, name="words")
-    words.count(name="counts").to_stream().to(f"{name}-counts", value=int)
-    return app
-
-
-@asynccontextmanager
-async def running(app: App) -> AsyncIterator[Worker]:
-    """Run a program in this process. What ends it early is raised."""
-    worker = Worker(app)
-    async with asyncio.TaskGroup() as group:
-        task = group.create_task(worker.run())
-        yield worker
-        worker.stop()
-        await task
 
 
 def fail_before(error: KafkaError) -> Callable[..., Any]:
@@ -223,7 +163,7 @@ def test_state_comes_back_and_tasks_move(cluster: Cluster, name: str, tmp_path: 
                     expected += await send_lines(producer, f"{name}-lines", 300, rng)
                     await read_counts(cluster.bootstrap, f"{name}-counts", expected)
                     async with running(app()) as second:
-                        while not second._behind:
+                        while not second._running:
                             expected += await send_lines(producer, f"{name}-lines", 50, rng)
                             await asyncio.sleep(0.1)
                         expected += await send_lines(producer, f"{name}-lines", 300, rng)
@@ -256,10 +196,10 @@ def test_state_is_complete_though_another_process_still_writes_the_changelog(
                 await read_counts(cluster.bootstrap, f"{name}-counts", expected)
             async with running(counting(name, cluster.bootstrap, exactly_once=exactly_once)) as worker:
                 expected += await send_lines(producer, f"{name}-lines", 100, rng)
-                while not worker._behind:
+                while not worker._running:
                     await asyncio.sleep(0.05)
                 await asyncio.sleep(0.5)
-                assert {number for number, _ in worker._behind} == {0}, "the second sub-topology has the store"
+                assert {number for number, _ in worker._running} == {0}, "the second sub-topology has the store"
                 await hanging.abort_transaction()
                 await read_counts(cluster.bootstrap, f"{name}-counts", expected, exactly=exactly_once)
 
@@ -331,10 +271,7 @@ def test_a_group_has_no_lag_behind_the_marks_of_transactions(
     run(main(), 30)
 
 
-def test_a_slow_function_does_not_cost_the_program_its_tasks(
-    cluster: Cluster, name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(writer, "TRANSACTION_MS", 1_000)
+def test_a_slow_function_does_not_cost_the_program_its_tasks(cluster: Cluster, name: str) -> None:
     calls = Counter[bytes]()
 
     def slow(value: bytes) -> bytes:
@@ -347,7 +284,7 @@ def test_a_slow_function_does_not_cost_the_program_its_tasks(
         values = [b"%d" % number for number in range(300)]
         async with Producer(cluster.bootstrap) as producer:
             await (await producer.send_many(f"{name}-in", values))
-        app = App(name, cluster.bootstrap, exactly_once=True)
+        app = App(name, cluster.bootstrap, exactly_once=True, config={"transaction.timeout.ms": 1_000})
         app.stream(f"{name}-in").map(slow, value=bytes).to(f"{name}-out")
         async with running(app) as worker:
             while sum(calls.values()) < len(values) or worker._writer.open:
@@ -440,7 +377,7 @@ def test_a_program_whose_topic_is_deleted_ends_and_says_so(cluster: Cluster, nam
             app.stream(f"{name}-{topic}").to(f"{name}-out")
         program = Worker(app)
         running = asyncio.create_task(program.run())
-        while len(program._behind) < 3:
+        while len(program._running) < 3:
             await asyncio.sleep(0.05)
         async with Admin(cluster.bootstrap) as admin:
             await admin.delete_topics([f"{name}-in"])

@@ -24,6 +24,7 @@ from ottla.sql.planner import STORE, Planned, plan, write
 from ottla.sql.reading import Context
 from ottla.sql.schemas import SchemaMissing, Schemas, avro_schema, subject_of
 from ottla.streams.app import App
+from ottla.streams.settings import OWN_SETTINGS
 from ottla.streams.task import Task
 from ottla.streams.topology import Topology
 from ottla.streams.worker import Worker
@@ -69,8 +70,7 @@ class StateWorker(Worker):
             yield from task.stores[store].items()
 
     def _ready(self, store: str) -> list[Task]:
-        # Only tasks whose state is read back are in ``_behind``.
-        return [task for task_id, task in self._tasks.items() if task_id in self._behind and store in task.stores]
+        return [intake.task for intake in self._running.values() if store in intake.task.stores]
 
 
 class RunningQuery:
@@ -189,7 +189,7 @@ class RunningQuery:
         return False
 
     async def _run_once(self) -> None:
-        config = dict(self._cluster.config)
+        config = {name: value for name, value in self._cluster.config.items() if name not in OWN_SETTINGS}
         app = App(self.program, config["bootstrap.servers"], exactly_once=True, config=config)
         context = Context(
             find=self._cluster.find, topology=app.topology, skipped=self._skip, schemas=self._cluster.schemas
@@ -225,6 +225,8 @@ class PersistentQueries:
         self._cluster = cluster
         self._reconciling = asyncio.Lock()
         self._supervisor = Supervisor()
+        if own := sorted(cluster.config.keys() & OWN_SETTINGS):
+            log.warning("persistent queries use their own values of these settings", settings=own)
 
     async def reconcile(self, wanted: Mapping[str, Query]) -> None:
         """Stop queries that should not run, and start those that should."""

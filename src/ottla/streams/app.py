@@ -14,7 +14,8 @@ class App:
     process records again. ``state_dir`` keeps the state between runs; without it the changelog topics bring it back.
     ``on_error`` is for records that cannot be decoded or that make a function of the program fail: ``"stop"`` ends the
     program with a ``RecordError`` that names the record, ``"skip"`` logs the record and leaves it out.
-    ``config`` are settings of the clients under Kafka's names, such as those for TLS and SASL.
+    ``config`` has settings under Kafka's names: those of the clients, such as for TLS and SASL, and Kafka Streams'
+    ``replication.factor``, ``topic.*`` and ``max.task.idle.ms``. ``run`` rejects those that it cannot obey.
     """
 
     def __init__(

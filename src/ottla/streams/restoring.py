@@ -6,10 +6,11 @@ be missed, and until a transaction has ended it is not known whether its records
 
 import asyncio
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
-from ottla.client import Admin, Consumer, KafkaError, TopicPartition
+from ottla.client import Admin, Consumer, ErrorCode, KafkaError, TopicPartition
 from ottla.runtime.telemetry import get_logger
+from ottla.streams.settings import Settings
 from ottla.streams.stores import Backend, Changes
 from ottla.streams.topology import TopologyError
 from ottla.streams.writer import may_go_on
@@ -23,8 +24,8 @@ RETRY_SECONDS: Final = 1.0
 class Restorer:
     """Reads changelogs for the backends that are added, until each has everything."""
 
-    def __init__(self, config: Mapping[str, Any]) -> None:
-        self._config = config
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
         self._backends: dict[TopicPartition, Backend] = {}
         self._ends: dict[TopicPartition, int] = {}
         """Where the changelogs end that are being read."""
@@ -52,17 +53,15 @@ class Restorer:
         while True:
             await self._added.wait()
             try:
-                reader = Consumer.from_config(
-                    self._config, dialect="java", auto_offset_reset="earliest", isolation_level="read_committed"
-                )
-                async with Admin.from_config(self._config) as admin, reader:
+                reader: Consumer = Consumer(**self._settings.restore_consumer)
+                async with Admin(**self._settings.admin) as admin, reader:
                     while self._backends:
                         if self._added.is_set():
                             self._added.clear()
                             await self._begin(admin, reader)
                         await self._read(reader)
             except (ConnectionError, KafkaError) as error:
-                if not may_go_on(error):
+                if not may_go_on(error) and not _is_out_of_range(error):
                     raise
                 log.warning("restoring state is tried again", error=error)
                 self._ends.clear()
@@ -111,3 +110,8 @@ class Restorer:
             if position >= self._ends[place]:
                 self.drop(place)
                 log.info("state restored", changelog=place, offset=position)
+
+
+def _is_out_of_range(error: Exception) -> bool:
+    """Return True if a changelog was shortened while it was read. The next attempt looks up its offsets again."""
+    return isinstance(error, KafkaError) and error.code is ErrorCode.OFFSET_OUT_OF_RANGE

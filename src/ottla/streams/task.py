@@ -2,11 +2,12 @@
 
 Records go in as batches of columns, results come out as ``Output``. The same task runs in a worker, in
 the test driver and under SQL. Of several inputs the one whose next record is oldest goes first, and of records of one
-time those of tables, so a stream meets a table as it was at that time.
+time those of tables, so a stream meets a table as it was at that time. The caller names the inputs whose next records
+are still to be fetched (``intake``): the task does not run ahead of them.
 """
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
 from msgspec import Struct
@@ -14,7 +15,7 @@ from msgspec import Struct
 from ottla.formats.serdes import Serde
 from ottla.streams.operators import Output, compile_topology
 from ottla.streams.stores import StateError, Store
-from ottla.streams.topology import Batch, SubTopology
+from ottla.streams.topology import Batch, Join, SubTopology, walk
 
 __all__ = ["Input", "Output", "RecordError", "Task", "UnavailableError", "refuse"]
 
@@ -78,10 +79,13 @@ class Task:
         self.stores = stores
         self.positions: dict[str, int] = {}
         """The offset after the last processed record, by topic, of topics that were read since the last commit."""
+        self.processed = 0
+        """How many records the task has processed."""
         self._failed = failed
         self._sources: Final = {topic: source for source in topology.sources for topic in source.topics}
         self._queues: Final = {
-            topic: _Queue(topic, is_stream=source.table is None) for topic, source in self._sources.items()
+            topic: _Queue(topic, is_stream=any(isinstance(node, Join) for node in walk([source])))
+            for topic, source in self._sources.items()
         }
         self._outputs: list[Output] = []
         self._run = compile_topology(topology, stores, self._outputs.append)
@@ -94,21 +98,29 @@ class Task:
         """Return how many records of a topic wait."""
         return self._queues[topic].size
 
-    def waits_for(self) -> list[str]:
-        """Return the topics that have no record queued."""
-        return [topic for topic, queue in self._queues.items() if not queue.size]
+    def queued_bytes(self, topic: str) -> int:
+        """Return the size of the keys and values of a topic that the task holds."""
+        return self._queues[topic].size_bytes
 
-    def process(self, records_max: int | None = None) -> list[Output]:
-        """Process queued records, oldest first, at least one and up to a number. Return the records to write.
+    def can_process(self, awaited: Collection[str] = ()) -> bool:
+        """Return True if a record is queued, and each of the ``awaited`` topics has one."""
+        queues = self._queues
+        return any(queue.size for queue in queues.values()) and all(queues[topic].size for topic in awaited)
 
+    def process(self, records_max: int | None = None, awaited: Collection[str] = ()) -> list[Output]:
+        """Process queued records, oldest first, up to a number. Return the records to write.
+
+        Stop when the queue of an ``awaited`` topic is empty: its next record may be older than those of the others.
         Raises the exceptions of ``failed``, ``StateError`` and ``UnavailableError``. After one, drop the task with all
         its uncommitted changes.
         """
         left = records_max if records_max is not None else sum(queue.size for queue in self._queues.values())
-        while left > 0 and (heads := sorted(queue.head for queue in self._queues.values() if queue.size)):
+        while left > 0 and self.can_process(awaited):
+            heads = sorted(queue.head for queue in self._queues.values() if queue.size)
             records = self._queues[heads[0][2]].take(heads[1] if len(heads) > 1 else None, left)
             left -= len(records.offsets)
             self._process(records)
+            self.processed += len(records.offsets)
             self.positions[records.topic] = records.next_offset
         outputs = list(self._outputs)
         self._outputs.clear()
@@ -164,9 +176,9 @@ def _is_outage(error: Exception) -> bool:
 
 
 class _Queue:
-    """Records of one topic that wait."""
+    """Records of one topic that wait. ``is_stream``: they probe a table, and yield to its records of equal time."""
 
-    __slots__ = ("_batches", "_position", "_rank", "_topic", "size")
+    __slots__ = ("_batch_bytes", "_batches", "_position", "_rank", "_topic", "size", "size_bytes")
 
     def __init__(self, topic: str, *, is_stream: bool) -> None:
         self._topic = topic
@@ -174,7 +186,10 @@ class _Queue:
         self._batches: deque[Input] = deque()
         self._position = 0
         """Records of the first batch that were taken."""
+        self._batch_bytes: deque[int] = deque()
         self.size = 0
+        self.size_bytes = 0
+        """Of whole batches: the first one is held until its last record is taken."""
 
     @property
     def head(self) -> tuple[int, int, str]:
@@ -183,7 +198,10 @@ class _Queue:
 
     def add(self, records: Input) -> None:
         if records.offsets:
+            batch_bytes = sum(sum(map(len, filter(None, column))) for column in (records.keys, records.values))
             self._batches.append(records)
+            self._batch_bytes.append(batch_bytes)
+            self.size_bytes += batch_bytes
             self.size += len(records.offsets)
 
     def take(self, other: tuple[int, int, str] | None, count_max: int) -> Input:
@@ -200,5 +218,6 @@ class _Queue:
             self._position = end
         else:
             self._batches.popleft()
+            self.size_bytes -= self._batch_bytes.popleft()
             self._position = 0
         return batch if end - start == len(batch.offsets) else batch.part(start, end)

@@ -2,11 +2,12 @@
 
 import asyncio
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from ottla.client import Admin, ErrorCode, KafkaError, NewTopic, TopicPartition
 from ottla.runtime.telemetry import get_logger
 from ottla.streams.partitioning import internal_partitions
+from ottla.streams.settings import Settings
 from ottla.streams.topology import Topology
 
 log = get_logger(__name__)
@@ -21,13 +22,18 @@ CHANGELOG: Final = {"cleanup.policy": "compact", "message.timestamp.type": "Crea
 PURGE_SECONDS: Final = 30.0
 
 
-async def create_topics(topology: Topology, admin: Admin) -> None:
+async def create_topics(topology: Topology, admin: Admin, settings: Settings) -> None:
     """Create the internal topics, and those that the program writes, where they are missing. Raises
     ``TopologyError`` and ``KafkaError``."""
     existing = {topic.name: len(topic.partitions) for topic in await admin.list_topics(internal=True)}
     repartitions = {sink.topic for sink in topology.sinks() if sink.repartition}
     wanted = [
-        NewTopic(name, partitions, -1, REPARTITION if name in repartitions else CHANGELOG)
+        NewTopic(
+            name,
+            partitions,
+            settings.replication_factor,
+            {**(REPARTITION if name in repartitions else CHANGELOG), **settings.topic_config},
+        )
         for name, partitions in internal_partitions(topology, existing).items()
     ]
     wanted += [NewTopic(name) for name in sorted({sink.topic for sink in topology.sinks()} - repartitions)]
@@ -39,7 +45,7 @@ async def create_topics(topology: Topology, admin: Admin) -> None:
             raise result
 
 
-async def purge(positions: Mapping[TopicPartition, int], config: Mapping[str, Any]) -> None:
+async def purge(positions: Mapping[TopicPartition, int], settings: Settings) -> None:
     """Delete the records of repartition topics that are processed, now and then, as long as the program runs.
 
     ``positions`` are the committed ones; they change meanwhile.
@@ -51,7 +57,7 @@ async def purge(positions: Mapping[TopicPartition, int], config: Mapping[str, An
         if not due:
             continue
         try:
-            async with Admin.from_config(config) as admin:
+            async with Admin(**settings.admin) as admin:
                 results = await admin.delete_records(due)
             failures: list[Exception] = [result for result in results.values() if isinstance(result, KafkaError)]
             purged |= due

@@ -35,7 +35,9 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.runtime.telemetry import get_logger
 from ottla.streams.assigning import TaskId, task_assignor
 from ottla.streams.directories import StateDirectory
+from ottla.streams.intake import Intake
 from ottla.streams.restoring import Restorer
+from ottla.streams.settings import settings_of
 from ottla.streams.stores import Backend, MemoryBackend, Store
 from ottla.streams.task import Input, RecordError, Task, refuse
 from ottla.streams.topics import create_topics, purge
@@ -54,13 +56,9 @@ STEP_SECONDS: Final = 0.1
 """How long one call of a task should take: in between there are heartbeats and commits."""
 STEP_RECORDS: Final = (16, 16_384)
 """How many records a task processes in its first call, and at most in one."""
-QUEUED_MAX: Final = 50_000
-"""Records of one partition that wait in a task; with more of them the partition is paused."""
 RETRY_SECONDS: Final = 1.0
 MISSING_SECONDS: Final = 2.0
 """How long a topic may be missing before the program ends: not all brokers know a new one at once."""
-SESSION_MS: Final = 10_000
-"""How long the tasks of a process that was killed wait for another one, unless the program's settings say otherwise."""
 
 
 async def run_until_signal(app: "App") -> None:
@@ -85,20 +83,23 @@ class Worker(RebalanceListener):
     """One process of a program."""
 
     def __init__(self, app: "App") -> None:
+        """Raises ``ConfigError`` for a setting that the program cannot obey."""
         self._app = app
+        self._settings = settings_of(app)
         self._parts: list[SubTopology] = app.topology.split()
         self._part_of = {topic: part for part in self._parts for topic in part.topics}
         self._repartitions = {sink.topic for sink in app.topology.sinks() if sink.repartition}
         self._tasks: dict[TaskId, Task] = {}
         self._backends: dict[TopicPartition, Backend] = {}
         """The state of the tasks, by the partition of its changelog."""
-        self._behind: dict[TaskId, dict[TopicPartition, int]] = {}
-        """Of each task that runs, where its inputs ended when it began: up to there they are read before it goes on
-        without them."""
+        self._running: dict[TaskId, Intake] = {}
+        """The tasks whose state is restored."""
         self._steps: dict[int, int] = {}
         """How many records a task of each sub-topology processes in one call."""
         self._committed: dict[TopicPartition, int] = {}
-        """Of each partition, where reading began, or what was committed since."""
+        """Of each input, the offset that its present task has committed."""
+        self._first_offsets: dict[TopicPartition, int] = {}
+        """Of each input, the first record that was consumed: where to rewind to if nothing is committed."""
         self._purgeable: dict[TopicPartition, int] = {}
         self._stopping = asyncio.Event()
         self._connecting: asyncio.Timeout | None = None
@@ -132,13 +133,13 @@ class Worker(RebalanceListener):
         if app.state_dir is not None:
             self._directory = StateDirectory(app.state_dir / app.name)
         instance = str(uuid4()) if self._directory is None else self._directory.instance
-        self._writer = Writer(app.config, f"{app.name}-{instance}" if app.exactly_once else None)
-        self._restorer = Restorer(app.config)
+        self._writer = Writer(self._settings.producer, f"{app.name}-{instance}" if app.exactly_once else None)
+        self._restorer = Restorer(self._settings)
         supervisor = Supervisor()
         try:
             supervisor.spawn(self._restorer.run(), "restore")
             if self._repartitions:
-                supervisor.spawn(purge(self._purgeable, app.config), "purge")
+                supervisor.spawn(purge(self._purgeable, self._settings), "purge")
             self._consumer = self._make_consumer()
             async with self._consumer:
                 await self._run(supervisor)
@@ -163,7 +164,7 @@ class Worker(RebalanceListener):
         async with AsyncExitStack() as stack:
             try:
                 async with asyncio.timeout(None) as self._connecting:
-                    admin = await stack.enter_async_context(Admin.from_config(app.config))
+                    admin = await stack.enter_async_context(Admin(**self._settings.admin))
             except TimeoutError:
                 if not self._stopping.is_set():
                     raise
@@ -171,7 +172,7 @@ class Worker(RebalanceListener):
             finally:
                 self._connecting = None
             # This is not interrupted: a topic could be created after the program has ended.
-            await create_topics(app.topology, admin)
+            await create_topics(app.topology, admin, self._settings)
         return True
 
     async def _run(self, supervisor: Supervisor) -> None:
@@ -203,12 +204,14 @@ class Worker(RebalanceListener):
         if time.monotonic() >= self._topics_due:
             await self._check_topics()
         await self._start_restored()
-        self._pause_full()
+        await self._regulate_inputs()
         for batch in await self._consumer.poll(self._patience()):
             # Nothing is awaited in between: the records are of the partitions that there are now.
             task = self._tasks.get((self._part_of[batch.topic].number, batch.partition))
-            if task is not None:
-                task.add(input_of(batch))
+            if task is not None and len(batch):
+                records = input_of(batch)
+                self._first_offsets.setdefault(TopicPartition(batch.topic, batch.partition), records.offsets[0])
+                task.add(records)
         ends_at = time.monotonic() + TURN_SECONDS
         busy = True
         while busy and not self._stopping.is_set() and not self._rewind_due and time.monotonic() < ends_at:
@@ -230,7 +233,7 @@ class Worker(RebalanceListener):
 
     def _patience(self) -> float:
         """Return how long to wait for records: not at all while others can be processed."""
-        if any(self._may_process(task_id) for task_id in self._behind):
+        if self._has_work():
             return 0.0
         if not self._writer.open:
             return POLL_SECONDS
@@ -239,41 +242,32 @@ class Worker(RebalanceListener):
 
     async def _process(self) -> bool:
         """Process some records of each task. Return whether there are more."""
-        for task_id in list(self._behind):
-            if self._may_process(task_id):
-                records = self._steps.get(task_id[0], STEP_RECORDS[0])
-                began = time.monotonic()
-                outputs = self._tasks[task_id].process(records)
-                took = time.monotonic() - began
-                self._steps[task_id[0]] = _next_step(records, took)
+        for (part, _), intake in list(self._running.items()):
+            task, began = intake.task, time.monotonic()
+            awaited = intake.awaited(began)
+            if task.can_process(awaited):
+                step, before = self._steps.get(part, STEP_RECORDS[0]), task.processed
+                outputs = task.process(min(step, self._settings.consumer.get("max_poll_records", step)), awaited)
+                self._steps[part] = _next_step(step, task.processed - before, time.monotonic() - began)
                 await self._writer.write(outputs)
-        return any(self._may_process(task_id) for task_id in self._behind)
+        return self._has_work()
 
-    def _may_process(self, task_id: TaskId) -> bool:
-        """Return False while records of one of the task's topics are on their way: they may be older."""
-        task, behind = self._tasks[task_id], self._behind[task_id]
-        empty = task.waits_for()
-        if len(empty) == len(task.topology.topics):
-            return False
-        for topic in empty:
-            place = TopicPartition(topic, task.partition)
-            if place in behind and self._consumer.position(place) < behind[place]:
-                return False
-            if self._consumer.lag(place) > 0:
-                return False
-        return True
+    def _has_work(self) -> bool:
+        now = time.monotonic()
+        return any(intake.is_ready(now) for intake in self._running.values())
 
-    def _pause_full(self) -> None:
-        """Read no more of a partition while too many of its records wait, and go on when they are fewer."""
-        paused = self._consumer.paused()
-        for task_id in self._behind:
-            task = self._tasks[task_id]
-            for place in self._inputs(task_id):
-                queued = task.queued(place.topic)
-                if queued > QUEUED_MAX and place not in paused:
-                    self._consumer.pause(place)
-                elif queued < QUEUED_MAX // 2 and place in paused:
-                    self._consumer.resume(place)
+    async def _regulate_inputs(self) -> None:
+        """Pause the inputs whose queues are full, and resume those that have room."""
+        for intake in self._running.values():
+            intake.pause_full()
+        resumable = [
+            (task_id, intake, place) for task_id, intake in self._running.items() for place in intake.resumable()
+        ]
+        synchronized = [place for _, intake, place in resumable if intake.synchronizes]
+        ends = await self._consumer.end_offsets(synchronized) if synchronized else {}
+        for task_id, intake, place in resumable:
+            if self._running.get(task_id) is intake:
+                intake.resume(place, ends)
 
     # Commits
 
@@ -307,22 +301,13 @@ class Worker(RebalanceListener):
         self._purgeable |= {place: offset for place, offset in positions.items() if place.topic in self._repartitions}
 
     def _positions(self) -> dict[TopicPartition, int]:
-        """Return where to go on after a commit, of the partitions that were read further since the last one.
-
-        Offsets behind the last record may be those of a transaction's mark or of records that were aborted, which no
-        task is given. The consumer is past them; it is also past the records that wait in a task, which do not count.
-        """
-        positions = {
-            TopicPartition(topic, task.partition): offset
-            for task in self._tasks.values()
-            for topic, offset in task.positions.items()
+        """Return the offsets to commit, of the inputs that were read further since the last commit."""
+        return {
+            place: position
+            for intake in self._running.values()
+            for place, position in intake.positions().items()
+            if position > self._committed.get(place, 0)
         }
-        for task_id in self._behind:
-            for place in self._inputs(task_id):
-                read = 0 if self._tasks[task_id].queued(place.topic) else self._consumer.position(place)
-                if read > positions.get(place, self._committed.get(place, 0)):
-                    positions[place] = read
-        return positions
 
     async def _commit_last(self) -> None:
         """Commit before tasks are given up. If that fails their next owner begins from the commit before."""
@@ -344,10 +329,9 @@ class Worker(RebalanceListener):
             known = committed[place]
             if place not in assigned:
                 continue
-            if known is None:
-                self._consumer.seek_to_start(place)
-            else:
-                self._consumer.seek({place: known.offset})
+            offset = self._first_offsets.get(place) if known is None else known.offset
+            if offset is not None:
+                self._consumer.seek({place: offset})
         for task_id in list(self._tasks):
             self._begin_task(task_id)
         self._rewind_due = False
@@ -357,6 +341,11 @@ class Worker(RebalanceListener):
     def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
         # Without a topic the group assigns anew, maybe nothing.
         self._topics_due = time.monotonic() + MISSING_SECONDS
+        for place in partitions:
+            intake = self._running.get((self._part_of[place.topic].number, place.partition))
+            if intake is not None and place not in intake.inputs:
+                self._consumer.pause(place)
+                intake.add(place)
         for task_id in sorted(self._ids(partitions) - self._tasks.keys()):
             self._begin_task(task_id)
 
@@ -390,7 +379,7 @@ class Worker(RebalanceListener):
                 self._backends[place] = MemoryBackend() if directory is None else directory.open(spec.name, partition)
             places[place] = self._backends[place]
             stores[spec.name] = Store(spec, places[place])
-        self._behind.pop(task_id, None)
+        self._running.pop(task_id, None)
         self._tasks[task_id] = Task(part, partition, stores, failed=_leave_out if self._app.skip_errors else refuse)
         inputs = self._inputs(task_id)
         if inputs:  # Without places all would be paused.
@@ -399,20 +388,30 @@ class Worker(RebalanceListener):
 
     async def _start_restored(self) -> None:
         """Let tasks process records whose state is up to date."""
-        ready = [task_id for task_id in self._tasks.keys() - self._behind.keys() if not self._restores(task_id)]
-        joining = [
-            place for task_id in ready if len(self._parts[task_id[0]].topics) > 1 for place in self._inputs(task_id)
-        ]
-        ends = await self._consumer.end_offsets(joining) if joining else {}
-        for task_id in ready:
-            if task_id in self._tasks and not self._restores(task_id):
-                places = self._inputs(task_id)
-                self._behind[task_id] = {place: ends[place] for place in places if place in ends}
-                self._committed |= {place: max(0, self._consumer.position(place)) for place in places}
-                if places:
-                    self._consumer.resume(*places)
-        if ready:
-            log.info("tasks", app=self._app.name, running=sorted(self._behind))
+        restored = {
+            task_id: task
+            for task_id, task in self._tasks.items()
+            if task_id not in self._running and not self._restores(task_id)
+        }
+        if not restored:
+            return
+        unread = await self._unread_repartitions(restored)
+        for task_id, task in restored.items():
+            if self._tasks.get(task_id) is task:
+                inputs = self._inputs(task_id)
+                for place in inputs:
+                    self._committed.pop(place, None)
+                    if place in unread:
+                        self._consumer.seek_to_start(place)
+                self._running[task_id] = Intake(task, inputs, self._consumer, self._settings.max_task_idle_ms)
+        log.info("tasks", app=self._app.name, running=sorted(self._running))
+
+    async def _unread_repartitions(self, task_ids: Iterable[TaskId]) -> set[TopicPartition]:
+        """Return the repartition inputs that ``auto.offset.reset`` would apply to. It must not skip their records."""
+        if self._settings.consumer["auto_offset_reset"] == "earliest":
+            return set()
+        inputs = [place for task_id in task_ids for place in self._inputs(task_id) if place.topic in self._repartitions]
+        return {place for place, known in (await self._consumer.committed(inputs)).items() if known is None}
 
     def _restores(self, task_id: TaskId) -> bool:
         changelog = self._app.topology.changelog
@@ -421,7 +420,9 @@ class Worker(RebalanceListener):
 
     def _close_tasks(self, task_ids: Iterable[TaskId]) -> None:
         for task_id in task_ids:
-            self._behind.pop(task_id, None)
+            self._running.pop(task_id, None)
+            for topic in self._parts[task_id[0]].topics:
+                self._first_offsets.pop(TopicPartition(topic, task_id[1]), None)
             task = self._tasks.pop(task_id, None)
             for name in () if task is None else task.stores:
                 place = TopicPartition(self._app.topology.changelog(name), task_id[1])
@@ -429,18 +430,8 @@ class Worker(RebalanceListener):
                 self._backends.pop(place).close()
 
     def _make_consumer(self) -> Consumer:
-        app = self._app
-        return Consumer.from_config(
-            {"session.timeout.ms": SESSION_MS} | app.config,
-            dialect="java",
-            group=app.name,
-            topics=sorted(self._part_of),
-            auto_offset_reset="earliest",
-            enable_auto_commit=False,
-            isolation_level="read_committed" if app.exactly_once else "read_uncommitted",
-            assignors=(task_assignor(self._parts),),
-            listener=self,
-        )
+        assignors = (task_assignor(self._parts),)
+        return Consumer(**self._settings.consumer, topics=sorted(self._part_of), assignors=assignors, listener=self)
 
 
 def input_of(batch: RecordBatch) -> Input:
@@ -453,7 +444,7 @@ def _leave_out(error: RecordError) -> None:
     log.warning("record skipped", record=error)
 
 
-def _next_step(records: int, took: float) -> int:
-    """Return how many records to process in the next call, if these took so many seconds."""
-    fitting = int(records * STEP_SECONDS / max(took, 1e-6))
-    return max(1, min(fitting, records * 2, STEP_RECORDS[1]))
+def _next_step(step: int, processed: int, seconds: float) -> int:
+    """Return how many records to process in the next call, if the last one took so long for so many."""
+    fitting = int(processed * STEP_SECONDS / max(seconds, 1e-6))
+    return max(1, min(fitting, max(step, 2 * processed), STEP_RECORDS[1]))

@@ -25,8 +25,6 @@ from ottla.streams.task import Output
 
 log = get_logger(__name__)
 
-TRANSACTION_MS: Final = 10_000
-"""How long readers wait for the transaction of a process that was killed and does not come back."""
 GROUP_MOVED: Final = frozenset(
     {
         ErrorCode.REBALANCE_IN_PROGRESS,
@@ -49,8 +47,8 @@ def may_go_on(error: Exception) -> bool:
 class Writer:
     """The producer of a worker. ``transactional_id`` makes it write exactly once."""
 
-    def __init__(self, config: Mapping[str, Any], transactional_id: str | None) -> None:
-        self._config = config
+    def __init__(self, arguments: Mapping[str, Any], transactional_id: str | None) -> None:
+        self._arguments = arguments
         self._name = self._transactional_id = transactional_id
         self._producer: Producer | None = None
         self._delivery = Delivery()
@@ -126,16 +124,7 @@ class Writer:
             await self.close()
 
     async def _start(self) -> Producer:
-        # Keys go to the partitions that Kafka Streams chooses.
-        if self._transactional_id is None:
-            producer = Producer.from_config(self._config, dialect="java")
-        else:
-            producer = Producer.from_config(
-                self._config,
-                dialect="java",
-                transactional_id=self._transactional_id,
-                transaction_timeout_ms=TRANSACTION_MS,
-            )
+        producer: Producer = Producer(**self._arguments, transactional_id=self._transactional_id)
         await producer.start()
         self._producer = producer
         return producer

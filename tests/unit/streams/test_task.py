@@ -70,7 +70,8 @@ def test_records_are_processed_in_steps() -> None:
     task = task_of(joining())
     task.add(records("orders", [("a", number, number) for number in range(10)], offset=100))
     assert task.queued("orders") == 10
-    assert task.waits_for() == ["prices"]
+    assert task.can_process(["orders"])
+    assert not task.can_process(["prices"])
     assert [row[2] for row in written(task, value=list, records_max=3)] == [0, 1, 2]
     assert task.positions == {"orders": 103}
     assert [row[2] for row in written(task, value=list, records_max=100)] == list(range(3, 10))

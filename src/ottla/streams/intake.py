@@ -1,0 +1,112 @@
+"""Flow control between the consumer and one running task: when the task may process, and when its inputs are paused.
+
+A task with several inputs processes their records in timestamp order. When the queue of one input is empty, its next
+record may be the oldest, so the task idles by the rule of Kafka Streams (KIP-695, ``max.task.idle.ms``): while the
+consumer lags on that input, and for the idle time after it has caught up.
+
+Lag is measured from the consumer's position, which moves past transaction markers and aborted records, to the last
+stable offset under ``read_committed``. So markers, open transactions and empty partitions never stall a task.
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Final, Protocol
+
+from ottla.client import TopicPartition
+from ottla.streams.task import Task
+
+QUEUED_RECORDS_MAX: Final = 50_000
+QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
+"""An input is paused when its queue exceeds one of these limits, and resumed below half of both."""
+NO_IDLING: Final = -1
+"""The ``max.task.idle.ms`` with which a task processes whatever is queued."""
+
+
+class Fetching(Protocol):
+    """The part of a consumer that an intake uses."""
+
+    def position(self, place: TopicPartition) -> int: ...
+    def lag(self, place: TopicPartition) -> int: ...
+    def pause(self, *places: TopicPartition) -> None: ...
+    def resume(self, *places: TopicPartition) -> None: ...
+
+
+class Intake:
+    """The input partitions of one task whose state is restored. They are paused until the first ``resume``."""
+
+    def __init__(self, task: Task, inputs: Collection[TopicPartition], consumer: Fetching, max_idle_ms: int) -> None:
+        self.task = task
+        self.synchronizes = len(task.topology.topics) > 1 and max_idle_ms != NO_IDLING
+        """Whether the task idles for its inputs. If so, ``resume`` needs their end offsets."""
+        self.inputs = set(inputs)
+        self._consumer = consumer
+        self._max_idle_ms = max_idle_ms
+        self._paused = set(inputs)
+        self._ends: dict[TopicPartition, int] = {}
+        """End offsets at the last resume. The consumer's lag is unknown or stale until its next fetch."""
+        self._idle_since: dict[TopicPartition, float] = {}
+
+    def add(self, place: TopicPartition) -> None:
+        """Add a paused input: one of the task's topics has gained the task's partition."""
+        self.inputs.add(place)
+        self._paused.add(place)
+
+    def awaited(self, now: float) -> set[str]:
+        """Return the topics without whose next record the task must not process any other."""
+        if not self.synchronizes:
+            return set()
+        return {place.topic for place in self.inputs if self._is_awaited(place, now)}
+
+    def is_ready(self, now: float) -> bool:
+        """Return True if the task can process a record."""
+        return self.task.can_process(self.awaited(now))
+
+    def pause_full(self) -> None:
+        """Pause the inputs whose queues are full."""
+        for place in self.inputs:
+            if place not in self._paused and self._fill(place) > 1:
+                self._paused.add(place)
+                self._consumer.pause(place)
+
+    def resumable(self) -> list[TopicPartition]:
+        """Return the paused inputs whose queues have room."""
+        return [place for place in self._paused if self._fill(place) < 0.5]
+
+    def resume(self, place: TopicPartition, ends: Mapping[TopicPartition, int]) -> None:
+        """Fetch an input again. ``ends`` must have been looked up while it was paused."""
+        if self.synchronizes:
+            self._ends[place] = ends[place]
+        self._paused.remove(place)
+        self._consumer.resume(place)
+
+    def positions(self) -> dict[TopicPartition, int]:
+        """Return the offsets to commit, of the inputs for which they are known.
+
+        With an empty queue that is the consumer's position, which is past trailing markers and aborted records.
+        """
+        task = self.task
+        positions = {}
+        for place in self.inputs:
+            consumed = -1 if task.queued(place.topic) else self._consumer.position(place)
+            position = max(consumed, task.positions.get(place.topic, -1))
+            if position >= 0:
+                positions[place] = position
+        return positions
+
+    def _is_awaited(self, place: TopicPartition, now: float) -> bool:
+        if self._lags(place):
+            self._idle_since.pop(place, None)
+            return True
+        if self.task.queued(place.topic):
+            # The idle time begins when this queue runs empty.
+            self._idle_since.pop(place, None)
+            return self._max_idle_ms > 0
+        return now - self._idle_since.setdefault(place, now) < self._max_idle_ms / 1000
+
+    def _lags(self, place: TopicPartition) -> bool:
+        consumer = self._consumer
+        return place in self._paused or consumer.position(place) < self._ends[place] or consumer.lag(place) > 0
+
+    def _fill(self, place: TopicPartition) -> float:
+        """Return how full the queue of an input is; 1 is the limit."""
+        task = self.task
+        return max(task.queued(place.topic) / QUEUED_RECORDS_MAX, task.queued_bytes(place.topic) / QUEUED_BYTES_MAX)

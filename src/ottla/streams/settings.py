@@ -1,0 +1,141 @@
+"""Turns the ``config`` of a program into the arguments of its clients and the settings of its internal topics.
+
+Names and meanings are those of Kafka Streams' ``StreamsConfig``. Where that overrides a setting, it is rejected here:
+each setting is either obeyed or raises ``ConfigError`` before the program touches the cluster.
+"""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from msgspec import Struct
+
+from ottla.client import ConfigError
+from ottla.client._config import Kind, applicable, client_arguments
+from ottla.client._config_keys import COMMON, COMPANIONS, whole
+from ottla.runtime.telemetry import get_logger
+
+if TYPE_CHECKING:
+    from ottla.streams.app import App
+
+log = get_logger(__name__)
+
+SESSION_TIMEOUT_MS: Final = 10_000
+"""The default of ``session.timeout.ms``: how long the tasks of a killed process wait for another one."""
+TRANSACTION_TIMEOUT_MS: Final = 10_000
+"""The default of ``transaction.timeout.ms``: how long the transaction of a killed process holds up readers."""
+TOPIC_PREFIX: Final = "topic."
+
+_APP_ARGUMENTS: Final = {
+    "application.id": "name",
+    "commit.interval.ms": "commit_interval_ms",
+    "processing.guarantee": "exactly_once",
+    "state.dir": "state_dir",
+}
+_OWN_ASSIGNOR: Final = "tasks are assigned by the program's own assignor, in a classic group"
+_OWN_SERDES: Final = "pass types or a Serde as key= and value= of stream(), table() and to()"
+_UNSUPPORTED: Final = {
+    **{name: f"pass the argument {argument} to App" for name, argument in _APP_ARGUMENTS.items()},
+    **dict.fromkeys(("key.serializer", "value.serializer", "key.deserializer", "value.deserializer"), _OWN_SERDES),
+    **dict.fromkeys(("partition.assignment.strategy", "group.remote.assignor"), _OWN_ASSIGNOR),
+    "transactional.id": "with exactly_once=True each process derives its own from the program's name",
+    "topic.cleanup.policy": "changelog topics must be compacted, and repartition topics must not be",
+}
+OWN_SETTINGS: Final = frozenset(
+    {*_UNSUPPORTED, "group.id", "group.protocol", "enable.auto.commit", "isolation.level", "auto.offset.reset"}
+)
+"""Settings that a program chooses for itself. A service does not pass its own values of them to its programs."""
+
+
+class Settings(Struct, frozen=True, kw_only=True):
+    """The checked settings of a program. The first four are keyword arguments of its clients."""
+
+    admin: Mapping[str, Any]
+    producer: Mapping[str, Any]
+    consumer: Mapping[str, Any]
+    restore_consumer: Mapping[str, Any]
+    replication_factor: int
+    """Of internal topics; -1 is the cluster's default."""
+    topic_config: Mapping[str, str]
+    """Of internal topics."""
+    max_task_idle_ms: int
+
+
+def settings_of(app: "App") -> Settings:
+    """Check the settings of a program. Raises ``ConfigError``."""
+    config = {name: value for name, value in app.config.items() if value is not None}
+    for name in sorted(config.keys() & _UNSUPPORTED):
+        raise ConfigError(f"{name} is not supported in a streams program: {_UNSUPPORTED[name]}")
+    replication_factor = _pop_integer(config, "replication.factor", default=-1)
+    if replication_factor == 0:
+        raise ConfigError("replication.factor=0: use at least 1, or -1 for the cluster's default")
+    max_task_idle_ms = _pop_integer(config, "max.task.idle.ms", default=0)
+    # Some of librdkafka's client settings begin with the same prefix.
+    topic_names = [name for name in config if name.startswith(TOPIC_PREFIX) and name not in COMMON]
+    topic_config = {name.removeprefix(TOPIC_PREFIX): _topic_value(config.pop(name)) for name in topic_names}
+    if foreign := sorted(name for name in config if name.startswith(COMPANIONS)):
+        log.warning("settings of other tools have no effect on a streams program", app=app.name, settings=foreign)
+    consumer = _arguments("consumer", config)
+    return Settings(
+        admin=_arguments("admin", config),
+        producer=_producer(app, _arguments("producer", config)),
+        consumer=_main_consumer(app, consumer),
+        restore_consumer=_restore_consumer(consumer),
+        replication_factor=replication_factor,
+        topic_config=topic_config,
+        max_task_idle_ms=max_task_idle_ms,
+    )
+
+
+def _arguments(kind: Kind, config: Mapping[str, Any]) -> dict[str, Any]:
+    # With Java's defaults, keys go to the partitions that Kafka Streams chooses.
+    return client_arguments(kind, applicable(config, kind), {}, "java")
+
+
+def _producer(app: "App", arguments: Mapping[str, Any]) -> Mapping[str, Any]:
+    if not app.exactly_once:
+        return arguments
+    interval_ms = app.commit_interval_ms
+    timeout_ms = arguments.get("transaction_timeout_ms", max(TRANSACTION_TIMEOUT_MS, 2 * interval_ms))
+    if timeout_ms <= interval_ms:
+        raise ConfigError(
+            f"transaction.timeout.ms={timeout_ms} must exceed commit_interval_ms={interval_ms}: "
+            "every transaction would be aborted before its commit"
+        )
+    return {**arguments, "transaction_timeout_ms": timeout_ms}
+
+
+def _main_consumer(app: "App", arguments: Mapping[str, Any]) -> Mapping[str, Any]:
+    required: list[tuple[str, str, object, str]] = [
+        ("group.id", "group", app.name, "the group is named after the program"),
+        ("group.protocol", "group_protocol", "classic", _OWN_ASSIGNOR),
+        ("enable.auto.commit", "enable_auto_commit", False, "offsets are committed together with results and state"),
+    ]
+    if app.exactly_once:
+        required.append(("isolation.level", "isolation_level", "read_committed", "exactly_once needs read_committed"))
+    for name, argument, value, reason in required:
+        if arguments.get(argument, value) != value:
+            raise ConfigError(f"{name}={arguments[argument]!r} is not supported in a streams program: {reason}")
+    defaults = {"session_timeout_ms": SESSION_TIMEOUT_MS, "auto_offset_reset": "earliest"}
+    return {**defaults, **arguments, **{argument: value for _, argument, value, _ in required}}
+
+
+def _restore_consumer(arguments: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the arguments of the consumer of changelogs. It joins no group, and must not skip a truncation."""
+    of_group = ("group", "group_protocol", "group_instance_id")
+    shared = {argument: value for argument, value in arguments.items() if argument not in of_group}
+    return shared | {"auto_offset_reset": "none", "isolation_level": "read_committed"}
+
+
+def _pop_integer(config: dict[str, Any], name: str, *, default: int) -> int:
+    value = config.pop(name, default)
+    try:
+        number = whole(value)
+    except ValueError as error:
+        raise ConfigError(f"{name}={value!r}: {error}") from None
+    if number < -1:
+        raise ConfigError(f"{name}={value!r}: the minimum is -1")
+    return number
+
+
+def _topic_value(value: object) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,0 +1,72 @@
+"""Each setting of a program is obeyed or rejected. Covers: streams/settings."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from ottla.client import ConfigError
+from ottla.streams import App
+from ottla.streams.settings import Settings, settings_of
+
+
+def settings(config: dict[str, Any], **options: Any) -> Settings:
+    return settings_of(App("shop", "127.0.0.1:1", config=config, **options))
+
+
+@pytest.mark.parametrize(
+    ("config", "message"),
+    [
+        ({"isolation.level": "read_uncommitted"}, "exactly_once needs read_committed"),
+        ({"group.id": "other"}, "group.id='other' is not supported"),
+        ({"group.protocol": "consumer"}, "group.protocol='consumer' is not supported"),
+        ({"enable.auto.commit": "true"}, "enable.auto.commit=True is not supported"),
+        ({"partition.assignment.strategy": "range"}, "own assignor"),
+        ({"transactional.id": "mine"}, "transactional.id is not supported"),
+        ({"value.serializer": str.encode}, "value.serializer is not supported"),
+        ({"commit.interval.ms": 5}, "pass the argument commit_interval_ms to App"),
+        ({"topic.cleanup.policy": "delete"}, "changelog topics must be compacted"),
+        ({"transaction.timeout.ms": 100}, "transaction.timeout.ms=100 must exceed commit_interval_ms=100"),
+        ({"replication.factor": 0}, "replication.factor=0: use at least 1"),
+        ({"replication.factor": "three"}, "replication.factor='three': a number is needed"),
+        ({"max.task.idle.ms": -2}, "max.task.idle.ms=-2: the minimum is -1"),
+        ({"lingr.ms": 5}, "unknown setting lingr.ms"),
+    ],
+)
+def test_a_setting_that_cannot_be_obeyed_is_rejected(config: dict[str, Any], message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        settings(config, exactly_once=True)
+
+
+def test_the_programs_own_values_may_be_repeated() -> None:
+    config = {"group.id": "shop", "enable.auto.commit": "false", "isolation.level": "read_committed"}
+    repeated, plain = settings(config, exactly_once=True), settings({}, exactly_once=True)
+    assert repeated.consumer == plain.consumer
+    assert "group" not in repeated.restore_consumer
+
+
+def test_the_transaction_timeout_is_obeyed_and_by_default_exceeds_the_commit_interval() -> None:
+    def timeout_ms(config: dict[str, Any], interval_ms: int) -> Any:
+        return settings(config, exactly_once=True, commit_interval_ms=interval_ms).producer["transaction_timeout_ms"]
+
+    assert timeout_ms({"transaction.timeout.ms": "45000"}, 100) == 45_000
+    assert timeout_ms({}, 100) == 10_000
+    assert timeout_ms({}, 30_000) == 60_000
+
+
+def test_changelogs_are_read_committed_and_outside_the_group() -> None:
+    found = settings({"group.instance.id": "one", "isolation.level": "read_uncommitted", "fetch.min.bytes": 7})
+    assert (found.consumer["group_instance_id"], found.consumer["isolation_level"]) == ("one", "read_uncommitted")
+    assert "group_instance_id" not in found.restore_consumer
+    assert found.restore_consumer["isolation_level"] == "read_committed"
+    assert found.restore_consumer["fetch_min_bytes"] == 7
+
+
+def test_internal_topics_have_the_clusters_replication_factor_unless_configured() -> None:
+    assert settings({}).replication_factor == -1
+    found = settings(
+        {"replication.factor": "3", "topic.preallocate": True, "topic.metadata.refresh.interval.ms": 1_000}
+    )
+    assert (found.replication_factor, found.topic_config) == (3, {"preallocate": "true"})
+    assert found.consumer["metadata_max_age_ms"] == 1_000
