@@ -141,9 +141,9 @@ class SchemaOptions:
                 return None
             key, value, *rest = parsed
             if write_key is not None:
-                key = _encoded("key", write_key, key)
+                key = encode_text("key", write_key, key)
             if write_value is not None:
-                value = _encoded("value", write_value, value)
+                value = encode_text("value", write_value, value)
             return key, value, *rest  # type: ignore[return-value]
 
         return encoded
@@ -189,20 +189,25 @@ def _schema_in(name: str) -> tuple[str, str] | None:
     return body["schemaType"], body["schema"]
 
 
-def _encoded(part: str, write: Encode, text: bytes | None) -> bytes | None:
+def encode_text(part: str, write: Encode, text: bytes | None) -> bytes | None:
     """Return a JSON text as bytes of its schema. Raises ``ValueError`` that names the place."""
     import msgspec
+
+    from ottla.formats.json_numbers import decode_decimals
 
     if text is None:
         return None
     try:
-        value = msgspec.json.decode(text)
-    except msgspec.DecodeError as error:
-        raise ValueError(f"the {part} is no JSON: {error}") from None
+        value = decode_decimals(text)
+    except msgspec.ValidationError as error:
+        raise ValueError(f"the {part} has a number out of range: {error}") from None
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise ValueError(f"the {part} is not valid JSON: {error}") from None
     try:
         return write(value)
     except (ValueError, TypeError) as error:
-        raise ValueError(f"the {part} does not fit its schema: {error}") from None
+        reason = str(error).removeprefix("the value does not fit its schema: ")
+        raise ValueError(f"the {part} does not fit its schema: {reason}") from None
 
 
 def _failure(error: Exception) -> Failure:

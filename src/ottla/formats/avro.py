@@ -5,15 +5,17 @@ the class, or of any other one with these fields, or dictionaries.
 """
 
 import io
-import json
 from collections.abc import Callable, Mapping
 from typing import Any, Unpack
 
 import fastavro
 
 from ottla.formats.avro_classes import avro_schema_of
-from ottla.formats.avro_faults import fault_in, whole_number_check
-from ottla.formats.avro_schema import parse_avro, print_avro
+from ottla.formats.avro_faults import fault_in
+from ottla.formats.avro_layout import fastavro_schema
+from ottla.formats.avro_schema import AvroError, parse_avro
+from ottla.formats.avro_unions import indistinguishable_records, with_record_names
+from ottla.formats.avro_values import value_preparer
 from ottla.formats.framing import unframe
 from ottla.formats.python_values import plain
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
@@ -51,9 +53,17 @@ class AvroDeserializer:
         return self._readers[schema_id](payload)
 
 
-def avro_reader(schema: RegisteredSchema) -> Callable[[bytes], Any]:
-    """Return what makes plain values of bytes that were written with a schema."""
-    parsed = _parsed(schema.text, schema.references)
+def avro_reader(schema: RegisteredSchema, *, name_records: bool = False) -> Callable[[bytes], Any]:
+    """Return what makes plain values of bytes that were written with a schema.
+
+    With ``name_records``, a record that only its name tells from another one in its union is ``{name: record}``.
+    """
+    declared = parse_avro(schema.text, list(schema.references.values()), check_names=False)
+    parsed = fastavro_schema(declared)
+    if name_records and (names := indistinguishable_records(declared)):
+        return lambda payload: with_record_names(
+            fastavro.schemaless_reader(io.BytesIO(payload), parsed, None, return_record_name=True), names
+        )
     return lambda payload: fastavro.schemaless_reader(io.BytesIO(payload), parsed, None)
 
 
@@ -69,31 +79,20 @@ def declared_avro(
     text: str, references: Mapping[str, str], ready: Callable[[Any], Any] = plain, *, strict: bool = True
 ) -> Declared:
     """Return a schema that is written with, after ``ready`` has made plain values of others. Raises ``AvroError``."""
-    parsed = _parsed(text, references)
     schema = parse_avro(text, list(references.values()), check_names=False)
-    check = whole_number_check(schema)
+    parsed, prepare = fastavro_schema(schema), value_preparer(schema)
 
     def encode(value: Any) -> bytes:
-        buffer, made = io.BytesIO(), ready(value)
+        buffer = io.BytesIO()
         try:
-            fastavro.schemaless_writer(buffer, parsed, made, strict_allow_default=strict)
-            fits = check is None or check(made)
+            made = ready(value)
+            prepared = prepare(made, value)
+        except AvroError as error:
+            raise ValueError(f"the value does not fit its schema: {error}") from None
+        try:
+            fastavro.schemaless_writer(buffer, parsed, prepared, strict_allow_default=strict)
         except (ValueError, TypeError, OverflowError, AttributeError) as error:
             raise ValueError(f"the value does not fit its schema: {fault_in(schema, made) or error}") from None
-        if not fits:
-            raise ValueError(f"the value does not fit its schema: {fault_in(schema, made)}")
         return buffer.getvalue()
 
-    record = parsed.get("name", "") if isinstance(parsed, dict) else ""
-    return Declared(kind="AVRO", text=text, record=record, encode=encode)
-
-
-def _parsed(text: str, references: Mapping[str, str]) -> Any:
-    """Return a schema as ``fastavro`` wants it. ``parse_avro`` tells what is wrong with a schema, and where."""
-    others = list(references.values())
-    known = [parse_avro(one, others[:number], check_names=False) for number, one in enumerate(others)]
-    names: dict[str, Any] = {}
-    for number, one in enumerate(known):
-        fastavro.parse_schema(json.loads(print_avro(one, known[:number])), named_schemas=names)
-    schema = parse_avro(text, others, check_names=False)
-    return fastavro.parse_schema(json.loads(print_avro(schema, known)), named_schemas=names)
+    return Declared(kind="AVRO", text=text, record=schema.name, encode=encode)

@@ -1,18 +1,15 @@
-"""What is wrong with a value that an Avro schema does not take. ``fastavro`` writes values; it names no place in them,
-and cuts 1.5 to 1 where a whole number belongs."""
+"""What is wrong with a value that an Avro schema does not take. ``fastavro``'s own errors name no place in it."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from ottla.formats.avro_numbers import convert_number, is_convertible
 from ottla.formats.avro_schema import MISSING, AvroSchema
+from ottla.formats.avro_unions import branch_name
 
-Check = Callable[[Any], bool]
-_LIMITS: Final = {"int": 2**31, "long": 2**63}
 _PYTHON: Final[Mapping[str, tuple[type, ...]]] = {
     "null": (type(None),),
     "boolean": (bool,),
-    "float": (int, float),
-    "double": (int, float),
     "string": (str,),
     "bytes": (bytes, bytearray),
     "fixed": (bytes, bytearray),
@@ -30,7 +27,7 @@ def _faults(schema: AvroSchema, value: Any, path: str) -> Iterator[str]:
             yield from _faults_of_union(schema, value, path)
         case "record" | "error" if isinstance(value, Mapping):
             names = {field.name: field for field in schema.fields}
-            for name in value.keys() - names.keys():
+            for name in value.keys() - names.keys() - {"-type"}:
                 yield f"{path}/{name}: {schema.short_name} has no such field, but {', '.join(names)}"
             for name, field in names.items():
                 if name in value:
@@ -44,12 +41,28 @@ def _faults(schema: AvroSchema, value: Any, path: str) -> Iterator[str]:
             for name, one in value.items():
                 yield from _faults(schema.inner, one, f"{path}/{name}")
         case _:
-            if not _fits(schema, value):
-                shown = repr(value)
-                yield f"{path or '/'}: {shown if len(shown) < 60 else type(value).__name__} is no {_named(schema)}"
+            if (reason := _scalar_fault(schema, value)) is not None:
+                yield f"{path or '/'}: {reason}"
+
+
+def _scalar_fault(schema: AvroSchema, value: Any) -> str | None:
+    if is_convertible(schema, value):
+        try:
+            convert_number(schema, value)
+        except ValueError as error:
+            return str(error)
+    elif not _fits(schema, value):
+        shown = repr(value)
+        return f"{shown if len(shown) < 60 else type(value).__name__} is not a valid {_named(schema)}"
+    return None
 
 
 def _faults_of_union(schema: AvroSchema, value: Any, path: str) -> Iterator[str]:
+    if isinstance(value, tuple) and len(value) == 2:
+        for branch in schema.branches:
+            if value[0] == branch_name(branch):
+                yield from _faults(branch, value[1], path)
+                return
     found = [fault_in(branch, value, path) for branch in schema.branches]
     if None in found:
         return
@@ -65,47 +78,8 @@ def _fits(schema: AvroSchema, value: Any) -> bool:
         return True
     if schema.kind == "enum":
         return value in schema.symbols
-    limit = _LIMITS.get(schema.kind)
-    if limit is not None:
-        return isinstance(value, int | float) and not isinstance(value, bool) and value == int(value) < limit >= -value
-    kinds = _PYTHON.get(schema.kind, ())
-    return isinstance(value, kinds) and (bool in kinds or not isinstance(value, bool))
+    return isinstance(value, _PYTHON.get(schema.kind, ()))
 
 
 def _named(schema: AvroSchema) -> str:
     return schema.short_name or schema.kind
-
-
-def whole_number_check(schema: AvroSchema) -> Check | None:
-    """Return what is true of values that have whole numbers where the schema does, and fit it otherwise. Return None if
-    the schema has no such place. ``fastavro`` itself checks the values of unions."""
-    return _check(schema, {})
-
-
-def _check(schema: AvroSchema, begun: dict[int, "_RecordCheck"]) -> Check | None:
-    if schema.kind in _LIMITS:
-        return lambda value: type(value) is not float or value.is_integer()
-    if schema.kind in ("array", "map"):
-        one = _check(schema.inner, begun)
-        if one is None:
-            return None
-        return lambda value: all(map(one, value if schema.kind == "array" else value.values()))
-    if schema.kind != "record":
-        return None
-    if id(schema) not in begun:
-        check = begun[id(schema)] = _RecordCheck()
-        for field in schema.fields:
-            if (inner := _check(field.schema, begun)) is not None:
-                check.fields.append((field.name, inner))
-        return check if check.fields else None
-    return begun[id(schema)]
-
-
-class _RecordCheck:
-    """The check of a record, which may contain itself."""
-
-    def __init__(self) -> None:
-        self.fields: list[tuple[str, Check]] = []
-
-    def __call__(self, value: Any) -> bool:
-        return all(name not in value or check(value[name]) for name, check in self.fields)

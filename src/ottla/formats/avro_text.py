@@ -7,10 +7,11 @@ A value of a union may stand alone, or in Avro's own form for JSON, in which the
 from base64 import b64decode
 from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time
-from decimal import Decimal, InvalidOperation
 from typing import Any, Final
 
+from ottla.formats.avro_numbers import convert_in_union, convert_number, is_convertible, is_decimal_type, is_number
 from ottla.formats.avro_schema import MISSING, AvroError, AvroSchema
+from ottla.formats.avro_unions import branch_name, only_match
 
 
 def from_json(schema: AvroSchema, value: Any, path: str = "") -> Any:
@@ -28,7 +29,7 @@ def from_json(schema: AvroSchema, value: Any, path: str = "") -> Any:
             return {name: from_json(schema.inner, one, f"{path}/{name}") for name, one in value.items()}
         case "enum":
             if value not in schema.symbols:
-                raise AvroError(path, f"{value!r} is none of {', '.join(schema.symbols)}")
+                raise AvroError(path, f"{value!r} is not one of {', '.join(schema.symbols)}")
             return value
     return _scalar(schema, value, path)
 
@@ -43,8 +44,10 @@ def _record(schema: AvroSchema, value: Any, path: str) -> dict[str, Any]:
     for field in schema.fields:
         if field.name in value:
             found[field.name] = from_json(field.schema, value[field.name], f"{path}/{field.name}")
-        elif field.default is MISSING and not _takes_null(field.schema):
-            raise AvroError(path, f"{schema.short_name} needs field {field.name!r}")
+        elif field.default is MISSING:
+            if not _takes_null(field.schema):
+                raise AvroError(path, f"{schema.short_name} needs field {field.name!r}")
+            found[field.name] = None
     return found
 
 
@@ -53,52 +56,69 @@ def _takes_null(schema: AvroSchema) -> bool:
 
 
 def _of_union(schema: AvroSchema, value: Any, path: str) -> Any:
+    """Return ``(branch name, value)``, so that ``fastavro`` does not guess the branch."""
+    try:
+        if is_number(value) and (number := convert_in_union(schema, value)) is not None:
+            return branch_name(number[0]), number[1]
+    except ValueError as error:
+        raise AvroError(path, str(error)) from None
     # Text fits bytes, too, if it happens to be base64: those come last.
-    branches = sorted(schema.branches, key=lambda one: one.kind in ("bytes", "fixed"))
-    faults = []
+    branches = sorted(schema.branches, key=lambda branch: branch.kind in ("bytes", "fixed"))
+    matches, faults = {}, []
     for branch in branches:
         try:
-            return _chosen(branch, from_json(branch, value, path))
+            matches[branch] = from_json(branch, value, path)
         except AvroError as error:
             faults.append(error)
+    if matches:
+        try:
+            chosen = only_match(list(matches), value, '{"%s": {...}}')
+        except ValueError as error:
+            raise AvroError(path, str(error)) from None
+        return branch_name(chosen), matches[chosen]
     if isinstance(value, dict) and len(value) == 1:
         ((name, inner),) = value.items()
-        for branch in branches:
-            if name in (branch.name or branch.kind, branch.short_name):
-                return _chosen(branch, from_json(branch, inner, f"{path}/{name}"))
-    # The fault that lies deepest belongs to the type that fits best.
-    raise max(faults, key=lambda one: (one.path.count("/"), isinstance(value, dict) and "field" in one.reason))
-
-
-def _chosen(branch: AvroSchema, value: Any) -> Any:
-    """Return a value as ``fastavro`` wants one of a record in a union, so that it does not guess which."""
-    return (branch.name, value) if branch.kind == "record" else value
+        for branch in sorted(branches, key=lambda branch: branch.name != name):
+            if name in (branch_name(branch), branch.short_name):
+                return branch_name(branch), from_json(branch, inner, f"{path}/{name}")
+    # The fault that lies deepest belongs to the type that fits best; that the value is not null says least.
+    raise max(
+        faults,
+        key=lambda fault: (
+            fault.path.count("/"),
+            isinstance(value, dict) and "field" in fault.reason,
+            not fault.reason.endswith("null"),
+        ),
+        default=AvroError(path, "the union is empty"),
+    )
 
 
 def _scalar(schema: AvroSchema, value: Any, path: str) -> Any:
     logical = str(schema.properties.get("logicalType", ""))
-    if logical == "decimal" and isinstance(value, str | int | float) and not isinstance(value, bool):
+    if is_convertible(schema, value):
         try:
-            return Decimal(str(value))
-        except InvalidOperation:
-            raise AvroError(path, f"{value!r} is no decimal number") from None
+            return convert_number(schema, value)
+        except ValueError as error:
+            raise AvroError(path, str(error)) from None
     if isinstance(value, str) and logical in _TIMES:
         try:
             return _TIMES[logical](value)
         except ValueError:
-            raise AvroError(path, f"{value!r} is no {logical} in the form of ISO 8601") from None
+            raise AvroError(path, f"{value!r} is not a valid {logical} in ISO 8601 format") from None
     if schema.kind in ("bytes", "fixed"):
         _check(isinstance(value, str), schema, value, path)
         return _bytes(schema, value, path)
-    _check(_FITS[schema.kind](value), schema, value, path)
-    return float(value) if schema.kind in ("float", "double") else value
+    if schema.kind in ("float", "double") and value in _NOT_FINITE:
+        return float(value)
+    _check(isinstance(value, _TYPES.get(schema.kind, ())), schema, value, path)
+    return value
 
 
 def _bytes(schema: AvroSchema, value: str, path: str) -> bytes:
     try:
         data = b64decode(value, validate=True)
     except ValueError:
-        raise AvroError(path, f"{value[:40]!r} is no base64, which {schema.kind} needs in JSON") from None
+        raise AvroError(path, f"{value[:40]!r} is not valid base64, which {schema.kind} needs in JSON") from None
     if schema.kind == "fixed" and len(data) != schema.size:
         raise AvroError(path, f"{schema.short_name} has {schema.size} bytes, not {len(data)}")
     return data
@@ -109,26 +129,8 @@ def _instant(text: str) -> datetime:
     return value if value.tzinfo else value.replace(tzinfo=UTC)
 
 
-def _is_whole(bits: int) -> Callable[[Any], bool]:
-    limit = 1 << bits - 1
-    return lambda value: isinstance(value, int) and not isinstance(value, bool) and -limit <= value < limit
-
-
-def _is_number(value: Any) -> bool:
-    if isinstance(value, str):
-        return value in ("NaN", "Infinity", "-Infinity")
-    return isinstance(value, int | float) and not isinstance(value, bool)
-
-
-_FITS: Final[Mapping[str, Callable[[Any], bool]]] = {
-    "null": lambda value: value is None,
-    "boolean": lambda value: isinstance(value, bool),
-    "int": _is_whole(32),
-    "long": _is_whole(64),
-    "float": _is_number,
-    "double": _is_number,
-    "string": lambda value: isinstance(value, str),
-}
+_NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
+_TYPES: Final[Mapping[str, type]] = {"null": type(None), "boolean": bool, "string": str}
 _TIMES: Final[Mapping[str, Callable[[str], Any]]] = {
     "date": date.fromisoformat,
     "time-millis": time.fromisoformat,
@@ -143,5 +145,6 @@ _TIMES: Final[Mapping[str, Callable[[str], Any]]] = {
 
 def _check(fits: bool, schema: AvroSchema, value: Any, path: str) -> None:
     if not fits:
-        wanted = schema.short_name or schema.kind
-        raise AvroError(path, f"{value!r} is no {wanted}" if len(repr(value)) < 60 else f"this is no {wanted}")
+        wanted = "decimal" if is_decimal_type(schema) else schema.short_name or schema.kind
+        shown = str(value) if is_number(value) else repr(value)
+        raise AvroError(path, f"{shown if len(shown) < 60 else 'this'} is not a valid {wanted}")

@@ -4,9 +4,8 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 from uuid import UUID
 
-import msgspec
-
 from ottla.formats.framing import Framed, Part, framed, read_indexes, unframe
+from ottla.formats.json_numbers import decode_json, exceeds_double, json_decoder
 from ottla.formats.python_values import is_model, object_maker, read_model
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 
@@ -25,9 +24,11 @@ class SchemaNeeded(Exception):
 
 
 class SchemaReaders:
-    """Reads values whose schemas are known. ``kind`` is the class of the objects; without one they are dictionaries."""
+    """Reads values whose schemas are known. ``kind`` is the class of the objects; without one they are dictionaries.
+    ``name_records`` is that of ``avro_reader``."""
 
-    def __init__(self, kind: Any = None) -> None:
+    def __init__(self, kind: Any = None, *, name_records: bool = False) -> None:
+        self._name_records = name_records
         self._kind = kind
         self._made: dict[tuple[int | UUID, tuple[int, ...]], Read] = {}
 
@@ -44,7 +45,8 @@ class SchemaReaders:
         if reader is None:
             if len(self._made) >= _MAX:
                 self._made.clear()
-            reader = self._made[value.schema, message] = reader_of(schema, message, self._kind)
+            reader = reader_of(schema, message, self._kind, name_records=self._name_records)
+            self._made[value.schema, message] = reader
         return reader(payload)
 
 
@@ -92,7 +94,9 @@ class SchemaDeserializer:
             self._failures[number] = error
 
 
-def reader_of(schema: RegisteredSchema, message: tuple[int, ...] = (), kind: Any = None) -> Read:
+def reader_of(
+    schema: RegisteredSchema, message: tuple[int, ...] = (), kind: Any = None, *, name_records: bool = False
+) -> Read:
     """Return what reads values of a schema; of a Protobuf schema, ``message`` is the position of their message."""
     if schema.type == "JSON":
         return _json_reader(kind)
@@ -105,7 +109,7 @@ def reader_of(schema: RegisteredSchema, message: tuple[int, ...] = (), kind: Any
     elif schema.type == "AVRO":
         from ottla.formats.avro import avro_reader  # noqa: PLC0415 - only where it is used
 
-        read = avro_reader(schema)
+        read = avro_reader(schema, name_records=name_records)
     else:
         raise ValueError(f"schema {schema.id} is of type {schema.type}, which is neither AVRO, JSON nor PROTOBUF")
     if kind is None:
@@ -115,6 +119,13 @@ def reader_of(schema: RegisteredSchema, message: tuple[int, ...] = (), kind: Any
 
 
 def _json_reader(kind: Any) -> Read:
-    if is_model(kind):
-        return kind.model_validate_json  # type: ignore[no-any-return]
-    return msgspec.json.Decoder(Any if kind is None else kind, dec_hook=read_model).decode
+    if not is_model(kind):
+        return json_decoder(Any if kind is None else kind, dec_hook=read_model)
+
+    def read(payload: bytes) -> Any:
+        # pydantic's own parser reads numbers as doubles, also for fields of type Decimal.
+        if exceeds_double(payload):
+            return kind.model_validate(decode_json(payload), strict=False)
+        return kind.model_validate_json(payload)
+
+    return read

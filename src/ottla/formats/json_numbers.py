@@ -57,6 +57,11 @@ def read_float(text: str) -> float:
         return ExactFloat(text)
 
 
+def is_rounded_as_double(text: str) -> bool:
+    """Return True if the double nearest to a number would print as another number."""
+    return math.isinf(float(text)) or isinstance(read_float(text), ExactFloat)
+
+
 def json_decoder(
     kind: Any = Any, *, number: Callable[[str], Any] = read_float, dec_hook: Callable[[Any, Any], Any] | None = None
 ) -> Callable[[bytes], Any]:
@@ -67,12 +72,23 @@ def json_decoder(
     def decode(data: bytes) -> Any:
         try:
             return decoder.decode(data)
-        except msgspec.ValidationError:
-            if kind is not Any or (fault := _number_fault(data, number)) is None:
+        except msgspec.ValidationError as error:
+            is_about_range = kind is Any or "range" in str(error)
+            if not is_about_range or (fault := _number_fault(data, number)) is None:
                 raise
             raise msgspec.ValidationError(fault) from None
 
     return decode
+
+
+def exceeds_double(data: bytes) -> bool:
+    """Return True if ``data`` is JSON with a non-integer that a float would round."""
+    numbers: list[str] = []
+    try:
+        msgspec.json.Decoder(float_hook=numbers.append).decode(data)
+    except msgspec.DecodeError:
+        return False
+    return any(map(is_rounded_as_double, numbers))
 
 
 def write_exact_float(value: Any) -> msgspec.Raw:

@@ -35,11 +35,15 @@ def parse_json_schema(text: str, *, check: bool = True) -> Any:
     return schema
 
 
+def with_draft(schema: Any) -> Any:
+    """Return a schema with the exact name of its draft in ``$schema``. Raises ``JsonSchemaError``."""
+    return {**schema, "$schema": _draft(schema.get("$schema", USUAL_DRAFT))} if isinstance(schema, dict) else schema
+
+
 def _check(schema: Any) -> None:
     import jsonschema_rs  # noqa: PLC0415 - 17 MB, only registering a schema needs it
 
-    if isinstance(schema, dict):
-        schema = {**schema, "$schema": _draft(schema.get("$schema", USUAL_DRAFT))}
+    schema = with_draft(schema)
     try:
         jsonschema_rs.meta.validate(schema)
     except jsonschema_rs.ValidationError as error:

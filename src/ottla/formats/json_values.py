@@ -10,7 +10,9 @@ from typing import Any, Final, Unpack
 
 import msgspec
 
-from ottla.formats.json_schema import JsonSchemaError, parse_json_schema, print_json_schema
+from ottla.formats.decimals import decimal_text, to_decimal
+from ottla.formats.json_numbers import ExactFloat, decode_decimals, write_exact_float
+from ottla.formats.json_schema import JsonSchemaError, parse_json_schema, print_json_schema, with_draft
 from ottla.formats.python_values import is_model, model_values
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 from ottla.formats.schema_files import schema_text
@@ -68,32 +70,44 @@ def json_schema_of(kind: Any) -> str:
     return json.dumps({"$schema": DRAFT, **schema}, ensure_ascii=False)
 
 
-def json_writer(text: str, references: Mapping[str, str], *, validate: bool = True) -> Callable[[Any], bytes]:
+def json_writer(
+    text: str, references: Mapping[str, str], *, validate: bool = True, decimals_as_numbers: bool = False
+) -> Callable[[Any], bytes]:
     """Return what writes values of a schema. Raises ``JsonSchemaError``."""
-    schema = parse_json_schema(text, check=False)
-    encoder = msgspec.json.Encoder(enc_hook=model_values)
+    parse_json_schema(text, check=False)
+    encoder = msgspec.json.Encoder(
+        enc_hook=_json_object, decimal_format="number" if decimals_as_numbers else decimal_text
+    )
     if not validate:
         return encoder.encode
-    check = _validator(schema, references)
+    check = _validator(text, references)
 
     def encode(value: Any) -> bytes:
         written = encoder.encode(value)
-        check(msgspec.json.decode(written))
+        check(decode_decimals(written))
         return written
 
     return encode
 
 
-def declared_json(text: str, references: Mapping[str, str], *, validate: bool = True) -> Declared:
+def declared_json(
+    text: str, references: Mapping[str, str], *, validate: bool = True, decimals_as_numbers: bool = False
+) -> Declared:
     """Return a schema that values are written with. Raises ``JsonSchemaError``."""
     schema = parse_json_schema(text, check=False)
     record = schema.get("title", "") if isinstance(schema, dict) else ""
-    encode = json_writer(text, references, validate=validate)
+    encode = json_writer(text, references, validate=validate, decimals_as_numbers=decimals_as_numbers)
     return Declared(kind="JSON", text=text, record=record, encode=encode)
 
 
-def _validator(schema: Any, references: Mapping[str, str]) -> Callable[[Any], None]:
+def _json_object(value: Any) -> Any:
+    return write_exact_float(value) if isinstance(value, ExactFloat) else model_values(value)
+
+
+def _validator(text: str, references: Mapping[str, str]) -> Callable[[Any], None]:
     import jsonschema_rs  # noqa: PLC0415 - 17 MB
+
+    from ottla.formats.json_patterns import PatternLimits  # noqa: PLC0415 - imports jsonschema_rs
 
     missing: list[str] = []
 
@@ -101,24 +115,40 @@ def _validator(schema: Any, references: Mapping[str, str]) -> Callable[[Any], No
         missing.append(uri.removeprefix(BASE))
         raise ValueError(uri)
 
+    schema = _with_exact_bounds(text)
     resources = [
-        (name if "://" in name else f"{BASE}{name}", parse_json_schema(text, check=False))
-        for name, text in references.items()
+        (name if "://" in name else f"{BASE}{name}", with_draft(_with_exact_bounds(reference)))
+        for name, reference in references.items()
     ]
+    limits = PatternLimits([schema, *(resource for _, resource in resources)])
+    options = limits.validator_options()
+    if isinstance(schema, dict) and "$schema" not in schema:
+        options["validate_formats"] = False  # Asserted only where a schema names draft 7 or an older one.
     try:
         known = jsonschema_rs.Registry(resources, retriever=refuse) if resources else None
-        validator = jsonschema_rs.validator_for(schema, registry=known, retriever=refuse)
+        validator = jsonschema_rs.validator_for(with_draft(schema), registry=known, retriever=refuse, **options)
     except (ValueError, jsonschema_rs.ReferencingError) as error:
         if missing:
             raise JsonSchemaError(f"$ref {missing[0]!r} is not among the schema's references") from None
         raise JsonSchemaError(str(error).partition("\n")[0]) from None
 
     def check(value: Any) -> None:
-        for error in validator.iter_errors(value):
+        limits.begin(value)
+        error = next(iter(validator.iter_errors(value)), None)
+        limits.end()
+        if error is not None:
             place = "/".join(map(str, error.instance_path))
             raise ValueError(f"the value does not fit its schema: /{place}: {error.message}")
 
     return check
+
+
+def _with_exact_bounds(text: str) -> Any:
+    """Return a schema whose ``maximum`` and the like have all their digits. Raises ``JsonSchemaError``."""
+    try:
+        return json.loads(text.removeprefix("\ufeff"), parse_float=to_decimal)
+    except ValueError as error:
+        raise JsonSchemaError(str(error)) from None
 
 
 def _refers(schema: Any, target: str) -> bool:

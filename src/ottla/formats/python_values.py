@@ -4,7 +4,7 @@ A format knows dictionaries, lists, and Python's own types for numbers, text, ti
 dictionaries, and a class of the user's gets its objects back.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any, Final
@@ -12,13 +12,27 @@ from uuid import UUID
 
 import msgspec
 
+from ottla.formats.json_numbers import ExactFloat
+
 KEPT: Final = (bytes, bytearray, datetime, date, time, timedelta, Decimal, UUID)
 """Types that Avro and Protobuf have themselves; in JSON they are text."""
 
 
 def plain(value: Any) -> Any:
     """Return a value without objects of the user's classes. Raises ``TypeError`` for one that cannot be written."""
-    return msgspec.to_builtins(value, builtin_types=KEPT, enc_hook=model_values)
+    return msgspec.to_builtins(value, builtin_types=KEPT, enc_hook=_plain_object)
+
+
+def field_of(source: Any, name: str) -> Any:
+    """Return the part of an object or a dictionary that ``plain`` writes under a name; None if there is none."""
+    if isinstance(source, Mapping):
+        return source.get(name)
+    if isinstance(source, msgspec.Struct):
+        name = dict(zip(source.__struct_encode_fields__, source.__struct_fields__, strict=True)).get(name, name)
+    elif is_model(type(source)):
+        fields = type(source).model_fields.items()
+        name = next((attribute for attribute, field in fields if field.serialization_alias == name), name)
+    return getattr(source, name, None)
 
 
 def object_maker(kind: Any) -> Callable[[Any], Any]:
@@ -49,3 +63,7 @@ def read_model(kind: Any, value: Any) -> Any:
     if is_model(kind):
         return kind.model_validate(value)
     raise TypeError(f"{kind!r} is no type of Python's that can be read")
+
+
+def _plain_object(value: Any) -> Any:
+    return Decimal(repr(value)) if isinstance(value, ExactFloat) else model_values(value)

@@ -9,8 +9,9 @@ from collections.abc import Callable
 from typing import Any, Final
 from uuid import UUID
 
-import msgspec
 from msgspec import Struct
+
+from ottla.formats.json_numbers import decode_json, encode_json, json_decoder
 
 
 class Serde(Struct, frozen=True):
@@ -33,8 +34,8 @@ def serde_of(kind: Any) -> Serde:
         return kind
     if kind in _JAVA:
         return _JAVA[kind]
-    decoder = msgspec.json.Decoder(Any if kind is None or kind is Any else kind)
-    return Serde(getattr(kind, "__name__", str(kind)), _ENCODER.encode, decoder.decode)
+    decode = json_decoder(Any if kind is None else kind)
+    return Serde(getattr(kind, "__name__", str(kind)), encode_json, decode)
 
 
 def _fixed(name: str, form: str) -> Serde:
@@ -48,7 +49,6 @@ def _fixed(name: str, form: str) -> Serde:
     return Serde(name, layout.pack, deserialize, immutable=True)
 
 
-_ENCODER: Final = msgspec.json.Encoder()
 BYTES: Final = Serde("bytes", bytes, bytes, immutable=True)
 STRING: Final = Serde("string", str.encode, lambda data: str(data, "utf-8"), immutable=True)
 LONG: Final = _fixed("long", ">q")
@@ -60,7 +60,7 @@ BOOLEAN: Final = _fixed("boolean", ">?")
 UUID_TEXT: Final = Serde(
     "uuid", lambda value: str(value).encode(), lambda data: UUID(str(data, "utf-8")), immutable=True
 )
-JSON: Final = Serde("json", _ENCODER.encode, msgspec.json.decode)
+JSON: Final = Serde("json", encode_json, decode_json)
 
 _JAVA: Final[dict[Any, Serde]] = {
     bytes: BYTES,

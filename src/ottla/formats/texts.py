@@ -10,6 +10,7 @@ import msgspec
 
 from ottla.formats.deserializer import Header, SchemaReaders
 from ottla.formats.framing import Part, framed
+from ottla.formats.json_numbers import encode_json
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError
 from ottla.formats.serializer import Declared, SchemaSerializer, SerializerOptions
 
@@ -54,7 +55,7 @@ def _declared(kind: str, text: str, references: Mapping[str, str], message: str 
         return declared_proto(text, references, message, json=True)
     from ottla.formats.json_values import declared_json  # noqa: PLC0415
 
-    return declared_json(text, references)
+    return declared_json(text, references, decimals_as_numbers=True)
 
 
 class SchemaTexts:
@@ -64,7 +65,7 @@ class SchemaTexts:
     def __init__(self, registry: RegistryClient) -> None:
         self._registry = registry
         self._schemas: dict[int | UUID, RegisteredSchema] = {}
-        self._readers = SchemaReaders()
+        self._readers = SchemaReaders(name_records=True)
         self._missing: dict[int | UUID, float] = {}
         """When to ask again for ids that the registry did not have."""
         self._next_try = 0.0
@@ -100,7 +101,7 @@ class SchemaTexts:
         if schema.type == "JSON":
             msgspec.json.decode(value.payload, type=msgspec.Raw)
             return value.payload
-        return msgspec.json.encode(self._readers.read(schema, value))
+        return encode_json(self._readers.read(schema, value))
 
     def _look_up(self, numbers: Iterable[int | UUID]) -> Mapping[int | UUID, RegisteredSchema]:
         found = {}

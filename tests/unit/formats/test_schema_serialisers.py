@@ -137,13 +137,13 @@ def test_avro_bytes_are_those_of_the_specification(registry: Any) -> None:
 @pytest.mark.parametrize(
     ("value", "fault"),
     [
-        ({"id": 1.5, "lines": []}, "/id: 1.5 is no long"),
-        ({"id": 2**63, "lines": []}, "/id: 9223372036854775808 is no long"),
-        (Order(1, [Line("tea", 0.5)]), "/lines/0/amount: 0.5 is no long"),  # type: ignore[arg-type]
+        ({"id": 1.5, "lines": []}, "/id: 1.5 is not a valid long"),
+        ({"id": 2**63, "lines": []}, f"/id: {2**63} is not a valid long: the range is {-(2**63)} to {2**63 - 1}"),
+        (Order(1, [Line("tea", 0.5)]), "/lines/0/amount: 0.5 is not a valid long"),  # type: ignore[arg-type]
         ({"id": 1, "lines": [{"what": "tea", "amont": 2}]}, "/lines/0/amont: Line has no such field, but what, amount"),
         ({"id": 1}, "/lines: missing"),
-        ({"id": 1, "lines": [], "note": 3}, "/note: 3 is no string"),
-        ("tea", "/: 'tea' is no Order"),
+        ({"id": 1, "lines": [], "note": 3}, "/note: 3 is not a valid string"),
+        ("tea", "/: 'tea' is not a valid Order"),
     ],
 )
 def test_what_does_not_fit_avro_is_refused_with_its_place(registry: Any, value: Any, fault: str) -> None:
@@ -156,7 +156,7 @@ def test_whole_numbers_are_checked_in_records_that_contain_themselves(registry: 
     fields = [{"name": "size", "type": "int"}, {"name": "parts", "type": parts, "default": []}]
     write = AvroSerializer(registry, json.dumps({"type": "record", "name": "Tree", "fields": fields}), subject="trees")
     assert write({"size": 1, "parts": [{"size": 2.0}]}) == b"\0\0\0\0\1" + b"\2\2\4\0\0"
-    with pytest.raises(ValueError, match=r"/parts/0/size: 2\.5 is no int"):
+    with pytest.raises(ValueError, match=r"/parts/0/size: 2\.5 is not a valid int"):
         write({"size": 1, "parts": [{"size": 2.5}]})
 
 
