@@ -2,14 +2,12 @@
 
 from typing import Any, Final
 
-from ottla.connect.data import DATE, DECIMAL, TIME, TIMESTAMP, Schema
+from ottla.connect.data import DATE, DECIMAL, DEFAULT_PRECISION, PRECISION_PARAMETER, TIME, TIMESTAMP, Schema
 
 TYPES: Final = {"int8": "int", "int16": "int", "int32": "int", "int64": "long"}
 NAMESPACE: Final = "io.confluent.connect.avro"
 RECORD: Final = "ConnectDefault"
 """The name of a record that has none."""
-PRECISION: Final = 64
-"""Connect's decimals do not say how many digits they may have; Avro's have to."""
 LOGICAL: Final = {DATE: "date", TIME: "time-millis", TIMESTAMP: "timestamp-millis", DECIMAL: "decimal"}
 
 
@@ -36,7 +34,8 @@ def _required(schema: Schema) -> Any:
     written = {"type": kind}
     if schema.name == DECIMAL:
         parameters = dict(schema.parameters)
-        written |= {"scale": int(parameters["scale"]), "precision": PRECISION, "connect.parameters": parameters}
+        precision = int(parameters.get(PRECISION_PARAMETER, DEFAULT_PRECISION))
+        written |= {"scale": int(parameters["scale"]), "precision": precision, "connect.parameters": parameters}
     return written | {
         "connect.version": schema.version,
         "connect.name": schema.name,

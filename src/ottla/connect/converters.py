@@ -10,6 +10,7 @@ from ottla.connect.avro_schemas import avro_schema
 from ottla.connect.data import ConfigError, Schema
 from ottla.connect.json_values import read_payload, writer, written_schema
 from ottla.connect.settings import converter_name, is_true
+from ottla.formats.json_numbers import decode_json, encode_decimals, encode_json
 
 
 class Converter(Protocol):
@@ -58,7 +59,7 @@ class JsonConverter:
     def __init__(self, *, schemas: bool, decimals_as_numbers: bool = False) -> None:
         self._schemas = schemas
         self._numbers = decimals_as_numbers
-        self._encoder = msgspec.json.Encoder(decimal_format="number" if decimals_as_numbers else "string")
+        self._encode = encode_decimals if decimals_as_numbers else encode_json
         self._known: dict[Schema, tuple[msgspec.Raw, Any]] = {}
         """Of each schema its text, and what makes its values ready for JSON."""
 
@@ -68,12 +69,12 @@ class JsonConverter:
             return None
         text, ready = (msgspec.Raw(b"null"), None) if schema is None else self._prepared(schema)
         payload = value if ready is None else ready(value)
-        return self._encoder.encode({"schema": text, "payload": payload} if self._schemas else payload)
+        return self._encode({"schema": text, "payload": payload} if self._schemas else payload)
 
     def from_bytes(self, topic: str, data: bytes | None) -> Any:
         if data is None:
             return None
-        value = msgspec.json.decode(data)
+        value = decode_json(data)
         if not self._schemas or value is None:
             return value
         if not isinstance(value, dict) or value.keys() != {"schema", "payload"}:

@@ -29,8 +29,16 @@ TIMESTAMP: Final = "org.apache.kafka.connect.data.Timestamp"
 """Logical types. Their values are ``Decimal``, ``date``, ``time`` and ``datetime`` with a time zone."""
 
 
-def decimal_schema(scale: int, *, optional: bool = False) -> Schema:
-    return Schema(type="bytes", optional=optional, name=DECIMAL, version=1, parameters=(("scale", str(scale)),))
+PRECISION_PARAMETER: Final = "connect.decimal.precision"
+DEFAULT_PRECISION: Final = 64
+"""Of a decimal without that parameter, in formats that need a precision."""
+
+
+def decimal_schema(scale: int, *, precision: int = DEFAULT_PRECISION, optional: bool = False) -> Schema:
+    parameters = {"scale": str(scale)} | (
+        {PRECISION_PARAMETER: str(precision)} if precision > DEFAULT_PRECISION else {}
+    )
+    return Schema(type="bytes", optional=optional, name=DECIMAL, version=1, parameters=tuple(parameters.items()))
 
 
 def date_schema(*, optional: bool = False) -> Schema:

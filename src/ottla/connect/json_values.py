@@ -3,10 +3,10 @@
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time, timedelta
-from decimal import Decimal
 from typing import Any, Final
 
 from ottla.connect.data import DATE, DECIMAL, TIME, TIMESTAMP, Schema
+from ottla.formats.decimals import from_unscaled, from_unscaled_bytes, to_decimal, to_unscaled, unscaled_bytes
 
 Change = Callable[[Any], Any]
 
@@ -43,7 +43,9 @@ def writer(schema: Schema, *, decimals_as_numbers: bool) -> Change | None:
 def _writer(schema: Schema, *, decimals_as_numbers: bool) -> Change | None:
     if schema.name == DECIMAL:
         scale = int(dict(schema.parameters)["scale"])
-        return _scaled(scale) if decimals_as_numbers else lambda value: b64encode(unscaled(value, scale)).decode()
+        if decimals_as_numbers:
+            return lambda value: from_unscaled(to_unscaled(value, scale), scale)
+        return lambda value: b64encode(unscaled_bytes(to_unscaled(value, scale))).decode()
     if schema.name is not None and schema.name in LOGICAL:
         return LOGICAL[schema.name]
     if schema.type in ("float", "double"):
@@ -60,12 +62,6 @@ def _writer(schema: Schema, *, decimals_as_numbers: bool) -> Change | None:
     return lambda value: {key: items(one) for key, one in value.items()}
 
 
-def unscaled(value: Decimal, scale: int) -> bytes:
-    """Return a decimal's digits without the point, as a big-endian integer of as few bytes as possible."""
-    digits = int(_scaled(scale)(value).scaleb(scale))
-    return digits.to_bytes((digits + (digits < 0)).bit_length() // 8 + 1, "big", signed=True)
-
-
 def read_payload(value: Any, schema: Mapping[str, Any] | None) -> Any:
     """Return a value from JSON with the schema beside it: bytes, decimals, dates and times as what they are."""
     if value is None or schema is None:
@@ -73,35 +69,18 @@ def read_payload(value: Any, schema: Mapping[str, Any] | None) -> Any:
     kind, name = schema.get("type"), schema.get("name")
     if name == DECIMAL:
         if not isinstance(value, str):
-            return Decimal(str(value))
-        return Decimal(int.from_bytes(b64decode(value), "big", signed=True)).scaleb(-int(schema["parameters"]["scale"]))
+            return to_decimal(value)
+        return from_unscaled_bytes(b64decode(value), int(schema["parameters"]["scale"]))
     if name in _READERS:
         return _READERS[name](value)
     if kind == "struct":
         fields = {field["field"]: field for field in schema.get("fields", ())}
-        return {key: read_payload(one, fields.get(key)) for key, one in value.items()}
+        return {key: _in_field(key, read_payload, item, fields.get(key)) for key, item in value.items()}
     if kind == "array":
         return [read_payload(one, schema.get("items")) for one in value]
     if kind == "map" and isinstance(value, dict):
         return {key: read_payload(one, schema.get("values")) for key, one in value.items()}
     return b64decode(value) if kind == "bytes" else value
-
-
-def _scaled(scale: int) -> Callable[[Decimal], Decimal]:
-    """Return what gives a decimal exactly ``scale`` digits behind the point. It raises ``ValueError`` rather than
-    round."""
-
-    def change(value: Decimal) -> Decimal:
-        sign, digits, exponent = value.as_tuple()
-        if not isinstance(exponent, int):
-            raise ValueError(f"{value} is no decimal")
-        missing = exponent + scale
-        if missing < 0 and any(digits[missing:]):
-            raise ValueError(f"{value} has more than {scale} digits behind the point")
-        digits = digits + (0,) * missing if missing >= 0 else digits[:missing] or (0,)
-        return Decimal((sign, digits, -scale))
-
-    return change
 
 
 def _finite(value: float) -> Any:
@@ -134,8 +113,16 @@ _READERS: Final[Mapping[str | None, Change]] = {
 def _changed(value: Mapping[str, Any], changes: Mapping[str, Change]) -> dict[str, Any]:
     changed = dict(value)
     for name, change in changes.items():
-        changed[name] = change(changed.get(name))
+        changed[name] = _in_field(name, change, changed.get(name))
     return changed
+
+
+def _in_field(name: str, convert: Callable[..., Any], *arguments: Any) -> Any:
+    """Return a converted field. Raises ``ValueError`` that names it."""
+    try:
+        return convert(*arguments)
+    except ValueError as error:
+        raise ValueError(f"field {name}: {error}") from None
 
 
 def _unless_none(change: Change) -> Change:

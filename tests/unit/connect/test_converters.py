@@ -87,7 +87,7 @@ def test_decimals_have_as_few_bytes_as_in_java(value: str, unscaled: str) -> Non
 
 
 def test_a_decimal_is_refused_rather_than_rounded() -> None:
-    with pytest.raises(ValueError, match="more than 2 digits"):
+    with pytest.raises(ValueError, match="more than 2 decimal places"):
         JsonConverter(schemas=False).to_bytes("t", Decimal("0.125"), decimal_schema(2))
 
 

@@ -206,6 +206,19 @@ def test_a_fraction_in_a_column_of_whole_numbers_is_not_cut_off(database: sqlite
     reader.close()
 
 
+def test_a_number_is_rounded_to_a_double_only_on_request(database: sqlite3.Connection, tmp_path: Path) -> None:
+    database.execute("ALTER TABLE orders ADD COLUMN total NUMERIC")
+    database.execute(f"INSERT INTO orders (id, total, name) VALUES (1, {2**53 + 1}, '')")
+    database.commit()
+    reader = source(tmp_path)
+    with pytest.raises(ValueError, match=r"row 1: column total .*9007199254740993 has more digits than a double holds"):
+        reader.poll()
+    reader.close()
+    reader = source(tmp_path, numeric_mapping="best_fit_eager_double")
+    assert values(reader.poll(), "total") == [2.0**53]
+    reader.close()
+
+
 def test_a_value_of_another_type_is_told_with_its_place(database: sqlite3.Connection, tmp_path: Path) -> None:
     add(database, (3, "much", *NULLS[2:]))
     reader = source(tmp_path)

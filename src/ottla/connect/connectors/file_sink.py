@@ -12,11 +12,10 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
-
 from ottla.connect.connectors import required
 from ottla.connect.data import ConfigError, SinkRecord
 from ottla.connect.settings import Rule, anything
+from ottla.formats.json_numbers import encode_json
 
 SETTINGS: Final[Mapping[str, Rule]] = {"file": anything}
 
@@ -91,4 +90,4 @@ def _line(record: SinkRecord) -> bytes:
     value: Any = record.value
     if isinstance(value, str):
         value = value.encode()
-    return (value if isinstance(value, bytes) else msgspec.json.encode(value)) + b"\n"
+    return (value if isinstance(value, bytes) else encode_json(value)) + b"\n"

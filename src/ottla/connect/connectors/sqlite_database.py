@@ -8,7 +8,7 @@ from math import isclose
 from pathlib import Path
 from typing import Any, Final
 
-from ottla.connect.connectors.tables import Change, Column, Table, TableName, numeric_field, quoted
+from ottla.connect.connectors.tables import Change, Column, Table, TableName, exact_double, numeric_field, quoted
 from ottla.connect.data import ConfigError, Schema, SchemaType, date_schema, timestamp_schema
 
 LOCKED_SECONDS: Final = 30
@@ -72,7 +72,8 @@ class SqliteDatabase:
         if "DATE" in declared:
             return date_schema(optional=optional), _date
         kind: SchemaType = next((kind for pattern, kind in AFFINITIES if re.search(pattern, declared)), "string")
-        return Schema(type=kind, optional=optional), CHANGES[kind]
+        is_exact = kind == "double" and self._mapping != "best_fit_eager_double"
+        return Schema(type=kind, optional=optional), exact_double if is_exact else CHANGES[kind]
 
     def _timestamp(self, value: Any) -> datetime:
         """Return a time that is stored as text or, as Java's driver does, in milliseconds."""

@@ -7,6 +7,7 @@ from typing import Any, Final, Protocol
 from msgspec import Struct
 
 from ottla.connect.data import Schema, SchemaType, decimal_schema
+from ottla.formats.decimals import is_exact_double, to_decimal
 
 Change = Callable[[Any], Any]
 
@@ -95,10 +96,18 @@ def numeric_field(
         kind: SchemaType = next((kind for digits, kind in kinds.items() if needed <= digits), "int64")
         return Schema(type=kind, optional=optional), _whole
     if scale > 0 and (mapping == "best_fit_eager_double" or (mapping == "best_fit" and fits)):
-        return Schema(type="double", optional=optional), float
-    return decimal_schema(
-        scale, optional=optional
-    ), lambda value: value if isinstance(value, Decimal) else Decimal(str(value))
+        return Schema(type="double", optional=optional), exact_double if mapping == "best_fit" else float
+    return decimal_schema(scale, precision=precision, optional=optional), to_decimal
+
+
+def exact_double(value: Any) -> float:
+    """Return a number as a double. Raises ``ValueError`` if that would change its digits."""
+    if isinstance(value, int | Decimal) and Decimal(value).is_finite() and not is_exact_double(value):
+        raise ValueError(
+            f"{value} has more digits than a double holds; NUMERIC(p, s) is exact with numeric.mapping=none, and "
+            "rounded with best_fit_eager_double"
+        )
+    return float(value)
 
 
 def _whole(value: Any) -> int:
