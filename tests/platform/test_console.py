@@ -17,6 +17,7 @@ from harness import clusters, names
 from harness.processes import end
 from harness.services import Service, serving
 from harness.started import started
+from ottla.client import TopicPartition
 from ottla.client.sync import Admin, Consumer, Producer
 from ottla.formats.avro import AvroSerializer
 from ottla.formats.registry_client import RegistryClient
@@ -63,6 +64,15 @@ def test_records_appear_as_they_arrive(page: Any, cluster: clusters.Cluster) -> 
         page.wait_for_selector("text=null")
         page.fill("input[type=search]", "script")
         assert page.locator("tbody tr:visible").count() == 1
+
+
+def test_an_offset_beyond_53_bits_is_shown_exactly(page: Any, cluster: clusters.Cluster) -> None:
+    topic, group = names.unique("far"), names.unique("ahead")
+    with Admin(cluster.bootstrap) as admin:
+        admin.create_topic(topic)
+        admin.alter_group_offsets(group, {TopicPartition(topic, 0): 2**53 + 1})
+    page.goto(f"{page.url.partition('#')[0]}#/groups/{group}")
+    page.wait_for_selector("text=9,007,199,254,740,993")
 
 
 def test_groups_show_their_lag(page: Any, cluster: clusters.Cluster) -> None:

@@ -21,9 +21,15 @@ function make(name, attributes = {}, ...children) {
 const count = (number) => number.toLocaleString("en");
 const many = (number, one, more) => `${count(number)} ${number === 1 ? one : more}`;
 
+/** Parse JSON; an integer that a Number would round (offsets have 64 bits) becomes a BigInt. */
+function parse(text) {
+  return JSON.parse(text, (_key, value, context) =>
+    typeof value === "number" && !Number.isSafeInteger(value) && /^-?\d+$/.test(context?.source) ? BigInt(context.source) : value);
+}
+
 async function ask(path) {
   const answer = await fetch(path);
-  const body = await answer.json();
+  const body = parse(await answer.text());
   if (!answer.ok) throw Object.assign(new Error(body.error ?? answer.statusText), { missing: answer.status === 404 });
   return body;
 }
@@ -108,7 +114,7 @@ function topics() {
     const now = performance.now();
     found = listed.map((topic) => {
       const last = before.get(topic.name);
-      const rate = last ? Math.round((topic.written - last.written) * 1000 / (now - last.at)) : 0;
+      const rate = last ? Math.round(Number(BigInt(topic.written) - BigInt(last.written)) * 1000 / (now - last.at)) : 0;
       return { ...topic, rate: Math.max(0, rate) };
     });
     before = new Map(listed.map((topic) => [topic.name, { written: topic.written, at: now }]));
@@ -158,7 +164,7 @@ function topic(name) {
     const records = sent.filter((record) => !before.has(identity(record)));
     const fresh = performance.now() - opened > SETTLED_MS;
     const rows = records.map((record) => make("tr", { class: fresh ? "new" : undefined, "data-record": identity(record) },
-      make("td", { class: "number" }, new Date(record.timestamp).toLocaleTimeString()),
+      make("td", { class: "number" }, new Date(Number(record.timestamp)).toLocaleTimeString()),
       make("td", { class: "number", "data-name": "Partition" }, String(record.partition)),
       make("td", { class: "number", "data-name": "Offset" }, count(record.offset)),
       cell("Key", record.key), cell("Value", record.value, record.headers)));
@@ -174,7 +180,7 @@ function topic(name) {
     stopped = false;
     before = new Set([...body.rows].map((row) => row.dataset.record));
     source = new EventSource(`/api/topics/${encodeURIComponent(name)}/records`);
-    source.onmessage = (event) => add(JSON.parse(event.data));
+    source.onmessage = (event) => add(parse(event.data));
     // The browser would connect again by itself, but at once and without a word.
     source.onerror = () => {
       source.close();
