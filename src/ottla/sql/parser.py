@@ -7,6 +7,7 @@ string.
 from collections.abc import Callable
 from typing import Any, Final, NoReturn, TypeVar, cast
 
+from ottla.formats.json_numbers import is_rounded_as_double
 from ottla.sql.errors import NotYet, SqlError
 from ottla.sql.lexer import Token, place, tokens
 from ottla.sql.syntax import (
@@ -537,12 +538,7 @@ class _Parser:
         if self._try("CASE"):
             return self._case()
         if self._try("CAST"):
-            self._need("(")
-            value = self._expression()
-            self._need("AS")
-            kind = self._type()
-            self._need(")")
-            return Cast(value, kind)
+            return self._cast()
         if token.kind not in ("word", "quoted") or token.keyword in RESERVED:
             self._fail("expected a value")
         name = self._name()
@@ -551,6 +547,23 @@ class _Parser:
         if token.kind == "word" and self._try("("):
             return Call(name, self._arguments())
         return ColumnRef(self._name(), name) if self._try(".") else ColumnRef(name)
+
+    def _cast(self) -> Cast:
+        self._need("(")
+        start = self._at
+        value = self._expression()
+        operand = self._tokens[start : self._at]
+        self._need("AS")
+        kind = self._type()
+        self._need(")")
+        if kind.name == "STRING" and [token.keyword or token.kind for token in operand] in (
+            ["number"],
+            ["-", "number"],
+        ):
+            # The literal is a DOUBLE; if that would round it, its text is the result.
+            text = "".join(token.text for token in operand)
+            value = Literal_(text) if is_rounded_as_double(text) else value
+        return Cast(value, kind)
 
     def _arguments(self) -> tuple[Expression, ...]:
         if self._try(")"):

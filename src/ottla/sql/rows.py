@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
+from ottla.formats.json_numbers import decode_json
 from ottla.formats.serdes import BOOLEAN, BYTES, DOUBLE, INTEGER, LONG, STRING, Serde
 from ottla.sql.errors import NotYet, SqlError
 from ottla.sql.expressions import Row
@@ -69,7 +70,7 @@ def json_serde(columns: Columns) -> Serde:
     return Serde(
         "json",
         lambda row: msgspec.json.encode({name: row[name] for name in names}),
-        lambda data: read(msgspec.json.decode(data)),
+        lambda data: read(decode_json(data)),
     )
 
 

@@ -7,10 +7,11 @@ bits as in Java. An INSERT takes only what its column can hold.
 import base64
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 from typing import Any, Final
 
-import msgspec
-
+from ottla.formats.decimals import decimal_text
+from ottla.formats.json_numbers import encode_json
 from ottla.sql.syntax import Type
 
 BITS: Final = {"INTEGER": 32, "BIGINT": 64}
@@ -135,7 +136,9 @@ def _text(value: Any) -> str:
         return value
     if isinstance(value, bool):
         return "true" if value else "false"
-    return msgspec.json.encode(value).decode() if isinstance(value, dict | list) else str(value)
+    if isinstance(value, Decimal):
+        return decimal_text(value)
+    return encode_json(value).decode() if isinstance(value, dict | list) else str(value)
 
 
 def _truth(value: Any) -> bool:

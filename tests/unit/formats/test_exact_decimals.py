@@ -1,0 +1,219 @@
+"""One property for every path that a decimal can take: it arrives with all its digits, or is rejected with the name of
+its field. Covers: formats/decimals, formats/json_numbers, and their use in the CLI, Connect, SQL and the console."""
+
+import json
+from base64 import b64decode
+from collections.abc import Callable
+from dataclasses import dataclass
+from decimal import Decimal, localcontext
+from typing import Any
+
+import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from harness.memory_registry import MemoryRegistry
+from ottla.cli.ndjson import encode_bytes
+from ottla.cli.registered import JsonText, encode_text
+from ottla.connect.avro_schemas import avro_schema
+from ottla.connect.connectors.tables import numeric_field
+from ottla.connect.converters import JsonConverter, StringConverter
+from ottla.connect.data import Schema
+from ottla.console.shown import show
+from ottla.formats import JSON, AvroSerializer, JsonSerializer, SchemaDeserializer, serde_of
+from ottla.formats.decimals import DIGITS_MAX
+from ottla.formats.deserializer import SchemaReaders
+from ottla.formats.framing import framed
+from ottla.formats.json_numbers import encode_json
+from ottla.formats.texts import TextSerializer
+from ottla.sql.expressions import compile_expression
+from ottla.sql.parser import parse
+from ottla.sql.rows import json_serde
+from ottla.sql.syntax import ColumnDefinition, Select, Type
+from ottla.sql.values import object_reader
+
+NUMBER_SCHEMA = '{"properties": {"price": {"type": "number"}}}'
+
+
+@dataclass
+class Priced:
+    price: Decimal
+
+
+@dataclass(frozen=True)
+class Case:
+    """A number, and the precision and scale of its field on the paths that declare them."""
+
+    number: Decimal
+    precision: int
+    scale: int
+
+    @property
+    def line(self) -> bytes:
+        return f'{{"price": {self.number}}}'.encode()
+
+    @property
+    def fits(self) -> bool:
+        _, digits, exponent = self.number.as_tuple()
+        significant = "".join(map(str, digits)).rstrip("0")
+        places = -int(exponent) - (len(digits) - len(significant))
+        return not significant or (places <= self.scale and self.number.adjusted() < self.precision - self.scale)
+
+    def avro(self, kind: str = "bytes") -> str:
+        decimal = {"type": kind, "logicalType": "decimal", "precision": self.precision, "scale": self.scale}
+        fixed = {"name": "D", "size": self.precision // 2 + 1} if kind == "fixed" else {}
+        return json.dumps(
+            {"type": "record", "name": "R", "fields": [{"name": "price", "type": ["null", decimal | fixed]}]}
+        )
+
+
+def price_in(text: bytes | str) -> Decimal:
+    """Read the result with the standard library, independently of the code under test."""
+    return Decimal(json.loads(text, parse_float=Decimal, parse_int=Decimal)["price"])
+
+
+def command_line(kind: str, schema: Callable[[Case], str]) -> Callable[[Case], Decimal]:
+    def path(case: Case) -> Decimal:
+        registry: Any = MemoryRegistry()
+        data = encode_text("value", TextSerializer(registry, (kind, schema(case)), subject="s"), case.line)
+        value = framed("value", data or b"")
+        text = encode_json(SchemaReaders().read(registry.schema(value.schema), value))
+        return price_in(encode_bytes(JsonText(text)))
+
+    return path
+
+
+def python_class(serializer: Any, schema: Callable[[Case], Any]) -> Callable[[Case], Decimal]:
+    def path(case: Case) -> Decimal:
+        registry: Any = MemoryRegistry()
+        data = serializer(registry, schema(case), subject="s")(Priced(case.number))
+        return Decimal(SchemaDeserializer(registry, Priced)(data).price)
+
+    return path
+
+
+def pydantic_model(case: Case) -> Decimal:
+    model = pytest.importorskip("pydantic").create_model("Priced", price=(Decimal, ...))
+    registry: Any = MemoryRegistry()
+    registry.register("s", NUMBER_SCHEMA, "JSON")
+    return Decimal(SchemaDeserializer(registry, model)(b"\0\0\0\0\1" + case.line).price)
+
+
+def stream_to_avro(case: Case) -> Decimal:
+    registry: Any = MemoryRegistry()
+    data = AvroSerializer(registry, case.avro(), subject="s")(JSON.deserialize(case.line))
+    return Decimal(SchemaDeserializer(registry)(data or b"")["price"])
+
+
+def jdbc_row(case: Case, mapping: str = "none") -> tuple[dict[str, Any], Schema]:
+    field = numeric_field(case.precision, case.scale, mapping, optional=True)
+    assert field is not None
+    try:
+        return {"price": field[1](case.number)}, Schema(type="struct", fields=(("price", field[0]),))
+    except ValueError as error:
+        raise ValueError(f"column price: {error}") from None  # As the source reports it.
+
+
+def connect_json(case: Case, *, numbers: bool = False, mapping: str = "none") -> Decimal:
+    converter = JsonConverter(schemas=True, decimals_as_numbers=numbers)
+    written = converter.to_bytes("t", *jdbc_row(case, mapping))
+    return price_in(StringConverter().to_bytes("t", converter.from_bytes("t", written), None) or b"")
+
+
+def connect_base64(case: Case) -> Decimal:
+    written = json.loads(JsonConverter(schemas=False).to_bytes("t", *jdbc_row(case)) or b"")["price"]
+    return Decimal(f"{int.from_bytes(b64decode(written), signed=True)}E-{case.scale}")
+
+
+def connect_avro(case: Case) -> Decimal:
+    registry: Any = MemoryRegistry()
+    row, schema = jdbc_row(case)
+    data = AvroSerializer(registry, json.dumps(avro_schema(schema)), subject="s")(row)
+    return Decimal(SchemaDeserializer(registry)(data or b"")["price"])
+
+
+def connect_schemaless(case: Case) -> Decimal:
+    converter = JsonConverter(schemas=False)
+    return price_in(converter.to_bytes("t", converter.from_bytes("t", case.line), None) or b"")
+
+
+def sql_json(case: Case) -> Decimal:
+    serde = json_serde([ColumnDefinition("price", Type("STRING"))])
+    return price_in(serde.serialize(serde.deserialize(case.line)))
+
+
+def sql_nested(case: Case) -> Decimal:
+    return price_in(
+        json_serde([ColumnDefinition("all", Type("STRING"))]).deserialize(b'{"all": %b}' % case.line)["all"]
+    )
+
+
+def sql_cast(case: Case) -> Decimal:
+    statement = parse(f"SELECT CAST({case.number:E} AS STRING) FROM s;")[0].statement
+    assert isinstance(statement, Select)
+    return Decimal(compile_expression(statement.items[0].value, {})({}))  # type: ignore[arg-type]
+
+
+def console(case: Case) -> Decimal:
+    shown = show(case.line)
+    assert shown is not None
+    return price_in(shown.text)
+
+
+PATHS: dict[str, Callable[[Case], Decimal]] = {
+    "produce avro": command_line("AVRO", Case.avro),
+    "produce avro fixed": command_line("AVRO", lambda case: case.avro("fixed")),
+    "produce json schema": command_line("JSON", lambda _: NUMBER_SCHEMA),
+    "class avro": python_class(AvroSerializer, Case.avro),
+    "class json schema": python_class(JsonSerializer, lambda _: Priced),
+    "pydantic": pydantic_model,
+    "stream json": lambda case: price_in(JSON.serialize(JSON.deserialize(case.line))),
+    "stream dict": lambda case: price_in(serde_of(dict).serialize(serde_of(dict).deserialize(case.line))),
+    "stream class": lambda case: price_in(serde_of(Priced).serialize(serde_of(Priced).deserialize(case.line))),
+    "stream to avro": stream_to_avro,
+    "connect json": connect_json,
+    "connect numeric": lambda case: connect_json(case, numbers=True),
+    "connect best_fit": lambda case: connect_json(case, mapping="best_fit"),
+    "connect base64": connect_base64,
+    "connect avro": connect_avro,
+    "connect schemaless": connect_schemaless,
+    "sql json": sql_json,
+    "sql nested": sql_nested,
+    "sql avro": lambda case: Decimal(object_reader({"price": Type("STRING")})({"price": case.number})["price"]),
+    "sql cast": sql_cast,
+    "console": console,
+}
+
+
+@st.composite
+def cases(draw: st.DrawFn) -> Case:
+    """Draw a field, and a number that mostly fits it but may have a digit too many on either side."""
+    precision = draw(st.integers(1, 120))
+    scale = draw(st.integers(0, precision))
+    digits = draw(st.text("0123456789", min_size=max(1, precision - 3), max_size=precision + 1))
+    exponent = draw(st.sampled_from([0, 0, 0, -1, 1])) - scale
+    return Case(Decimal(f"{draw(st.sampled_from(['', '-']))}{digits}E{exponent}"), precision, scale)
+
+
+@pytest.mark.parametrize("path", PATHS)
+@settings(derandomize=True, max_examples=40, deadline=None)
+@given(case=cases())
+@example(case=Case(Decimal("1.123456789012345678"), 38, 18))
+@example(case=Case(Decimal("123456789012345678.91"), 20, 2))
+@example(case=Case(Decimal("12345678901234.123456789012345678"), 38, 18))
+@example(case=Case(Decimal("1234567890123456.79"), 18, 2))
+@example(case=Case(Decimal("0." + "7" * 1000), 1000, 1000))
+@example(case=Case(Decimal("1E+999999999"), 38, 18))
+@example(case=Case(Decimal("1E-999999999"), 38, 18))
+def test_a_decimal_arrives_exactly_or_is_rejected_by_name(path: str, case: Case) -> None:
+    try:
+        with localcontext(prec=5):
+            outcome: Decimal | ValueError = PATHS[path](case)
+    except ValueError as error:
+        outcome = error
+    if isinstance(outcome, Decimal):
+        assert outcome == case.number
+        return
+    assert "price" in str(outcome)
+    beyond_limits = abs(case.number.adjusted()) > DIGITS_MAX
+    assert beyond_limits or not case.fits or "more digits than a double holds" in str(outcome)
