@@ -15,6 +15,7 @@ from starlette.routing import Route
 
 from ottla import __version__
 from ottla.client import KafkaError
+from ottla.runtime.slicing import time_sliced
 from ottla.runtime.telemetry import get_logger
 from ottla.services.http import HttpError, json_response, read_json
 from ottla.sql import entities
@@ -22,7 +23,7 @@ from ottla.sql.answers import DELIMITED, STREAMED, Form, Header, RowsResponse, f
 from ottla.sql.engine import SERVICE_ID, Engine
 from ottla.sql.entities import Entity
 from ottla.sql.errors import NotYet, SqlError, StateMissing
-from ottla.sql.parser import parse
+from ottla.sql.parser import parse_each
 from ottla.sql.pushing import PushQuery
 from ottla.sql.syntax import (
     CreateAs,
@@ -45,6 +46,10 @@ PUSH_QUERIES_MAX: Final = 100
 """Push queries at the same time: each has a consumer and state in memory."""
 TEXT_MAX: Final = 1_000_000
 """Characters of the statements of one request."""
+LISTINGS_MAX: Final = 100
+"""SHOW and DESCRIBE statements of one request: a few characters each can ask for a long answer."""
+INSERT_LINES_MAX: Final = 100_000
+"""Lines of one request to `/inserts-stream`: each is answered."""
 Handler = Callable[[Request], Awaitable[Response]]
 
 
@@ -169,7 +174,7 @@ class SqlApi:
         await self._catch_up(body)
         done: list[Entity] = []
         properties = dict(body.properties or {})
-        for parsed in _parsed(body.ksql, body):
+        async for parsed in time_sliced(await _parsed(body.ksql, body)):
             try:
                 entities.checked_properties(properties)
                 entity = await self._run(parsed, properties)
@@ -218,7 +223,10 @@ class SqlApi:
 
     async def _inserts_stream(self, request: Request) -> Response:
         """Write rows: the first line names the stream, each other one is a row. Each is answered with its number."""
-        lines = [line for line in (await request.body()).splitlines() if line.strip()]
+        body = await request.body()
+        if max(body.count(b"\n"), body.count(b"\r")) > INSERT_LINES_MAX:
+            raise HttpError(400, f"the body has more than {INSERT_LINES_MAX} lines: send several requests", BAD_REQUEST)
+        lines = [line for line in body.splitlines() if line.strip()]
         try:
             first = msgspec.json.decode(lines[0] if lines else b"", type=InsertsRequest)
             _check_settings(first.target, first)
@@ -229,7 +237,7 @@ class SqlApi:
         except SqlError as error:
             raise HttpError(400, str(error), BAD_REQUEST) from None
         answers = []
-        for number, line in enumerate(lines[1:]):
+        async for number, line in time_sliced(enumerate(lines[1:])):
             try:
                 row = msgspec.json.decode(line, type=dict[str, Any])
                 await self._engine.write(relation, {_unquoted(key): value for key, value in row.items()})
@@ -263,7 +271,7 @@ class SqlApi:
             raise HttpError(503, f"there is no command {number} (commandSequenceNumber)", COMMAND_MISSING)
 
     async def _answered(self, request: Request, text: str, body: KsqlRequest | QueryRequest, default: str) -> Response:
-        statements = _parsed(text, body)
+        statements = await _parsed(text, body)
         if len(statements) != 1 or not isinstance(statements[0].statement, Select):
             raise StatementError("expected one SELECT; other statements are sent to /ksql", text, [])
         select = statements[0].statement
@@ -294,7 +302,7 @@ class SqlApi:
         query = self._engine.pull(select)
         header = Header(query_id, query.columns, push=False)
         present = header.presented()
-        rows = [form.before + form.row(present(row)) + form.behind for row in await query.rows()]
+        rows = [form.before + form.row(present(row)) + form.behind async for row in time_sliced(await query.rows())]
         return Response(b"".join([form.head(header), *rows, form.final("")]), media_type=form.media_type)
 
     async def _pushed(self, query: PushQuery, query_id: str, form: Form, limit: int | None) -> AsyncIterator[bytes]:
@@ -372,13 +380,16 @@ def _told(handler: Handler) -> Handler:
     return handle
 
 
-def _parsed(text: str, body: _Body) -> list[Parsed]:
+async def _parsed(text: str, body: _Body) -> list[Parsed]:
     """Return the statements of a request. Raises ``StatementError`` for what is not served."""
     try:
         if len(text) > TEXT_MAX:
             raise SqlError(f"the text has more than {TEXT_MAX} characters: send the statements in several requests")
         _check_settings(text, body)
-        return parse(text)
+        statements = [parsed async for parsed in time_sliced(parse_each(text)) if parsed is not None]
+        if sum(isinstance(parsed.statement, Show | Describe) for parsed in statements) > LISTINGS_MAX:
+            raise SqlError(f"the text has more than {LISTINGS_MAX} SHOW and DESCRIBE statements: send several requests")
+        return statements
     except SqlError as error:
         raise StatementError(str(error), text, []) from None
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from ottla.formats.serdes import BYTES, Serde
-from ottla.sql.errors import NotYet, SqlError
+from ottla.sql.errors import NotYet, SqlError, first_duplicate
 from ottla.sql.rows import delimited_serde, json_serde, kafka_serde, single_serde
 from ottla.sql.schemas import Schemas, avro_serde
 from ottla.sql.syntax import ColumnDefinition, Kind, Type
@@ -108,7 +108,7 @@ def make_relation(
 
 def _check_columns(kind: Kind, name: str, columns: tuple[ColumnDefinition, ...]) -> None:
     names = [column.name for column in columns]
-    double = next((one for one in names if names.count(one) > 1), None)
+    double = first_duplicate(names)
     if double is not None:
         raise SqlError(f"two columns are called {double!r}")
     if ROWTIME in names:

@@ -10,8 +10,8 @@ from ottla.client import Admin, ErrorCode, KafkaError, NewTopic, Producer, Topic
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicRecord
 from ottla.sql.catalog import ROWTIME, Relation
-from ottla.sql.errors import SqlError, quoting
-from ottla.sql.expressions import Row, constant
+from ottla.sql.errors import SqlError, first_duplicate, quoting
+from ottla.sql.expressions import Row, constants
 from ottla.sql.functions import BIGINT
 from ottla.sql.metastore import Accepted, Metastore
 from ottla.sql.persistent import Cluster, PersistentQueries, prepare_join
@@ -116,7 +116,7 @@ class Engine:
         names = list(columns) or [column.name for column in relation.columns]
         if len(names) != len(values):
             raise SqlError(f"{len(names)} columns and {len(values)} values")
-        double = next((one for one in names if names.count(one) > 1), None)
+        double = first_duplicate(names)
         if double is not None:
             raise SqlError(f"column {double!r} is given twice")
         try:
@@ -125,7 +125,7 @@ class Engine:
             if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 raise
             raise _topic_gone(relation) from None
-        await self.write(relation, {one: constant(value) for one, value in zip(names, values, strict=True)})
+        await self.write(relation, dict(zip(names, constants(values), strict=True)))
 
     async def write(self, relation: Relation, given: Mapping[str, Any]) -> None:
         """Write one row; columns that are not given are null. Raises ``SqlError``."""

@@ -1,5 +1,6 @@
 """What a statement can be refused for."""
 
+from collections import Counter
 from collections.abc import Iterable
 
 
@@ -19,6 +20,11 @@ class NotYet(SqlError):
 
 class StateMissing(Exception):
     """A look-up in a table whose state is not on this server, or not yet."""
+
+
+def first_duplicate(names: Iterable[str]) -> str | None:
+    """Return the first name that occurs more than once."""
+    return next((name for name, count in Counter(names).items() if count > 1), None)
 
 
 def quoting(name: str, known: Iterable[str]) -> str:

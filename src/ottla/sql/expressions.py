@@ -5,8 +5,12 @@ there, as in ksqlDB: a bad record does not end a query.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final
+from operator import itemgetter
+from typing import Any, Final, TypeVar
 
+from msgspec import Struct
+
+from ottla.sql.budget import ROW_BUDGET, Budget, weight
 from ottla.sql.errors import SqlError, quoting
 from ottla.sql.functions import (
     AGGREGATES,
@@ -20,11 +24,13 @@ from ottla.sql.functions import (
     STRING,
     TypeOf,
     common,
+    is_in,
     kind_of,
 )
 from ottla.sql.syntax import Call, Case, Cast, ColumnRef, Expression, Field, Literal_, Type, replaced
-from ottla.sql.values import BITS, FAILURES, converter, narrow, nullable
+from ottla.sql.values import BITS, FAILURES, converter, narrow, nullable, time_of_text
 
+KeyT = TypeVar("KeyT")
 Row = dict[str, Any]
 Evaluate = Callable[[Row], Any]
 Types = Mapping[str, Type]
@@ -70,43 +76,30 @@ class Scope:
         return [source for source, own in self.sources.items() if name in own]
 
 
+class _Compiled(Struct, frozen=True):
+    """The type of an expression, and the function that computes it. That function raises ``FAILURES``."""
+
+    type: Type
+    compute: Evaluate
+
+
 def type_of(expression: Expression, types: Types) -> Type:
     """Return the type of a resolved expression. Raises ``SqlError`` for one that can never be computed."""
-    match expression:
-        case Literal_(value=value):
-            return _type_of_constant(value)
-        case ColumnRef(name=name):
-            return types[name]
-        case Cast(value=value, type=kind):
-            type_of(value, types)
-            return kind
-        case Field(value=value, name=name):
-            whole = type_of(value, types)
-            if name not in whole.fields:
-                raise SqlError(f"{whole} has no field {name!r}")
-            return whole.inner[whole.fields.index(name)]
-        case Case(branches=branches, otherwise=otherwise):
-            for condition, _ in branches:
-                require_truth(condition, types, "WHEN")
-            results = [result for _, result in branches] + ([] if otherwise is None else [otherwise])
-            return common([type_of(one, types) for one in results])
-        case Call(name=name, arguments=arguments):
-            return _type_of_call(name, [type_of(one, types) for one in arguments])
+    return _Compiler(types).compile(expression).type
 
 
 def require_truth(condition: Expression, types: Types, clause: str) -> None:
     """Raise ``SqlError`` for a condition that is neither true nor false."""
-    kind = type_of(condition, types)
-    if kind not in (BOOLEAN, NULL):
-        raise SqlError(f"{clause} needs a condition, not {kind}")
+    _require_boolean(type_of(condition, types), clause)
 
 
 def compile_expression(expression: Expression, types: Types) -> Evaluate:
     """Return a function of a row for a resolved expression. Raises ``SqlError`` for one that can never be computed."""
-    type_of(expression, types)
-    compute = _compile(_with_times(expression, types), types)
+    compiler = _Compiler(types)
+    compute, budget = compiler.compile(expression).compute, compiler.budget
 
     def evaluate(row: Row) -> Any:
+        budget.left = ROW_BUDGET
         try:
             return compute(row)
         except FAILURES:
@@ -115,26 +108,23 @@ def compile_expression(expression: Expression, types: Types) -> Evaluate:
     return evaluate
 
 
+def compile_expressions(expressions: Mapping[KeyT, Expression], types: Types) -> Callable[[Row], dict[KeyT, Any]]:
+    """As ``compile_expression``, for expressions that share the budget of a row. The values have the same keys."""
+    return _Compiler(types).compile_all(expressions)
+
+
 def constant(expression: Expression) -> Any:
     """Return the value of an expression without columns. Raises ``SqlError``."""
-    return compile_expression(Scope({}, {}).resolve(expression), {})({})
+    return constants([expression])[0]
 
 
-def _type_of_call(name: str, kinds: Sequence[Type]) -> Type:
-    if name in AGGREGATES:
-        raise SqlError(f"{name} needs a GROUP BY, and may not stand within another aggregate")
-    function = FUNCTIONS.get(name)
-    if function is None:
-        known = sorted(one for one in (*FUNCTIONS, *AGGREGATES) if one.isidentifier() and one not in _OPERATORS)
-        raise SqlError(f"there is no function {name!r} here; there are {', '.join(known)}")
-    if not function.least <= len(kinds) <= function.most:
-        wanted = str(function.least) if function.least == function.most else f"{function.least} or more"
-        raise SqlError(f"{name} takes {wanted} argument{'s' * (wanted != '1')}, not {len(kinds)}")
-    for at, kind in enumerate(kinds):
-        check_kind(name, kind, function.takes[min(at, len(function.takes) - 1)])
-    if name in COMPARING and "TIMESTAMP" in {kind.name for kind in kinds}:
-        kinds = [TIMESTAMP if kind == STRING else kind for kind in kinds]
-    return returned(function.type, kinds)
+def constants(expressions: Sequence[Expression]) -> list[Any]:
+    """Return the values of expressions without columns. Raises ``SqlError``."""
+    compiler = _Compiler({})
+    values = compiler.compile_all(dict(enumerate(map(Scope({}, {}).resolve, expressions))))({})
+    if compiler.budget.left < 0:
+        raise SqlError(f"the values need more than {ROW_BUDGET} characters of text processing, the limit for one row")
+    return list(values.values())
 
 
 def check_kind(function: str, kind: Type, wanted: str) -> None:
@@ -148,78 +138,166 @@ def returned(kind: TypeOf, arguments: Sequence[Type]) -> Type:
     return kind if isinstance(kind, Type) else kind(arguments)
 
 
-def _with_times(expression: Expression, types: Types) -> Expression:
-    """Read constant strings that are compared with a TIMESTAMP as times."""
+class _Compiler:
+    """Checks types and builds functions in one pass, so each node of an expression is visited once."""
 
-    def read(one: Expression) -> Expression | None:
-        if not isinstance(one, Call) or one.name not in COMPARING:
-            return None
-        if "TIMESTAMP" not in {type_of(argument, types).name for argument in one.arguments}:
-            return None
-        return Call(one.name, tuple(_time(argument) for argument in one.arguments))
+    def __init__(self, types: Types) -> None:
+        self._types = types
+        self.budget = Budget()
 
-    return replaced(expression, read)
+    def compile_all(self, expressions: Mapping[KeyT, Expression]) -> Callable[[Row], dict[KeyT, Any]]:
+        """Compile the columns of a result. Their sizes are paid for, apart from one copy of each column of the row:
+        a long list of columns could multiply a large value."""
+        computes: list[tuple[KeyT, Evaluate]] = []
+        budget, uncopied = self.budget, set(self._types)
+        for key, expression in expressions.items():
+            compiled = self.compile(expression)
+            if isinstance(expression, ColumnRef) and expression.name in uncopied:
+                uncopied.remove(expression.name)
+            elif _has_any_size(compiled.type):
+                compiled = self._converted(compiled, compiled.type, lambda value: value)
+            computes.append((key, compiled.compute))
 
+        def evaluate(row: Row) -> dict[KeyT, Any]:
+            budget.left = ROW_BUDGET
+            values = {}
+            for key, compute in computes:
+                try:
+                    values[key] = compute(row)
+                except FAILURES:
+                    values[key] = None
+            return values
 
-def _time(value: Expression) -> Expression:
-    if not isinstance(value, Literal_) or not isinstance(value.value, str):
-        return value
-    try:
-        return Cast(Literal_(converter(TIMESTAMP)(value.value)), TIMESTAMP)
-    except FAILURES:
-        raise SqlError(f"{value.value!r} is no time such as 2026-01-31T12:00:00") from None
+        return evaluate
 
+    def compile(self, expression: Expression) -> _Compiled:
+        match expression:
+            case Literal_(value=value):
+                return _Compiled(_type_of_constant(value), lambda _: value)
+            case ColumnRef(name=name):
+                return _Compiled(self._types[name], itemgetter(name))
+            case Cast(value=value, type=kind):
+                operand = self.compile(value)
+                is_time = (operand.type, kind) == (STRING, TIMESTAMP)
+                return self._converted(operand, kind, time_of_text if is_time else converter(kind))
+            case Field(value=value, name=name):
+                return _field(self.compile(value), name)
+            case Case():
+                return self._case(expression)
+            case Call():
+                return self._call(expression)
 
-def _compile(expression: Expression, types: Types) -> Evaluate:
-    match expression:
-        case Literal_(value=value):
-            return lambda _: value
-        case ColumnRef(name=name):
-            return lambda row: row[name]
-        case Cast(value=value, type=kind):
-            inner, convert = _compile(value, types), nullable(converter(kind))
-            return lambda row: convert(inner(row))
-        case Field(value=value, name=name):
-            inner = _compile(value, types)
-            return lambda row: None if (found := inner(row)) is None else found[name]
-        case Case():
-            return _compile_case(expression, types)
-        case Call():
-            return _compile_call(expression, types)
+    def _converted(self, operand: _Compiled, kind: Type, convert: Callable[[Any], Any]) -> _Compiled:
+        if _has_any_size(operand.type):
+            convert = self.budget.metered(convert, weight)
+        compute = operand.compute
+        return _Compiled(kind, lambda row: None if (value := compute(row)) is None else convert(value))
 
+    def _case(self, case: Case) -> _Compiled:
+        operand = None if case.operand is None else self.compile(case.operand)
+        tests = [self._when(when, operand) for when, _ in case.branches]
+        results = [self.compile(result) for _, result in case.branches]
+        default = self.compile(case.otherwise or Literal_(None))
+        kind = common([result.type for result in (*results, default)])
+        branches = [(test, result.compute) for test, result in zip(tests, results, strict=True)]
+        otherwise, finish = default.compute, finishing(kind)
+        subject = None if operand is None else operand.compute
 
-def _compile_case(expression: Case, types: Types) -> Evaluate:
-    branches = [(_compile(condition, types), _compile(result, types)) for condition, result in expression.branches]
-    otherwise = _compile(expression.otherwise or Literal_(None), types)
-    finish = finishing(type_of(expression, types))
+        def choose(row: Row) -> Any:
+            tested = row if subject is None else (row, subject(row))
+            for test, result in branches:
+                if test(tested) is True:
+                    return finish(result(row))
+            return finish(otherwise(row))
 
-    def choose(row: Row) -> Any:
-        for condition, result in branches:
-            if condition(row) is True:
-                return finish(result(row))
-        return finish(otherwise(row))
+        return _Compiled(kind, choose)
 
-    return choose
+    def _when(self, when: Expression, operand: _Compiled | None) -> Callable[[Any], Any]:
+        """Return the test of a branch: a function of the row, or with an ``operand`` of the row and its value."""
+        compiled = self.compile(when)
+        if operand is None:
+            _require_boolean(compiled.type, "WHEN")
+            return compiled.compute
+        _type_of_call("=", [operand.type, compiled.type])
+        compute = (_as_time(when, compiled) if operand.type == TIMESTAMP else compiled).compute
+        return lambda tested: compute(tested[0]) == tested[1] and tested[1] is not None
 
-
-def _compile_call(expression: Call, types: Types) -> Evaluate:
-    function = FUNCTIONS[expression.name]
-    arguments = [_compile(one, types) for one in expression.arguments]
-    compute, nulls, kind = function.compute, function.nulls, type_of(expression, types)
-    if kind == BOOLEAN:
+    def _call(self, call: Call) -> _Compiled:
+        operands = [self.compile(argument) for argument in call.arguments]
+        kind = _type_of_call(call.name, [operand.type for operand in operands])
+        if call.name in COMPARING and any(operand.type == TIMESTAMP for operand in operands):
+            operands = list(map(_as_time, call.arguments, operands))
+        arguments = [operand.compute for operand in operands]
+        if call.name == "IN" and not operands[0].type.inner and all(map(_is_literal, call.arguments[1:])):
+            subject, candidates = arguments[0], frozenset(argument({}) for argument in arguments[1:])
+            return _Compiled(kind, lambda row: is_in(subject(row), candidates))
+        function = FUNCTIONS["||" if call.name == "+" and kind == STRING else call.name]
+        compute = function.compute if function.cost is None else self.budget.metered(function.compute, function.cost)
+        nulls, finish = function.nulls, finishing(kind)
 
         def decide(row: Row) -> Any:
             values = [argument(row) for argument in arguments]
             return compute(*values) if nulls or None not in values else None
 
-        return decide
-    finish = finishing(kind)
+        def calculate(row: Row) -> Any:
+            values = [argument(row) for argument in arguments]
+            return finish(compute(*values)) if nulls or None not in values else None
 
-    def call(row: Row) -> Any:
-        values = [argument(row) for argument in arguments]
-        return finish(compute(*values)) if nulls or None not in values else None
+        return _Compiled(kind, decide if kind == BOOLEAN else calculate)
 
-    return call
+
+def _field(operand: _Compiled, name: str) -> _Compiled:
+    struct, compute = operand.type, operand.compute
+    try:
+        kind = struct.inner[struct.fields.index(name)]
+    except ValueError:
+        raise SqlError(f"{struct} has no field {name!r}") from None
+    return _Compiled(kind, lambda row: None if (found := compute(row)) is None else found[name])
+
+
+def _type_of_call(name: str, kinds: Sequence[Type]) -> Type:
+    if name in AGGREGATES:
+        raise SqlError(f"{name} needs a GROUP BY, and may not stand within another aggregate")
+    function = FUNCTIONS.get(name)
+    if function is None:
+        known = sorted(one for one in (*FUNCTIONS, *AGGREGATES) if one.isidentifier() and one not in _OPERATORS)
+        raise SqlError(f"there is no function {name!r} here; there are {', '.join(known)}")
+    if name in ("AND", "OR") and len(kinds) > function.most:
+        raise SqlError(
+            f"{name} joins at most {function.most} conditions, not {len(kinds)}: use IN for a list of values"
+        )
+    if not function.least <= len(kinds) <= function.most:
+        wanted = str(function.least) if function.least == function.most else f"{function.least} to {function.most}"
+        raise SqlError(f"{name} takes {wanted} argument{'s' * (wanted != '1')}, not {len(kinds)}")
+    for at, kind in enumerate(kinds):
+        check_kind(name, kind, function.takes[min(at, len(function.takes) - 1)])
+    if name in COMPARING and TIMESTAMP in kinds:
+        kinds = [TIMESTAMP if kind == STRING else kind for kind in kinds]
+    return returned(function.type, kinds)
+
+
+def _require_boolean(kind: Type, clause: str) -> None:
+    if kind not in (BOOLEAN, NULL):
+        raise SqlError(f"{clause} needs a condition, not {kind}")
+
+
+def _has_any_size(kind: Type) -> bool:
+    return bool(kind.inner) or kind.name in ("STRING", "BYTES")
+
+
+def _is_literal(expression: Expression) -> bool:
+    return isinstance(expression, Literal_)
+
+
+def _as_time(expression: Expression, compiled: _Compiled) -> _Compiled:
+    """Return an operand that is compared with a TIMESTAMP: a string literal is read as a time."""
+    if not isinstance(expression, Literal_) or compiled.type != STRING:
+        return compiled
+    try:
+        milliseconds = time_of_text(expression.value)
+    except FAILURES:
+        raise SqlError(f"{expression.value!r} is no time such as 2026-01-31T12:00:00") from None
+    return _Compiled(TIMESTAMP, lambda _: milliseconds)
 
 
 def finishing(kind: Type) -> Callable[[Any], Any]:

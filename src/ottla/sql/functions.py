@@ -3,15 +3,16 @@
 Null in, null out, unless a row says otherwise.
 """
 
-import re
-from collections.abc import Callable, Sequence
-from functools import lru_cache
-from math import ceil, floor
+from collections.abc import Callable, Container, Sequence
+from math import ceil, floor, isfinite
+from sys import float_info
 from typing import Any, Final
 
 from msgspec import Struct
 
 from ottla.sql.errors import SqlError
+from ottla.sql.lexer import TOKENS_MAX
+from ottla.sql.like import like, like_cost
 from ottla.sql.syntax import Type
 
 BOOLEAN, INTEGER, BIGINT, DOUBLE, STRING, NULL = (
@@ -25,6 +26,7 @@ BOOLEAN, INTEGER, BIGINT, DOUBLE, STRING, NULL = (
 NUMBERS: Final = ("INTEGER", "BIGINT", "DOUBLE")
 ANY: Final = ""
 MANY: Final = 1000
+BIGINT_DIGITS: Final = 19
 KINDS: Final = {
     "INTEGER": "a number",
     "BIGINT": "a number",
@@ -51,6 +53,8 @@ class Function(Struct, frozen=True, kw_only=True):
     most: int
     nulls: bool = False
     """Whether it wants to see nulls."""
+    cost: Callable[..., int] | None = None
+    """Returns the work for these arguments (``sql/budget``). Every function that reads or makes text needs one."""
 
 
 class Aggregate(Struct, frozen=True, kw_only=True):
@@ -66,7 +70,7 @@ class Aggregate(Struct, frozen=True, kw_only=True):
 
 def kind_of(one: Type) -> str:
     """Return what values of a type are, in words."""
-    return KINDS.get(one.name, str(one))
+    return KINDS.get(one.name) or str(one)
 
 
 def common(types: Sequence[Type]) -> Type:
@@ -137,28 +141,6 @@ def _remainder(one: Any, other: Any) -> Any:
     return left if one >= 0 else -left
 
 
-@lru_cache(maxsize=256)
-def _segments(pattern: str) -> tuple[tuple[re.Pattern[str], int], ...]:
-    """Return what stands between the % of a pattern, each with its length."""
-    return tuple(
-        (re.compile("".join("." if one == "_" else re.escape(one) for one in part), re.DOTALL), len(part))
-        for part in re.split("%+", pattern)
-    )
-
-
-def _like(text: str, pattern: str) -> bool:
-    """Match segment by segment, each as early as possible: the time stays in proportion to the text."""
-    (first, _), *others = _segments(pattern)
-    if not others:
-        return first.fullmatch(text) is not None
-    found = first.match(text)
-    for segment, _ in others[:-1]:
-        found = found and segment.search(text, found.end())
-    last, length = others[-1]
-    start = len(text) - length
-    return found is not None and start >= found.end() and last.match(text, start) is not None
-
-
 def _element(whole: Any, index: Any) -> Any:
     """An array's element from 1 on, from its end with a negative index; a map's value."""
     if isinstance(whole, dict):
@@ -175,8 +157,9 @@ def _or(*all_: Any) -> Any:
     return True if True in all_ else None if None in all_ else False
 
 
-def _in(one: Any, *others: Any) -> Any:
-    return True if one in others else None if one is None or None in others else False
+def is_in(value: Any, candidates: Container[Any]) -> bool | None:
+    """Return the result of IN: null if the value is null, or is not found and a candidate is null."""
+    return None if value is None else True if value in candidates else None if None in candidates else False
 
 
 def _substring(text: str, start: int, length: int | None = None) -> str:
@@ -184,10 +167,30 @@ def _substring(text: str, start: int, length: int | None = None) -> str:
     return text[begin:] if length is None else text[begin : begin + max(0, length)]
 
 
-def _round(one: Any, places: int | None = None) -> Any:
-    scale = 10 ** (places or 0)
-    rounded = floor(one * scale + 0.5)
-    return rounded if places is None else rounded / scale
+def _substring_cost(text: str, _start: int, length: int | None = None) -> int:
+    return len(text) if length is None else min(len(text), max(0, length))
+
+
+def _round(number: Any, places: int | None = None) -> Any:
+    """Round half up. ``places`` may come from a record, so it is bounded before it becomes an exponent."""
+    if isinstance(number, int):
+        unit = 10 ** min(max(0, -int(places or 0)), BIGINT_DIGITS + 1)
+        return (number + unit // 2) // unit * unit
+    if places is None:
+        return floor(number + 0.5)
+    if places < -float_info.max_10_exp:
+        return 0.0
+    if places > float_info.max_10_exp or not isfinite(scaled := number * 10**places):
+        return number
+    return floor(scaled + 0.5) / 10**places
+
+
+def _length(*texts: Any) -> int:
+    return sum(len(text) for text in texts if isinstance(text, str))
+
+
+def _replace_cost(text: str, old: str, new: str) -> int:
+    return len(text) + text.count(old) * len(new)
 
 
 def _round_type(types: Sequence[Type]) -> Type:
@@ -199,11 +202,17 @@ def _present(*all_: Any) -> Any:
 
 
 def _function(
-    compute: Callable[..., Any], kind: TypeOf, *takes: str, least: int = 0, most: int = 0, nulls: bool = False
+    compute: Callable[..., Any],
+    kind: TypeOf,
+    *takes: str,
+    least: int = 0,
+    most: int = 0,
+    nulls: bool = False,
+    cost: Callable[..., int] | None = None,
 ) -> Function:
     """Return a function that takes as many arguments as are listed, unless ``least`` and ``most`` say otherwise."""
-    count = len(takes)
-    return Function(compute=compute, type=kind, takes=takes, least=least or count, most=max(most, count), nulls=nulls)
+    least, most = least or len(takes), max(most, len(takes))
+    return Function(compute=compute, type=kind, takes=takes, least=least, most=most, nulls=nulls, cost=cost)
 
 
 FUNCTIONS: Final[dict[str, Function]] = {
@@ -213,19 +222,21 @@ FUNCTIONS: Final[dict[str, Function]] = {
     "<=": _function(lambda one, other: one <= other, _order_type, ANY, ANY),
     ">": _function(lambda one, other: one > other, _order_type, ANY, ANY),
     ">=": _function(lambda one, other: one >= other, _order_type, ANY, ANY),
-    "LIKE": _function(_like, BOOLEAN, TEXT, TEXT),
+    "LIKE": _function(like, BOOLEAN, TEXT, TEXT, cost=like_cost),
     "AND": _function(_and, BOOLEAN, TRUTH, least=2, most=MANY, nulls=True),
     "OR": _function(_or, BOOLEAN, TRUTH, least=2, most=MANY, nulls=True),
     "NOT": _function(lambda one: not one, BOOLEAN, TRUTH),
     "IS NULL": _function(lambda one: one is None, BOOLEAN, ANY, nulls=True),
     "BETWEEN": _function(lambda one, low, high: low <= one <= high, _order_type, ANY, ANY, ANY),
-    "IN": _function(_in, _truth_type, ANY, least=2, most=MANY, nulls=True),
+    "IN": _function(
+        lambda value, *candidates: is_in(value, candidates), _truth_type, ANY, least=2, most=TOKENS_MAX, nulls=True
+    ),
     "+": _function(lambda one, other: one + other, _sum_type, ANY, ANY),
     "-": _function(lambda one, other: one - other, common, NUMBER, NUMBER),
     "*": _function(lambda one, other: one * other, common, NUMBER, NUMBER),
     "/": _function(_divide, common, NUMBER, NUMBER),
     "%": _function(_remainder, common, NUMBER, NUMBER),
-    "||": _function(lambda one, other: one + other, STRING, TEXT, TEXT),
+    "||": _function(lambda one, other: one + other, STRING, TEXT, TEXT, cost=_length),
     "NEGATE": _function(lambda one: -one, _first, NUMBER),
     "ELEMENT": _function(_element, _element_type, ANY, ANY),
     "ABS": _function(abs, _first, NUMBER),
@@ -233,18 +244,18 @@ FUNCTIONS: Final[dict[str, Function]] = {
     "CEIL": _function(ceil, _first, NUMBER),
     "COALESCE": _function(_present, common, ANY, most=MANY, nulls=True),
     "CONCAT": _function(
-        lambda *all_: "".join(one for one in all_ if one is not None), STRING, TEXT, most=MANY, nulls=True
+        lambda *all_: "".join(one for one in all_ if one is not None), STRING, TEXT, most=MANY, nulls=True, cost=_length
     ),
     "FLOOR": _function(floor, _first, NUMBER),
     "IFNULL": _function(_present, common, ANY, ANY, nulls=True),
-    "LCASE": _function(str.lower, STRING, TEXT),
+    "LCASE": _function(str.lower, STRING, TEXT, cost=len),
     "LEN": _function(len, INTEGER, TEXT),
     "NULLIF": _function(lambda one, other: None if one == other else one, _first, ANY, ANY, nulls=True),
-    "REPLACE": _function(str.replace, STRING, TEXT, TEXT, TEXT),
+    "REPLACE": _function(str.replace, STRING, TEXT, TEXT, TEXT, cost=_replace_cost),
     "ROUND": _function(_round, _round_type, NUMBER, NUMBER, least=1),
-    "SUBSTRING": _function(_substring, STRING, TEXT, NUMBER, NUMBER, least=2),
-    "TRIM": _function(str.strip, STRING, TEXT),
-    "UCASE": _function(str.upper, STRING, TEXT),
+    "SUBSTRING": _function(_substring, STRING, TEXT, NUMBER, NUMBER, least=2, cost=_substring_cost),
+    "TRIM": _function(str.strip, STRING, TEXT, cost=len),
+    "UCASE": _function(str.upper, STRING, TEXT, cost=len),
 }
 
 AGGREGATES: Final[dict[str, Aggregate]] = {

@@ -17,6 +17,7 @@ from ottla.sql.expressions import (
     Scope,
     check_kind,
     compile_expression,
+    compile_expressions,
     finishing,
     require_truth,
     returned,
@@ -49,11 +50,10 @@ class _Column(Struct, frozen=True):
     """An aggregate of a query, with the value that it is given of each row."""
 
     aggregate: Aggregate
-    evaluate: Evaluate
+    argument: Expression
     type: Type
 
-    def add(self, state: Any, row: Row) -> Any:
-        value = self.evaluate(row)
+    def add(self, state: Any, value: Any) -> Any:
         if value is None and not self.aggregate.nulls:
             return state
         bits = BITS.get(self.type.name)
@@ -109,7 +109,7 @@ def _column(call: Call, scope: Scope) -> _Column:
     value = arguments[0] if arguments else Literal_(1)
     kind = type_of(value, scope.types)
     check_kind(call.name, kind, aggregate.takes)
-    return _Column(aggregate, compile_expression(value, scope.types), returned(aggregate.type, [kind]))
+    return _Column(aggregate, value, returned(aggregate.type, [kind]))
 
 
 def _refuse_others(value: Expression, known: set[str]) -> None:
@@ -134,13 +134,14 @@ def _aggregated(
         keyed = present.repartition(value_of, key=serde, name=REPARTITION, value=STATE)
     if before is not None:
         keyed = keyed.map_batch(before.begin)
+    arguments_of = compile_expressions(dict(enumerate(column.argument for column in columns)), flow.scope.types)
     times = [name for name in flow.scope.types if name.rpartition(".")[2] == ROWTIME]
 
     def add(state: list[Any], row: Row) -> list[Any]:
         if before is not None:
             before.note(value_of(row), state)
         newest = max(state[0], *(row[name] or 0 for name in times))
-        return [newest, *(column.add(one, row) for column, one in zip(columns, state[1:], strict=True))]
+        return [newest, *map(_Column.add, columns, state[1:], arguments_of(row).values())]
 
     def initial() -> list[Any]:
         return [0, *(column.aggregate.initial for column in columns)]

@@ -1,6 +1,7 @@
 """Text as tokens: words, names in quotes, constants and signs, each with its place."""
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
 from msgspec import Struct
@@ -17,6 +18,8 @@ TOKEN: Final = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 OPENING: Final = {"'": "a string", '"': "a name in quotes", "`": "a name in quotes"}
+TOKENS_MAX: Final = 20_000
+"""Tokens of one statement. The time for parsing and planning grows with them."""
 
 
 class Token(Struct, frozen=True):
@@ -25,27 +28,39 @@ class Token(Struct, frozen=True):
     kind: str
     text: str
     start: int
-
-    @property
-    def keyword(self) -> str:
-        return self.text.upper() if self.kind == "word" else self.text if self.kind == "sign" else ""
+    keyword: str = ""
+    """A word in upper case, or a sign; empty for any other token."""
 
 
-def tokens(text: str) -> list[Token]:
-    """Return the tokens of a text, the last of them its end. Raises ``SqlError`` with line and column."""
+def tokenize(text: str, *, limited: bool = True) -> Iterator[list[Token]]:
+    """Yield the tokens of each statement: up to its semicolon, followed by an end token. A statement may be empty.
+
+    Raises ``SqlError`` with line and column; if ``limited``, also as soon as a statement exceeds ``TOKENS_MAX``.
+    """
     found: list[Token] = []
     position = 0
     while position < len(text):
         match = TOKEN.match(text, position)
         if match is None:
-            line, column = place(text, position)
             opened = OPENING.get(text[position])
             reason = f"{opened} is not closed" if opened else f"{text[position]!r} is not expected here"
-            raise SqlError(reason, line=line, column=column)
-        if match.lastgroup != "space":
-            found.append(Token(match.lastgroup or "", match.group(), position))
+            raise error_at(text, position, reason)
+        kind, spelling = match.lastgroup or "", match.group()
+        if kind == "sign" and text.startswith("/*", position):
+            raise error_at(text, position, "a comment is not closed")
+        if kind != "space":
+            if limited and len(found) == TOKENS_MAX:
+                reason = (
+                    f"the statement has more than {TOKENS_MAX} tokens (names, constants, operators and commas): "
+                    "split it, or join a table instead of listing values"
+                )
+                raise error_at(text, position, reason)
+            found.append(Token(kind, spelling, position, spelling.upper() if kind in ("word", "sign") else ""))
         position = match.end()
-    return [*found, Token("end", "the end", len(text))]
+        if spelling == ";":
+            yield [*found, Token("end", "the end", position)]
+            found = []
+    yield [*found, Token("end", "the end", len(text))]
 
 
 def split(text: str) -> tuple[list[str], str]:
@@ -69,6 +84,7 @@ def split(text: str) -> tuple[list[str], str]:
     return [one for one in found if one != ";"], "" if only_spaces else rest
 
 
-def place(text: str, position: int) -> tuple[int, int]:
-    """Return line and column of a position, both from 1 on."""
-    return text.count("\n", 0, position) + 1, position - (text.rfind("\n", 0, position) + 1) + 1
+def error_at(text: str, position: int, reason: str) -> SqlError:
+    """Return an error with the line and column of a position, both from 1 on."""
+    line, column = text.count("\n", 0, position) + 1, position - text.rfind("\n", 0, position)
+    return SqlError(reason, line=line, column=column)

@@ -16,6 +16,7 @@ from ottla.sql.errors import SqlError, quoting
 from ottla.sql.parser import parse
 from ottla.sql.planner import plan
 from ottla.sql.reading import Context
+from ottla.sql.selecting import check_width
 from ottla.sql.syntax import CreateAs, CreateSource, Drop, Parsed, Select, Terminate
 from ottla.streams.topology import Topology
 
@@ -93,7 +94,7 @@ class Metastore:
         """Return what there would be after a command: the steps that reading it back takes, on a copy."""
         trial = Metastore()
         trial.relations, trial.queries = dict(self.relations), dict(self.queries)
-        trial._run(command, self.offset + 1)
+        trial._run(command, self.offset + 1, accepted=False)
         return trial
 
     def apply(self, record: TopicRecord, offset: int) -> None:
@@ -107,9 +108,10 @@ class Metastore:
         except (msgspec.DecodeError, KeyError, TypeError, AttributeError) as error:
             raise ValueError(f"no command: {error}") from error
         for statement in statements:
-            self._run(statement, offset)
+            self._run(statement, offset, accepted=True)
 
-    def _run(self, command: Parsed, offset: int) -> None:
+    def _run(self, command: Parsed, offset: int, *, accepted: bool) -> None:
+        """``accepted``: the command is in the log, so the limits for new statements do not apply."""
         statement = command.statement
         match statement:
             case CreateSource():
@@ -117,7 +119,7 @@ class Metastore:
                     statement.kind, statement.name, statement.columns, statement.options, command.text
                 )
             case CreateAs():
-                self._create_query(statement, command.text, offset)
+                self._create_query(statement, command.text, offset, accepted=accepted)
             case Drop():
                 self._drop(statement)
             case Terminate(query=query_id):
@@ -133,9 +135,11 @@ class Metastore:
         if len(self.done) > COMMANDS_KEPT:
             del self.done[next(iter(self.done))]
 
-    def _create_query(self, create: CreateAs, text: str, offset: int) -> None:
+    def _create_query(self, create: CreateAs, text: str, offset: int, *, accepted: bool) -> None:
         query = create.query
         planned = plan(query, Context(find=self.find, topology=Topology("plan")))
+        if not accepted:
+            check_width(planned.columns)
         if planned.is_table != (create.kind == "TABLE"):
             right = "TABLE" if planned.is_table else "STREAM"
             raise SqlError(f"this query gives a {right.lower()}: use CREATE {right} ... AS")

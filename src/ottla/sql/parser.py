@@ -4,12 +4,13 @@ Keywords may be written in any case. Names are upper case unless quoted by ``"``
 string.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import islice
 from typing import Any, Final, NoReturn, TypeVar, cast
 
 from ottla.formats.json_numbers import is_rounded_as_double
-from ottla.sql.errors import NotYet, SqlError
-from ottla.sql.lexer import Token, place, tokens
+from ottla.sql.errors import NotYet
+from ottla.sql.lexer import Token, error_at, tokenize
 from ottla.sql.syntax import (
     Call,
     Case,
@@ -43,6 +44,8 @@ NESTING_MAX: Final = 50
 """How deep parentheses, CASE and types may be nested."""
 TREE_MAX: Final = 150
 """How deep an expression may become, by a chain of operators too."""
+SMALL_OPERAND_MAX: Final = 5
+"""Nodes of a CASE operand that is copied into each branch."""
 TYPES: Final = {
     "BOOLEAN": "BOOLEAN",
     "INT": "INTEGER",
@@ -106,14 +109,21 @@ def parse(text: str, *, accepted: bool = False) -> list[Parsed]:
     ``accepted``: the text is a command of the log. What is only refused because it hardly means what it says was taken
     by earlier versions, and a stream must not be lost for it.
     """
-    return _Parser(text.removeprefix("\ufeff"), accepted=accepted).statements()
+    return [parsed for parsed in parse_each(text, accepted=accepted) if parsed is not None]
+
+
+def parse_each(text: str, *, accepted: bool = False) -> Iterator[Parsed | None]:
+    """Parse as ``parse`` does, one statement at a time. Yield None for an empty one, so that each step is short."""
+    text = text.removeprefix("\ufeff")
+    for tokens in tokenize(text, limited=not accepted):
+        yield _Parser(text, tokens, accepted=accepted).parsed()
 
 
 class _Parser:
-    def __init__(self, text: str, *, accepted: bool) -> None:
+    def __init__(self, text: str, tokens: list[Token], *, accepted: bool) -> None:
         self._text = text
         self._accepted = accepted
-        self._tokens = tokens(text)
+        self._tokens = tokens
         self._at = 0
         self._depth = 0
 
@@ -130,6 +140,8 @@ class _Parser:
 
     def _try(self, *keywords: str) -> bool:
         """Take these words if they come next."""
+        if self._tokens[self._at].keyword != keywords[0]:
+            return False
         following = self._tokens[self._at : self._at + len(keywords)]
         if len(following) < len(keywords) or any(a.keyword != b for a, b in zip(following, keywords, strict=True)):
             return False
@@ -142,9 +154,8 @@ class _Parser:
                 self._fail(f"expected {keyword}")
 
     def _fail(self, expectation: str) -> NoReturn:
-        line, column = place(self._text, self._next.start)
         found = self._next.text if self._next.kind == "end" else repr(self._next.text[:80])
-        raise SqlError(f"{expectation}, found {found}", line=line, column=column)
+        raise error_at(self._text, self._next.start, f"{expectation}, found {found}")
 
     def _nested(self, parse: Callable[[], T]) -> T:
         """Parse what may contain itself."""
@@ -176,41 +187,38 @@ class _Parser:
         if self._next.kind != "number" or not text.isdecimal():
             self._fail("expected a whole number")
         # The length first: Python refuses to read thousands of digits. -BIGINT_END is a BIGINT too.
-        too_large = len(text.lstrip("0")) > len(str(BIGINT_END)) or int(text) > BIGINT_END
+        digits = text.lstrip("0") or "0"
+        too_large = len(digits) > len(str(BIGINT_END)) or int(digits) > BIGINT_END
         if too_large and not self._accepted:
             self._fail("a whole number has at most 64 bits")
-        return int(self._take().text)
+        self._take()
+        return int(digits)
 
     def _refuse_foreign(self) -> None:
         """Refuse a clause that other SQL has here. Raises ``SqlError``."""
-        line, column = place(self._text, self._next.start)
+        start = self._next.start
         for words, clause in FOREIGN.items():
             if self._try(*words):
-                raise SqlError(f"there is no {clause} in ksqlDB's SQL", line=line, column=column)
+                raise error_at(self._text, start, f"there is no {clause} in ksqlDB's SQL")
 
     def _refuse_distinct(self) -> None:
         """Refuse DISTINCT before a column, which would be read as its alias. Raises ``SqlError``."""
         following = self._tokens[min(self._at + 1, len(self._tokens) - 1)]
         is_column = following.kind == "quoted" or (following.kind == "word" and following.keyword not in CLAUSES)
         if self._next.keyword == "DISTINCT" and is_column and not self._accepted:
-            line, column = place(self._text, self._next.start)
-            raise SqlError("there is no DISTINCT here: use GROUP BY", line=line, column=column)
+            raise error_at(self._text, self._next.start, "there is no DISTINCT here: use GROUP BY")
 
     # Statements
 
-    def statements(self) -> list[Parsed]:
-        found: list[Parsed] = []
-        while self._next.kind != "end":
-            if self._try(";"):
-                continue
-            self._depth = 0
-            start = self._next.start
-            statement = self._statement()
-            end = self._next.start
-            if not self._try(";"):
-                self._fail("expected ';' behind the statement")
-            found.append(Parsed(statement, self._text[start:end].strip() + ";"))
-        return found
+    def parsed(self) -> Parsed | None:
+        if self._next.kind == "end" or self._try(";"):
+            return None
+        start = self._next.start
+        statement = self._statement()
+        end = self._next.start
+        if not self._try(";"):
+            self._fail("expected ';' behind the statement")
+        return Parsed(statement, self._text[start:end].strip() + ";")
 
     def _statement(self) -> Statement:
         word = self._next.keyword
@@ -452,7 +460,7 @@ class _Parser:
 
     def _expression(self) -> Expression:
         value = self._nested(lambda: self._chain("OR", lambda: self._chain("AND", self._not)))
-        if self._depth == 0 and _depth_of(value) > TREE_MAX:
+        if self._depth == 0 and max(_node_depths(value)) > TREE_MAX:
             self._fail(f"the expression is deeper than {TREE_MAX} operators")
         return value
 
@@ -577,28 +585,35 @@ class _Parser:
         return found
 
     def _case(self) -> Expression:
-        subject = None if self._next.keyword == "WHEN" else self._expression()
+        operand = None if self._next.keyword == "WHEN" else self._expression()
         branches = []
         while self._try("WHEN"):
             condition = self._expression()
             self._need("THEN")
-            branches.append((condition if subject is None else Call("=", (subject, condition)), self._expression()))
+            branches.append((condition, self._expression()))
         if not branches:
             self._fail("expected WHEN")
         otherwise = self._expression() if self._try("ELSE") else None
         self._need("END")
-        return Case(tuple(branches), otherwise)
+        if operand is not None and _is_small(operand):
+            # Both spellings then are equal, as an expression of SELECT and that of GROUP BY have to be. Copies of large
+            # operands would grow exponentially with the nesting.
+            return Case(tuple((Call("=", (operand, value)), result) for value, result in branches), otherwise)
+        return Case(tuple(branches), otherwise, operand)
 
 
 def _negated(value: Expression, *, negated: bool) -> Expression:
     return Call("NOT", (value,)) if negated else value
 
 
-def _depth_of(expression: Expression) -> int:
-    """Return how many operators stand within each other at most. Without recursion, which this limit protects."""
-    deepest, waiting = 0, [(expression, 1)]
+def _is_small(expression: Expression) -> bool:
+    return next(islice(_node_depths(expression), SMALL_OPERAND_MAX, None), None) is None
+
+
+def _node_depths(expression: Expression) -> Iterator[int]:
+    """Yield the depth of each node of an expression. Without recursion, which ``TREE_MAX`` protects."""
+    waiting = [(expression, 1)]
     while waiting:
-        one, depth = waiting.pop()
-        deepest = max(deepest, depth)
-        waiting += [(child, depth + 1) for child in parts(one)]
-    return deepest
+        node, depth = waiting.pop()
+        yield depth
+        waiting += [(child, depth + 1) for child in parts(node)]

@@ -10,12 +10,13 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
+from ottla.runtime.slicing import time_sliced
 from ottla.sql.catalog import Relation
 from ottla.sql.errors import NotYet, SqlError, StateMissing
 from ottla.sql.expressions import Row, compile_expression, constant, require_truth
 from ottla.sql.persistent import RunningQuery
 from ottla.sql.reading import scope_of
-from ottla.sql.selecting import columns_of, outputs_of, projection
+from ottla.sql.selecting import check_width, columns_of, outputs_of, projection
 from ottla.sql.syntax import Call, ColumnDefinition, ColumnRef, Expression, Literal_, Select
 from ottla.sql.values import FAILURES, insertable
 
@@ -40,6 +41,7 @@ class PullQuery:
         scope = scope_of(relation, select.source.alias)
         outputs = outputs_of(select.items, scope)
         self.columns: tuple[ColumnDefinition, ...] = columns_of(outputs, scope.types, frozenset((relation.key.name,)))
+        check_width(self.columns)
         self._project = projection(outputs, scope.types)
         self._running = running
         self._limit = select.limit
@@ -62,8 +64,8 @@ class PullQuery:
             # Rows found without the whole state are all there are only if each key was found.
             if settled and (complete or (self._keys is not None and len(found) == len(self._keys))):
                 matches = self._matches
-                chosen = [row for row in found if matches is None or matches(row) is True]
-                return [self._project(row) for row in chosen[: self._limit]]
+                chosen = [row async for row in time_sliced(found) if matches is None or matches(row) is True]
+                return [self._project(row) async for row in time_sliced(chosen[: self._limit])]
             if time.monotonic() > deadline:
                 raise StateMissing(
                     f"this server does not have all of the state of {self._running.query.id}: it is still read back, "

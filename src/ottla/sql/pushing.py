@@ -9,12 +9,14 @@ from contextlib import AsyncExitStack
 from typing import Any, Final
 
 from ottla.client import Consumer, TopicPartition
+from ottla.runtime.slicing import time_sliced
 from ottla.sql.errors import SqlError
 from ottla.sql.expressions import Row
 from ottla.sql.metastore import reads
 from ottla.sql.persistent import Cluster
 from ottla.sql.planner import Planned, plan
 from ottla.sql.reading import Context
+from ottla.sql.selecting import check_width
 from ottla.sql.syntax import Select
 from ottla.streams.local import LocalRun
 from ottla.streams.task import Output
@@ -24,6 +26,8 @@ from ottla.streams.worker import input_of
 KEYS_MAX: Final = 1_000_000
 """Keys that one push query keeps in memory."""
 POLL_SECONDS: Final = 1.0
+STEP_RECORDS: Final = 256
+"""Records that are processed without a pause for other requests."""
 PREFETCH_BYTES: Final = 4 * 1024 * 1024
 
 Change = tuple[Any, Row | None]
@@ -44,6 +48,7 @@ class PushQuery:
         self.planned: Planned = plan(
             select, Context(find=cluster.find, topology=self._topology, schemas=cluster.schemas, keys_max=KEYS_MAX)
         )
+        check_width(self.planned.columns)
         self._changes: list[Change] = []
         self.planned.stream.map_batch(self._collect)
         self._stack = AsyncExitStack()
@@ -97,7 +102,9 @@ class PushQuery:
                 if batch.topic in self._avro:
                     await self._cluster.schemas.fetch_for(batch.values)
                 # One task for all partitions: equal keys meet, however many each topic has.
-                self._run.process(0, input_of(batch))
+                records = input_of(batch)
+                async for start in time_sliced(range(0, len(batch), STEP_RECORDS)):
+                    self._run.process(0, records.part(start, start + STEP_RECORDS))
 
     def _taken(self) -> list[Change]:
         taken = list(self._changes)

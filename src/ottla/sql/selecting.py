@@ -1,14 +1,18 @@
 """The columns that a SELECT gives: their names as ksqlDB gives them, their types, and which of them is the key."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final
 
 from msgspec import Struct
 
 from ottla.sql.catalog import ROWTIME
 from ottla.sql.errors import SqlError
-from ottla.sql.expressions import Row, Scope, Types, compile_expression, type_of
+from ottla.sql.expressions import Row, Scope, Types, compile_expressions, type_of
 from ottla.sql.functions import NULL
 from ottla.sql.syntax import ColumnDefinition, ColumnRef, Expression, Field, Item, Star
+
+FIELDS_MAX: Final = 20_000
+"""Columns of a result, with all that is nested in their types. A few tokens can copy a large STRUCT many times."""
 
 
 class Output(Struct, frozen=True):
@@ -20,21 +24,12 @@ class Output(Struct, frozen=True):
 
 def outputs_of(items: Sequence[Item], scope: Scope) -> list[Output]:
     """Return the columns in the order in which they are written. Raises ``SqlError``."""
-    outputs: list[Output] = []
-    unnamed = 0
-    for item in items:
-        if isinstance(item.value, Star):
-            outputs += _all(item.value, scope)
-            continue
-        name = item.alias or _name_of(item.value, scope)
-        if name is None:
-            name, unnamed = f"KSQL_COL_{unnamed}", unnamed + 1
-        outputs.append(Output(name, scope.resolve(item.value)))
-    names = [output.name for output in outputs]
-    double = next((name for name in names if names.count(name) > 1), None)
-    if double is not None:
-        raise SqlError(f"two columns are called {double!r}: give one another name with AS")
-    return outputs
+    outputs: dict[str, Output] = {}
+    for output in _outputs(items, scope):
+        if output.name in outputs:
+            raise SqlError(f"two columns are called {output.name!r}: give one another name with AS")
+        outputs[output.name] = output
+    return list(outputs.values())
 
 
 def columns_of(outputs: Sequence[Output], types: Types, key: frozenset[str]) -> tuple[ColumnDefinition, ...]:
@@ -47,10 +42,30 @@ def columns_of(outputs: Sequence[Output], types: Types, key: frozenset[str]) -> 
     return columns
 
 
+def check_width(columns: Sequence[ColumnDefinition]) -> None:
+    """Raise ``SqlError`` for a result with more than ``FIELDS_MAX`` fields."""
+    kinds = [column.type for column in columns]
+    for kind in kinds:
+        kinds += kind.inner
+        if len(kinds) > FIELDS_MAX:
+            raise SqlError(f"the result has more than {FIELDS_MAX} columns and nested fields: select fewer")
+
+
 def projection(outputs: Sequence[Output], types: Types) -> Callable[[Row], Row]:
     """Return the function that makes a row of the result."""
-    evaluate = [(output.name, compile_expression(output.value, types)) for output in outputs]
-    return lambda row: {name: compute(row) for name, compute in evaluate}
+    return compile_expressions({output.name: output.value for output in outputs}, types)
+
+
+def _outputs(items: Sequence[Item], scope: Scope) -> Iterator[Output]:
+    unnamed = 0
+    for item in items:
+        if isinstance(item.value, Star):
+            yield from _all(item.value, scope)
+            continue
+        name = item.alias or _name_of(item.value, scope)
+        if name is None:
+            name, unnamed = f"KSQL_COL_{unnamed}", unnamed + 1
+        yield Output(name, scope.resolve(item.value))
 
 
 def _all(star: Star, scope: Scope) -> list[Output]:

@@ -46,6 +46,8 @@ class Case(Struct, frozen=True):
 
     branches: tuple[tuple["Expression", "Expression"], ...]
     otherwise: "Expression | None" = None
+    operand: "Expression | None" = None
+    """In ``CASE operand WHEN value ...``: the branches have values to compare it with instead of conditions."""
 
 
 class Cast(Struct, frozen=True):
@@ -72,9 +74,9 @@ def parts(expression: Expression) -> tuple[Expression, ...]:
             return arguments
         case Cast(value=value) | Field(value=value):
             return (value,)
-        case Case(branches=branches, otherwise=otherwise):
-            inner = tuple(one for pair in branches for one in pair)
-            return inner if otherwise is None else (*inner, otherwise)
+        case Case(branches=branches, otherwise=otherwise, operand=operand):
+            inner = (operand, *(part for branch in branches for part in branch), otherwise)
+            return tuple(part for part in inner if part is not None)
         case _:
             return ()
 
@@ -92,9 +94,10 @@ def replaced(expression: Expression, replace: Callable[[Expression], Expression 
             return Cast(inner[0], kind)
         case Field(name=name):
             return Field(inner[0], name)
-        case Case(branches=branches, otherwise=otherwise):
-            pairs = tuple((inner[2 * at], inner[2 * at + 1]) for at in range(len(branches)))
-            return Case(pairs, None if otherwise is None else inner[-1])
+        case Case(otherwise=otherwise, operand=operand):
+            operand = None if operand is None else inner.pop(0)
+            otherwise = None if otherwise is None else inner.pop()
+            return Case(tuple(zip(inner[::2], inner[1::2], strict=True)), otherwise, operand)
         case _:
             return expression
 

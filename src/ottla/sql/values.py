@@ -5,6 +5,7 @@ bits as in Java. An INSERT takes only what its column can hold.
 """
 
 import base64
+import re
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -16,6 +17,8 @@ from ottla.sql.syntax import Type
 
 BITS: Final = {"INTEGER": 32, "BIGINT": 64}
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+NUMERIC: Final = re.compile(r"\s*[-+]?[0-9]+(?:\.[0-9]*)?\s*")
+COMPACT_DATE: Final = re.compile(r"[0-9]{8}")
 FAILURES: Final = (TypeError, ValueError, ZeroDivisionError, OverflowError, KeyError, IndexError, AttributeError)
 """What a value that does not fit raises."""
 
@@ -84,7 +87,7 @@ def insertable(value: Any, kind: Type) -> Any:
     wanted: Any = {"BOOLEAN": bool, "STRING": str, "TIMESTAMP": (int, str), "BYTES": str}.get(kind.name)
     if wanted is None or not isinstance(value, wanted) or (kind.name == "TIMESTAMP" and value is True):
         raise TypeError(value)
-    return _SIMPLE[kind.name](value)
+    return time_of_text(value) if kind.name == "TIMESTAMP" and isinstance(value, str) else _SIMPLE[kind.name](value)
 
 
 def _insertable_fields(value: Any, fields: Mapping[str, Type]) -> dict[str, Any]:
@@ -99,6 +102,11 @@ def _insertable_fields(value: Any, fields: Mapping[str, Type]) -> dict[str, Any]
 def presentable(kind: Type) -> Callable[[Any], Any]:
     """Return the function that makes a value what a client is told: a TIMESTAMP is text."""
     return nullable(timestamp_text) if kind.name == "TIMESTAMP" else lambda value: value
+
+
+def time_of_text(text: str) -> int:
+    """Return the time that a statement names in a string. Unlike in a record, eight digits are a date: 20260131."""
+    return _timestamp(datetime.fromisoformat(text) if COMPACT_DATE.fullmatch(text) else text)
 
 
 def timestamp_text(milliseconds: int) -> str:
@@ -148,6 +156,9 @@ def _truth(value: Any) -> bool:
 
 
 def _timestamp(value: Any) -> int:
+    if isinstance(value, str) and NUMERIC.fullmatch(value):
+        # Epoch milliseconds. ``fromisoformat`` would take some numbers for a date and a time without separators.
+        return insertable(int(value), Type("BIGINT"))  # type: ignore[no-any-return]
     if isinstance(value, str | datetime):
         moment = datetime.fromisoformat(value) if isinstance(value, str) else value
         moment = moment.replace(tzinfo=UTC) if moment.tzinfo is None else moment

@@ -135,6 +135,46 @@ def exchange(method: str, path: str, body: Any = None, accept: str = "*/*", *, s
 SETUP = "CREATE STREAM s (id INT KEY, user STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');"
 
 
+@pytest.mark.parametrize(
+    ("path", "body", "message"),
+    [
+        ("/ksql", {"ksql": "SHOW STREAMS;" * 101}, "more than 100 SHOW and DESCRIBE statements"),
+        ("/query", {"ksql": f"SELECT * FROM t WHERE id IN ({'1,' * 400_000}1);"}, "more than 20000 tokens"),
+        ("/inserts-stream", b'{"target": "s"}' + b"\n{}" * 100_001, "more than 100000 lines"),
+    ],
+    ids=["listings", "tokens", "lines"],
+)
+def test_a_request_beyond_a_limit_is_told_the_limit(path: str, body: Any, message: str) -> None:
+    status, answer = exchange("POST", path, body, setup=SETUP)
+    assert status == 400
+    assert message in answer["message"]
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [
+        ("/ksql", {"ksql": "UNSET 'auto.offset.reset';" * 50}),
+        ("/ksql", {"ksql": ";" * 50}),
+        ("/inserts-stream", b'{"target": "s"}' + b"\nnot JSON" * 50),
+    ],
+    ids=["statements", "empty statements", "rows"],
+)
+def test_other_tasks_run_during_a_long_request(path: str, body: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ottla.runtime.slicing.SLICE_SECONDS", 0)
+
+    async def main() -> None:
+        engine = Engine()
+        await engine.execute(parse(SETUP)[0])
+        request, turns = asyncio.create_task(ask(engine, "POST", path, body)), 0
+        while not request.done():
+            await asyncio.sleep(0)
+            turns += 1
+        assert request.result()[0] == 200
+        assert turns >= 50
+
+    asyncio.run(main())
+
+
 def test_a_statement_is_answered_with_its_entity() -> None:
     assert exchange("POST", "/ksql", {"ksql": SETUP}) == (
         200,

@@ -73,6 +73,10 @@ def evaluate(text: str, **values: Any) -> tuple[str, Any]:
         ("b OR NULL", "BOOLEAN", True),
         ("i IN (1, 7)", "BOOLEAN", True),
         ("i IN (1, NULL)", "BOOLEAN", None),
+        ("i IN (1, 7.0)", "BOOLEAN", True),
+        ("i IN (1, i)", "BOOLEAN", True),
+        ("NULLIF(i, 7) IN (1, NULL)", "BOOLEAN", None),
+        ("t IN ('1970-01-01', '2026-01-31')", "BOOLEAN", True),
         ("i BETWEEN 7 AND 8", "BOOLEAN", True),
         ("a[1]", "INTEGER", 1),
         ("a[-1]", "INTEGER", 3),
@@ -88,12 +92,23 @@ def evaluate(text: str, **values: Any) -> tuple[str, Any]:
         ("COALESCE(NULL, i, l)", "BIGINT", 7),
         ("ROUND(d)", "BIGINT", 3),
         ("ROUND(1.25, 1)", "DOUBLE", 1.3),
+        ("ROUND(1250.0, -2)", "DOUBLE", 1300.0),
+        ("ROUND(d, 2000000000)", "DOUBLE", 2.5),
+        ("ROUND(d, 308)", "DOUBLE", 2.5),
+        ("ROUND(d, -2000000000)", "DOUBLE", 0.0),
+        ("ROUND(i, 2000000000)", "INTEGER", 7),
+        ("ROUND(i, -2000000000)", "INTEGER", 0),
+        ("ROUND(9007199254740993)", "BIGINT", 9007199254740993),
+        ("CAST(ROUND(15, -1) AS STRING)", "STRING", "20"),
         ("FLOOR(d)", "DOUBLE", 2.0),
         ("SUBSTRING(s, 2)", "STRING", "ea"),
         ("SUBSTRING(s, -2, 1)", "STRING", "e"),
         ("UCASE(s)", "STRING", "TEA"),
         ("CONCAT(s, NULL, 'x')", "STRING", "Teax"),
         ("t < '1970-01-02'", "BOOLEAN", True),
+        ("t = '19700101'", "BOOLEAN", True),
+        ("CAST('19700102' AS TIMESTAMP)", "TIMESTAMP", 86_400_000),
+        ("CAST('1701011212345' AS TIMESTAMP)", "TIMESTAMP", 1701011212345),
     ],
 )
 def test_an_expression_has_a_type_and_a_value(text: str, kind: str, value: Any) -> None:
@@ -148,6 +163,8 @@ def test_like_matches_as_a_regular_expression_does(pattern: str, text: str) -> N
 
     same = "".join({"%": ".*", "_": "."}.get(one, one) for one in pattern)
     _, found = evaluate(f"s LIKE '{pattern}'", S=text)
+    # A long pattern is searched in another way.
+    assert evaluate(f"s LIKE '{pattern.replace('%', '%' * 65)}'", S=text)[1] == found
     assert found == (re.fullmatch(same, text) is not None)
 
 
