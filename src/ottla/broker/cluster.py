@@ -144,6 +144,7 @@ def make_raft_driver(
                 idle_record_interval_ms=idle_interval_ms(config),
                 leader_rebalance_interval_ms=config.replication.leader_rebalance_interval_ms,
                 growing_topics=growing_topics(config.groups, config.transactions),
+                service_topics=config.topics.growing,
                 static_config=config.properties,
                 bootstrap=identity.bootstrap,
             ),

@@ -1,17 +1,13 @@
 """The settings with which the brokers' own topics are created."""
 
 from collections.abc import Mapping
-from typing import Final
 
 from msgspec import Struct
 
 from ottla.config.broker import FIT_BROKERS, GroupsConfig, TransactionsConfig, fit_brokers
+from ottla.metadata.controller.replication_defaults import DEFAULT_MIN_ISR, DEFAULT_REPLICAS
 from ottla.metadata.controller.state import GrowingTopic
 from ottla.model.internal_topics import CONSUMER_OFFSETS, TRANSACTION_STATE
-
-REPLICAS: Final = 3
-MIN_ISR: Final = 2
-"""Both for clusters that have as many brokers."""
 
 
 class InternalTopic(Struct, frozen=True, kw_only=True):
@@ -27,7 +23,7 @@ def consumer_offsets(config: GroupsConfig, brokers: int) -> InternalTopic:
     return InternalTopic(
         name=CONSUMER_OFFSETS,
         partitions=config.offsets_topic_partitions,
-        replication_factor=fit_brokers(config.offsets_topic_replication_factor, REPLICAS, brokers),
+        replication_factor=fit_brokers(config.offsets_topic_replication_factor, DEFAULT_REPLICAS, brokers),
         configs={
             "cleanup.policy": "compact",
             "compression.type": "producer",
@@ -41,12 +37,12 @@ def transaction_state(config: TransactionsConfig, brokers: int, active: int) -> 
     return InternalTopic(
         name=TRANSACTION_STATE,
         partitions=config.state_log_partitions,
-        replication_factor=fit_brokers(config.state_log_replication_factor, REPLICAS, brokers),
+        replication_factor=fit_brokers(config.state_log_replication_factor, DEFAULT_REPLICAS, brokers),
         configs={
             "unclean.leader.election.enable": "false",
             "compression.type": "uncompressed",
             "cleanup.policy": "compact",
-            "min.insync.replicas": str(fit_brokers(config.state_log_min_isr, MIN_ISR, active)),
+            "min.insync.replicas": str(fit_brokers(config.state_log_min_isr, DEFAULT_MIN_ISR, active)),
             "segment.bytes": str(config.state_log_segment_bytes),
         },
     )
@@ -56,8 +52,8 @@ def growing_topics(groups: GroupsConfig, transactions: TransactionsConfig) -> tu
     """Return the topics that get more replicas when more brokers join: those without a configured number."""
     growing = []
     if groups.offsets_topic_replication_factor == FIT_BROKERS:
-        growing.append(GrowingTopic(name=CONSUMER_OFFSETS, replicas=REPLICAS))
+        growing.append(GrowingTopic(name=CONSUMER_OFFSETS, replicas=DEFAULT_REPLICAS))
     if transactions.state_log_replication_factor == FIT_BROKERS:
-        min_isr = MIN_ISR if transactions.state_log_min_isr == FIT_BROKERS else 1
-        growing.append(GrowingTopic(name=TRANSACTION_STATE, replicas=REPLICAS, min_isr=min_isr))
+        min_isr = DEFAULT_MIN_ISR if transactions.state_log_min_isr == FIT_BROKERS else 1
+        growing.append(GrowingTopic(name=TRANSACTION_STATE, replicas=DEFAULT_REPLICAS, min_isr=min_isr))
     return tuple(growing)

@@ -81,6 +81,8 @@ class TopicsConfig(Struct, frozen=True, kw_only=True):
     delete_enable: bool
     num_partitions: int
     default_replication_factor: int
+    growing: tuple[str, ...]
+    """Name patterns of the topics that get more replicas when brokers join."""
     describe_partitions_max: int
 
 
@@ -334,6 +336,7 @@ def _components(read: _Reader) -> dict[str, Any]:
             delete_enable=read["delete.topic.enable"],
             num_partitions=read["num.partitions"],
             default_replication_factor=read["default.replication.factor"],
+            growing=read["ottla.growing.topics"],
             describe_partitions_max=read["max.request.partition.size.limit"],
         ),
         "storage": _storage(read),

@@ -30,6 +30,7 @@ from ottla.model.machine import Decision
 from ottla.runtime.futures import wait_for
 from ottla.runtime.supervisor import Supervisor
 from ottla.runtime.telemetry import get_logger
+from ottla.services.replication import replication_factor
 
 log = get_logger(__name__)
 
@@ -167,8 +168,7 @@ class TopicDriver:
             if any(topic.name == self._topic.name for topic in await admin.list_topics(internal=True)):
                 await self._keep_records(admin)
                 return
-            brokers = len((await admin.describe_cluster()).brokers)
-            replicas = min(self._topic.replicas_max, brokers)
+            replicas = await replication_factor(admin, self._topic.name, self._topic.replicas_max)
             topic = NewTopic(
                 self._topic.name, partitions=1, replication_factor=replicas, config=dict(self._topic.config)
             )

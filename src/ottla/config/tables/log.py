@@ -98,7 +98,8 @@ log.segment.delete.delay.ms | long | 60000 | high | cluster-wide | 0.. | active
 message.max.bytes | int | 1048588 | high | cluster-wide | 0.. | active
     Largest record batch accepted, after compression.
 min.insync.replicas | int | 1 | high | cluster-wide | 1.. | active
-    In-sync replicas that must have a record before acks=all succeeds.
+    In-sync replicas that must have a record before acks=all succeeds. If it is not set, a new topic with three or more
+    replicas gets 2.
 num.partitions | int | 1 | medium | read-only | 1.. | active
     Partitions of a topic that is created automatically or asks for the default.
 num.recovery.threads.per.data.dir | int | 2 | high | cluster-wide | 1.. | active

@@ -14,8 +14,14 @@ ottla.flush | string | auto | high | read-only | one auto always never | active
     When an acknowledged record is on disk. auto: acks=all on a partition with one replica waits for a shared flush,
     with followers for those; always: every acknowledgement waits for a flush; never: as Kafka, the operating system
     writes when it likes.
+ottla.growing.topics | list | _schemas,connect-configs,connect-offsets,connect-status,_confluent-ksql-*,*-changelog,*-repartition | medium | read-only | any | active
+    Topics that get more replicas when brokers join, up to three or a lower default.replication.factor; * matches any
+    text. A topic that was created with an explicit replication factor, or has its own min.insync.replicas, stays as it is.
 ottla.max.queued.bytes | int | 8388608 | medium | read-only | 65536.. | active
     Bytes of requests and answers one connection may have waiting before reading from it pauses.
+ottla.min.insync.replicas.auto | boolean | true | medium | cluster-wide | any | active
+    Whether a new topic with three or more replicas gets min.insync.replicas=2 if no minimum is configured. Setting the
+    cluster's min.insync.replicas to 1 at run time sets this to false.
 ottla.stop.timeout.ms | int | 900 | medium | read-only | 0.. | active
     How long a clean stop waits for requests in flight.
 allow.everyone.if.no.acl.found | boolean | false | medium | read-only | any | planned
@@ -35,6 +41,9 @@ class Difference(NamedTuple):
 
 DIFFERENCES: Final = (
     Difference("controller.listener.names", "CONTROLLER", "required by Kafka; a start without any file needs a value"),
+    Difference(
+        "default.replication.factor", "-1", "3 or as many brokers as there are: a cluster survives a lost disk"
+    ),
     Difference(
         "group.initial.rebalance.delay.ms",
         "-1",

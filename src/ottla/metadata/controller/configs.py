@@ -21,7 +21,7 @@ from ottla.config.definitions import (
 from ottla.config.key import ConfigError, ConfigType, parse_value
 from ottla.config.log import LogConfig, topic_default
 from ottla.metadata.controller.state import ControllerState, MetadataDecision, Problem
-from ottla.metadata.image import ConfigResource, ResourceType
+from ottla.metadata.image import CLUSTER_DEFAULT, ConfigResource, ResourceType
 from ottla.metadata.record import MetadataRecord
 from ottla.model import Decision
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -29,6 +29,7 @@ from ottla.wire.messages.config_record import ConfigRecord
 
 VALUE_LENGTH_MAX: Final = 32767
 MIN_ISR: Final = "min.insync.replicas"
+MIN_ISR_AUTO: Final = "ottla.min.insync.replicas.auto"
 
 CLIENT_METRICS_KEYS: Final[Mapping[str, str]] = {"metrics": "", "interval.ms": "300000", "match": ""}
 """The keys of a client metrics subscription (KIP-714), with their defaults."""
@@ -132,7 +133,14 @@ def decide_resource(
         raise KafkaError(ErrorCode.INVALID_CONFIG, str(error)) from error
     if not newly_created:
         _check_exists(state, resource)
+    if resource == CLUSTER_DEFAULT and any(map(_sets_min_isr_to_one, changes)):
+        # A cluster stores 1 from its first start (KIP-966), so the value alone does not show that it was chosen.
+        records.append(_record(resource, MIN_ISR_AUTO, "false"))
     return tuple(records)
+
+
+def _sets_min_isr_to_one(change: ConfigChange) -> bool:
+    return change.name == MIN_ISR and change.operation is ConfigOperation.SET and (change.value or "").strip() == "1"
 
 
 def broker_settings_after(current: Mapping[str, str], changes: Sequence[ConfigChange]) -> dict[str, str]:

@@ -1,31 +1,35 @@
-"""Growth of the internal topics: more replicas when more brokers have joined.
+"""Growth of internal topics and service topics: more replicas when more brokers have joined.
 
 The topic of a cluster that began with one broker has one replica for each partition. Whenever a broker becomes active,
-the controller gives the internal topics the replicas that they would get if they were created now. The leaders' ISR
+the controller gives these topics the replicas that they would get if they were created now. The leaders' ISR
 proposals complete this as for every other reassignment. The topic gets its ``min.insync.replicas`` when all partitions
 have that many replicas in sync. Before that, a higher minimum would stop their leaders.
 
-A topic never shrinks, and one whose replication factor is configured stays as it is.
+A topic never shrinks. An internal topic whose replication factor is configured stays as it is, and so does a service
+topic (``ottla.growing.topics``) with a ``min.insync.replicas`` of its own. It has one if it was created with an
+explicit replication factor, and when it has grown.
 """
 
 from collections.abc import Iterator
 
+from ottla.config.broker import FIT_BROKERS
 from ottla.metadata.controller.assignment import Assignment
 from ottla.metadata.controller.configs import MIN_ISR, ConfigChange, ConfigOperation, decide_resource
 from ottla.metadata.controller.leadership import partition_change
 from ottla.metadata.controller.placement import place_replicas
-from ottla.metadata.controller.state import ControllerState, MetadataDecision
+from ottla.metadata.controller.replication_defaults import DEFAULT_REPLICAS, default_min_isr, is_service_topic
+from ottla.metadata.controller.state import ControllerState, GrowingTopic, MetadataDecision
 from ottla.metadata.image import NO_LEADER, BrokerRegistration, ConfigResource, ResourceType, TopicImage
 from ottla.metadata.record import MetadataRecord
 from ottla.model import Decision
 
 
 def decide_growth(state: ControllerState, now_ms: int) -> MetadataDecision:
-    """Take the next step for each internal topic. Check again later if a topic is still growing."""
+    """Take the next step for each topic. Check again later if a topic is still growing."""
     brokers = [broker for broker in state.image.brokers.values() if broker.active and not broker.all_dirs_cordoned]
     records: list[MetadataRecord] = []
     state.next_growth_ms = None
-    for growing in state.settings.growing_topics:
+    for growing in (*state.settings.growing_topics, *_service_topics(state)):
         topic = state.image.topics.get(growing.name)
         if topic is None:
             continue
@@ -33,12 +37,27 @@ def decide_growth(state: ControllerState, now_ms: int) -> MetadataDecision:
         records.extend(more)
         if more or any(Assignment.of(partition).reassigning for partition in topic.partitions):
             state.expect_growth(now_ms)
-        elif state.min_isr(topic.name) < growing.min_isr <= len(brokers):
-            if all(len(partition.isr) >= growing.min_isr for partition in topic.partitions):
-                records.extend(_set_min_isr(state, topic, growing.min_isr))
+        elif state.min_isr(topic.name) < (min_isr := _wanted_min_isr(state, topic, growing)) <= len(brokers):
+            if all(len(partition.isr) >= min_isr for partition in topic.partitions):
+                records.extend(_set_min_isr(state, topic, min_isr))
             else:
                 state.expect_growth(now_ms)
     return Decision(records=tuple(records), atomic=False)
+
+
+def _service_topics(state: ControllerState) -> Iterator[GrowingTopic]:
+    configured = state.settings.default_replication_factor
+    replicas = DEFAULT_REPLICAS if configured == FIT_BROKERS else min(configured, DEFAULT_REPLICAS)
+    for name in state.image.topics:
+        if MIN_ISR not in state.image.topic_config(name) and is_service_topic(state, name):
+            yield GrowingTopic(name=name, replicas=replicas)
+
+
+def _wanted_min_isr(state: ControllerState, topic: TopicImage, growing: GrowingTopic) -> int:
+    if MIN_ISR in state.image.topic_config(topic.name):
+        return growing.min_isr
+    replicas = min(len(partition.replicas) for partition in topic.partitions)
+    return default_min_isr(state, topic.name, replicas) or growing.min_isr
 
 
 def _more_replicas(

@@ -42,14 +42,14 @@ class Problem(NamedTuple):
 
 
 GROWTH_CHECK_MS: Final = 1000
-"""The wait before the controller looks for internal topics with too few replicas. Brokers that start together are all
+"""The wait before the controller looks for growing topics with too few replicas. Brokers that start together are all
 there then."""
 
 MetadataDecision = Decision[MetadataRecord, object]
 
 
 class GrowingTopic(Struct, frozen=True, kw_only=True):
-    """The number of replicas that an internal topic gets when there are enough brokers, and of those in sync."""
+    """The number of replicas that a topic gets when there are enough brokers, and of those in sync."""
 
     name: str
     replicas: int
@@ -64,7 +64,8 @@ class ControllerSettings(Struct, frozen=True, kw_only=True):
     incarnation_id: Uuid = Uuid.ZERO
     endpoints: tuple[Endpoint, ...] = ()
     default_partitions: int = 1
-    default_replication_factor: int = 1
+    default_replication_factor: int = -1
+    """-1: as many replicas as there are brokers, up to three."""
     broker_session_timeout_ms: int = 9000
     idle_record_interval_ms: int = 0
     """The interval at which an idle leader writes a NoOp record; 0: never."""
@@ -72,6 +73,8 @@ class ControllerSettings(Struct, frozen=True, kw_only=True):
     """The interval at which leaders move back to preferred replicas; 0: never."""
     growing_topics: tuple[GrowingTopic, ...] = ()
     """The internal topics whose replication factor is not configured."""
+    service_topics: tuple[str, ...] = ()
+    """Name patterns of the other topics that grow with the cluster."""
     static_config: Mapping[str, str] = field(default_factory=dict)
     bootstrap: tuple[MetadataRecord, ...] = ()
     """The records of ``bootstrap.checkpoint``, which the first leader writes to an empty log."""
@@ -116,8 +119,8 @@ class ControllerState:
         self.next_offset = next_offset
 
     def expect_growth(self, now_ms: int) -> None:
-        """Check the internal topics soon: a broker may have become active, or a topic is still growing."""
-        if self.settings.growing_topics and len(self.image.brokers) > 1:
+        """Check the growing topics soon: a broker may have become active, or a topic is still growing."""
+        if (self.settings.growing_topics or self.settings.service_topics) and len(self.image.brokers) > 1:
             self.next_growth_ms = now_ms + GROWTH_CHECK_MS
 
     # --- look-ups ---------------------------------------------------------------------------------------------------

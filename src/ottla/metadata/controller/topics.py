@@ -5,10 +5,17 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.config.describe import ConfigEntry, describe_topic
-from ottla.metadata.controller.configs import ConfigChange, ConfigOperation, decide_resource
+from ottla.metadata.controller.configs import MIN_ISR, ConfigChange, ConfigOperation, decide_resource
 from ottla.metadata.controller.partitions import new_partition, place_partitions, validate_assignment
+from ottla.metadata.controller.replication_defaults import (
+    DEFAULT_REPLICAS,
+    default_min_isr,
+    default_replication_factor,
+    is_service_topic,
+)
 from ottla.metadata.controller.state import (
     RECORDS_PER_OPERATION_MAX,
     ControllerState,
@@ -176,6 +183,10 @@ def _create_topic(
         partitions = _assigned_partitions(state, topic)
     else:
         partitions = _placed_partitions(state, topic)
+    min_isr = _implied_min_isr(state, topic, len(partitions[0].replicas))
+    if min_isr is not None:
+        topic = replace(topic, configs=(*topic.configs, (MIN_ISR, str(min_isr))))
+        config_records = _config_records(state, topic)
     topic_id = Uuid.random(state.rng)
     version = state.image.versions.partition
     records = [MetadataRecord(TopicRecord(name=topic.name, topic_id=topic_id), 0), *config_records]
@@ -188,6 +199,17 @@ def _create_topic(
         configs=_effective_configs(state, topic) if describe else (),
     )
     return records, outcome
+
+
+def _implied_min_isr(state: ControllerState, topic: NewTopic, replicas: int) -> int | None:
+    """Return the ``min.insync.replicas`` that the topic gets although the request has none."""
+    if MIN_ISR in dict(topic.configs):
+        return None
+    is_chosen = topic.replication_factor != -1 or bool(topic.assignments)
+    if is_chosen and replicas < DEFAULT_REPLICAS and is_service_topic(state, topic.name):
+        # The value changes nothing, but a topic that has its own does not grow: the requested factor stays.
+        return state.min_isr(topic.name)
+    return default_min_isr(state, topic.name, replicas)
 
 
 def _check_name(state: ControllerState, name: str) -> None:
@@ -259,9 +281,8 @@ def _placed_partitions(state: ControllerState, topic: NewTopic) -> list[Partitio
         )
     if topic.partitions < -1 or topic.partitions == 0:
         raise KafkaError(ErrorCode.INVALID_PARTITIONS, "Number of partitions was set to an invalid non-positive value.")
-    settings = state.settings
-    count = settings.default_partitions if topic.partitions == -1 else topic.partitions
-    factor = settings.default_replication_factor if topic.replication_factor == -1 else topic.replication_factor
+    count = state.settings.default_partitions if topic.partitions == -1 else topic.partitions
+    factor = default_replication_factor(state) if topic.replication_factor == -1 else topic.replication_factor
     try:
         return place_partitions(state, partitions=count, replication_factor=factor)
     except KafkaError as error:
