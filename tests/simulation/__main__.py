@@ -33,6 +33,7 @@ def main() -> int:
                 nodes=options.nodes,
                 min_isr=options.min_isr,
                 seconds=options.seconds,
+                one_host=options.one_host,
                 faults=tuple(name for name in options.faults.split(",") if name != "none"),
             )
             outcome = run(plan, options.out, log=options.log)
@@ -56,6 +57,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--min-isr", type=int, default=defaults.min_isr, help=f"default {defaults.min_isr}")
     parser.add_argument("--seconds", type=float, default=defaults.seconds, help="simulated seconds of load and faults")
     parser.add_argument("--faults", default=",".join(FAULTS), help="comma-separated (default: all)")
+    parser.add_argument("--one-host", action="store_true", help="all nodes share a host, and lose power together")
     parser.add_argument("--bug", choices=sorted(BUGS), help="plant this bug in the nodes; the verdict has to see it")
     parser.add_argument("--log", action="store_true", help="print faults and the logs of all nodes as they happen")
     parser.add_argument("--out", type=Path, help="write the history to this file")

@@ -48,12 +48,15 @@ def kill_all(nemesis: Nemesis, machine: Machine) -> Mend:
 
 @fault
 def power(nemesis: Nemesis, machine: Machine) -> Mend:
-    """Cut the power of a machine: what was not synced may be lost."""
-    machine.cut_power()
+    """Cut the power of a machine, or of all that share a host: what was not synced may be lost."""
+    machines = nemesis.machines if nemesis.one_host else (machine,)
+    for victim in machines:
+        victim.cut_power()
 
     def mend() -> None:
-        nemesis.network.power_on(machine.host)
-        machine.start()
+        for victim in machines:
+            nemesis.network.power_on(victim.host)
+            victim.start()
 
     return mend
 
@@ -167,8 +170,16 @@ class Nemesis:
     """Breaks and mends the cluster, driven by the seed."""
 
     def __init__(
-        self, world: World, network: Network, machines: Sequence[Machine], history: History, names: Sequence[str]
+        self,
+        world: World,
+        network: Network,
+        machines: Sequence[Machine],
+        history: History,
+        names: Sequence[str],
+        *,
+        one_host: bool = False,
     ) -> None:
+        self.one_host = one_host
         self.world = world
         self.network = network
         self.machines = machines
@@ -208,6 +219,8 @@ class Nemesis:
     def _may_begin(self, name: str, machine: Machine) -> bool:
         """Return True if the cluster must survive this fault now."""
         if not self.is_healthy(machine):
+            return False
+        if name == "power" and self.one_host and self._active:
             return False
         return name != "power" or all(other.serves for other in self.machines)
 

@@ -42,6 +42,8 @@ class Plan(Struct, frozen=True, kw_only=True):
     pause: float = 0.5
     """The mean time between two requests of a producer."""
     config: dict[str, str] = {}
+    one_host: bool = False
+    """The nodes share a host, as under `ottla start --brokers`: a power cut hits all of them."""
 
 
 class Outcome(Struct, frozen=True, kw_only=True):
@@ -65,6 +67,7 @@ class Outcome(Struct, frozen=True, kw_only=True):
         if not self.kept:
             plan = self.plan
             options = f"--seed {plan.seed} --nodes {plan.nodes} --min-isr {plan.min_isr} --seconds {plan.seconds:g}"
+            options += " --one-host" if plan.one_host else ""
             faults = ",".join(plan.faults) or "none"
             lines.append(f"  again        python -m tests.simulation {options} --faults {faults}")
         return "\n".join(lines)
@@ -90,7 +93,7 @@ def run(plan: Plan, path: Path | None = None, *, log: bool = False) -> Outcome:
     header = Header(keys=keys, seed=plan.seed, isolation="read_uncommitted", stuck_seconds=DRAIN_SECONDS, about=about)
     with (
         quiet_memory(),
-        installed(world, network),
+        installed(world, network, one_host=plan.one_host),
         _watched_log(world, echo=log),
         SimulatedHistory(world, header, path) as history,
     ):
@@ -122,7 +125,10 @@ class _Run:
         for machine in self.machines:
             self.world.after(self.world.rng.random(), machine.start)
         if self._wait(START_SECONDS, self._all_serve, "the cluster does not start") and self._create_topic():
-            nemesis = Nemesis(self.world, self.network, self.machines, self.history, self.plan.faults)
+            plan = self.plan
+            nemesis = Nemesis(
+                self.world, self.network, self.machines, self.history, plan.faults, one_host=plan.one_host
+            )
             workers = self._load()
             self.history.mark(RUN, "start")
             nemesis.start()

@@ -13,6 +13,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from harness import raw
+from ottla.metadata import hosts
 from ottla.net import dial, listener, outbox
 from ottla.storage import group_commit
 from simulation.disk import SimulatedDisk
@@ -25,8 +26,11 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def installed(world: World, network: Network) -> Iterator[None]:
-    """Connect the modules of the product with a simulated world."""
+def installed(world: World, network: Network, *, one_host: bool = False) -> Iterator[None]:
+    """Connect the modules of the product with a simulated world.
+
+    Its machines have loopback addresses, which stand for separate hosts unless ``one_host`` is set.
+    """
     sockets, clock = SocketModule(network), SimulatedClock(world)
     replaced: list[tuple[Any, str, Any]] = [
         (listener, "socket", sockets),
@@ -37,6 +41,8 @@ def installed(world: World, network: Network) -> Iterator[None]:
         (group_commit, "monotonic", clock.monotonic),
         (raw, "time", clock),
     ]
+    if not one_host:
+        replaced.append((hosts, "is_loopback", lambda _host: False))
     before = [(module, name, getattr(module, name)) for module, name, _ in replaced]
     for module, name, value in replaced:
         setattr(module, name, value)

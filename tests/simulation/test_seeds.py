@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from simulation.bugs import BUGS
+from ottla.replication import durability
+from simulation.bugs import BUGS, GONE
 from simulation.faults import FAULTS
 from simulation.run import Plan, fingerprint, run
 
@@ -33,11 +34,23 @@ def test_a_seed_that_failed_once(cause):
     assert outcome.kept, outcome.report
 
 
-def test_the_default_minimum_of_one_replica_keeps_them_without_power_cuts():
+def test_a_minimum_of_one_replica_keeps_them_without_power_cuts():
     """A power cut of the last replica in sync may lose records: docs/how-to/run-a-cluster.md."""
     for seed in range(10):
         outcome = run(Plan(seed=seed, min_isr=1, faults=tuple(name for name in FAULTS if name != "power")))
         assert outcome.kept, outcome.report
+
+
+def test_nodes_on_one_host_keep_them_when_it_loses_power() -> None:
+    for seed in range(5):
+        outcome = run(Plan(seed=seed, one_host=True, faults=("power", "kill", "slow_disk")))
+        assert outcome.kept, outcome.report
+
+
+def test_nodes_on_one_host_lose_records_if_followers_do_not_flush(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(durability, "follower_flushes", lambda *_, **__: False)
+    outcomes = (run(Plan(seed=seed, one_host=True, faults=("power",))) for seed in range(20))
+    assert any(outcome.verdict.rules & GONE for outcome in outcomes)
 
 
 def test_one_node_keeps_them_too():

@@ -131,8 +131,9 @@ class Partition:
         high_watermark: int,
         settings: PartitionSettings,
         eligible: Eligibility = lambda node_id, broker_epoch: True,
+        local_brokers: Callable[[], frozenset[int]] = frozenset,
     ) -> None:
-        """``eligible``: see ``LeaderLedger``."""
+        """``eligible``: see ``LeaderLedger``. ``local_brokers`` returns the brokers on this one's host."""
         self.topic_partition = topic_partition
         self.topic_id = topic_id
         self.log = log
@@ -142,6 +143,7 @@ class Partition:
         self._node_id = node_id
         self._settings = settings
         self._eligible = eligible
+        self._local_brokers = local_brokers
         self._rules: dict[Origin, ProduceRules] = {}
         self._rules_made_for: LogConfig | None = None
         self._known_high_watermark = min(high_watermark, log.log_end_offset)
@@ -544,7 +546,8 @@ class Partition:
     def flush_copied(self) -> "asyncio.Future[None] | None":
         """Flush the copied records if the leader must not count them before. Return a future that ends then and fails
         with ``KafkaError``, or None if no flush is needed."""
-        if not durability.follower_flushes(self._settings.flush_policy, self.log):
+        on_leaders_host = self.leader_id in self._local_brokers()
+        if not durability.follower_flushes(self._settings.flush_policy, self.log, on_leaders_host=on_leaders_host):
             return None
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         resolve = partial(settle, future)
@@ -606,7 +609,8 @@ class Partition:
         return rules
 
     def _counted_offset(self, isr: tuple[int, ...]) -> int:
-        return durability.counted_offset(self._settings.flush_policy, self.log, len(isr))
+        copies = 1 if len(isr) == 1 else 1 + len({*isr} - self._local_brokers() - {self._node_id})
+        return durability.counted_offset(self._settings.flush_policy, self.log, copies)
 
     def _appended(self, ledger: LeaderLedger, *, urgent: bool = False) -> None:
         """Start a flush if one is needed, and move the high watermark. Called when the log or its flushed part grew.

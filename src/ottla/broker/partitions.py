@@ -10,6 +10,7 @@ from ottla.broker.directory_assignments import ReportDirectory
 from ottla.broker.partition import Partition, PartitionSettings
 from ottla.config.log import LogConfig
 from ottla.metadata.delta import ImageDelta
+from ottla.metadata.hosts import brokers_on_host_of
 from ottla.metadata.image import ClusterImage, PartitionImage, ResourceType, TopicImage
 from ottla.model import TopicPartition, Uuid
 from ottla.replication.leader import NO_BROKER_EPOCH
@@ -54,6 +55,8 @@ class Partitions:
         """True if the metadata from before this start has been applied. Partitions that are added later are new."""
         self._log_configs: dict[str, LogConfig] = {}
         """The configurations of topics in ``image``. The partitions of a topic share one object."""
+        self._local_brokers = frozenset((node_id,))
+        """The brokers on the same host as this one. One power cut stops them all."""
         self.image = ClusterImage()
 
     def __iter__(self) -> Iterator[Partition]:
@@ -115,6 +118,8 @@ class Partitions:
     def on_image(self, delta: ImageDelta, image: ClusterImage) -> None:
         """Apply a new image. Called in the order of the metadata log, before the change is answered."""
         self.image = image
+        if delta.changed_brokers:
+            self._local_brokers = brokers_on_host_of(image, self._node_id)
         for topic in delta.deleted_topics.values():
             self._delete_topic(topic)
         self._apply_configs(delta)
@@ -188,6 +193,7 @@ class Partitions:
             high_watermark=self._store.high_watermark(key),
             settings=self._settings,
             eligible=self._may_join_isr,
+            local_brokers=lambda: self._local_brokers,
         )
 
     def _may_join_isr(self, node_id: int, broker_epoch: int) -> bool:

@@ -5,7 +5,8 @@
   the end of its log or, if the flush policy demands it, only what its disk has (``counted_offset``). So a power cut can
   only take back records that no consumer has read and that no acks=all producer was told are stored.
 - With acks=1 a record is acknowledged when it is appended, or when it is flushed if the policy is ``always``.
-- A follower acknowledges records by the offset of its next fetch. With the policy ``always`` it flushes them before.
+- A follower acknowledges records by the offset of its next fetch. With the policy ``always`` it flushes them before,
+  and with ``auto`` if it shares the leader's host: after a power cut of that host, any in-sync replica may be elected.
 - ``flush.messages`` demands a flush whatever the policy is.
 """
 
@@ -16,7 +17,7 @@ ACKS_ALL: Final = -1
 
 
 class FlushPolicy(StrEnum):
-    """``ottla.flush``: when the leader counts only what is flushed. AUTO: while it is the only in-sync replica."""
+    """``ottla.flush``: when the leader counts only what is flushed. AUTO: while no other host is in sync."""
 
     AUTO = "auto"
     ALWAYS = "always"
@@ -38,23 +39,25 @@ class LogEnds(Protocol):
         """True if ``flush.messages`` records or more are not flushed yet."""
 
 
-def counted_offset(policy: FlushPolicy, log: LogEnds, isr_size: int) -> int:
-    """Return the offset up to which the leader's own replica counts towards the high watermark."""
+def counted_offset(policy: FlushPolicy, log: LogEnds, copies: int) -> int:
+    """Return the offset up to which the leader's own replica counts towards the high watermark.
+
+    ``copies`` is the number of in-sync replicas, in which those on the leader's host count as one.
+    """
     match policy:
         case FlushPolicy.ALWAYS:
             must_be_flushed = True
         case FlushPolicy.NEVER:
             must_be_flushed = log.flush_messages_due
         case FlushPolicy.AUTO:
-            must_be_flushed = isr_size == 1 or log.flush_messages_due
+            must_be_flushed = copies == 1 or log.flush_messages_due
     return min(log.recovery_point, log.log_end_offset) if must_be_flushed else log.log_end_offset
 
 
-def follower_flushes(policy: FlushPolicy, log: LogEnds) -> bool:
+def follower_flushes(policy: FlushPolicy, log: LogEnds, *, on_leaders_host: bool) -> bool:
     """Return True if a follower must flush its log before the next fetch, by which the leader counts its records."""
-    if policy is not FlushPolicy.ALWAYS and not log.flush_messages_due:
-        return False
-    return log.recovery_point < log.log_end_offset
+    by_policy = policy is FlushPolicy.ALWAYS or (policy is FlushPolicy.AUTO and on_leaders_host)
+    return (by_policy or log.flush_messages_due) and log.recovery_point < log.log_end_offset
 
 
 def is_acknowledged(

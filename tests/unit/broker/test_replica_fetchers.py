@@ -1,6 +1,8 @@
 """Followers copy the leader's log over real sockets: appends, truncation, changes of the leader."""
 
 import asyncio
+from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -57,6 +59,16 @@ async def test_with_the_policy_always_a_follower_flushes_before_it_acknowledges(
         for _ in range(20):
             appended = await acknowledged(replicas[1], make_batch(b"x"))
             assert replicas[2].partition.log.recovery_point > appended.last_offset
+
+
+async def test_by_default_replicas_on_one_host_flush_before_a_record_is_acknowledged(
+    tmp_path: Path, make_batch: Callable[..., bytes]
+) -> None:
+    async with replicated(tmp_path, brokers=3) as replicas:
+        replicas.decide(leader=1)
+        for _ in range(5):
+            appended = await acknowledged(replicas[1], make_batch(b"x"))
+            assert all(replicas[node].partition.log.recovery_point > appended.last_offset for node in (1, 2, 3))
 
 
 async def test_records_of_a_replaced_leader_are_truncated(tmp_path, make_batch):

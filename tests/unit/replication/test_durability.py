@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 import pytest
 
-from ottla.replication.durability import FlushPolicy, counted_offset, is_acknowledged
+from ottla.replication.durability import FlushPolicy, counted_offset, follower_flushes, is_acknowledged
 
 AUTO, ALWAYS, NEVER = FlushPolicy.AUTO, FlushPolicy.ALWAYS, FlushPolicy.NEVER
 
@@ -21,7 +21,7 @@ TRUNCATED = Ends(4, 6)
 
 
 @pytest.mark.parametrize(
-    ("policy", "log", "isr_size", "counted"),
+    ("policy", "log", "copies", "counted"),
     [
         (AUTO, HALF_FLUSHED, 1, 6),
         (AUTO, HALF_FLUSHED, 2, 10),
@@ -35,9 +35,9 @@ TRUNCATED = Ends(4, 6)
     ],
 )
 def test_the_leader_counts_what_the_flush_policy_calls_safe(
-    policy: FlushPolicy, log: Ends, isr_size: int, counted: int
+    policy: FlushPolicy, log: Ends, copies: int, counted: int
 ) -> None:
-    assert counted_offset(policy, log, isr_size) == counted
+    assert counted_offset(policy, log, copies) == counted
 
 
 @pytest.mark.parametrize(
@@ -62,3 +62,20 @@ def test_records_are_acknowledged_below_one_offset(
         for last_offset in range(log.log_end_offset)
     ]
     assert acknowledged == [last_offset < acknowledged_below for last_offset in range(log.log_end_offset)]
+
+
+@pytest.mark.parametrize(
+    ("policy", "log", "on_leaders_host", "flushes"),
+    [
+        (AUTO, HALF_FLUSHED, True, True),
+        (AUTO, HALF_FLUSHED, False, False),
+        (AUTO, TRUNCATED, True, False),
+        (ALWAYS, HALF_FLUSHED, False, True),
+        (NEVER, HALF_FLUSHED, True, False),
+        (NEVER, FLUSH_DUE, False, True),
+    ],
+)
+def test_a_follower_flushes_before_its_next_fetch(
+    policy: FlushPolicy, log: Ends, on_leaders_host: bool, flushes: bool
+) -> None:
+    assert follower_flushes(policy, log, on_leaders_host=on_leaders_host) == flushes

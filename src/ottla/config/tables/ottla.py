@@ -11,12 +11,12 @@ ottla.cluster.id | string | "" | medium | read-only | any | active
 ottla.connection.frame.timeout.ms | int | 30000 | medium | read-only | 1.. | active
     A request that has begun to arrive must be complete within this time, or its connection is closed.
 ottla.flush | string | auto | high | read-only | one auto always never | active
-    When an acknowledged record is on disk. auto: acks=all on a partition with one replica waits for a shared flush,
-    with followers for those; always: every acknowledgement waits for a flush; never: as Kafka, the operating system
-    writes when it likes.
+    When an acknowledged record is on disk. auto: acks=all waits for a shared flush while all in-sync replicas are on
+    one host, and else for the copies on other hosts; always: every acknowledgement waits for a flush; never: as Kafka,
+    the operating system writes when it likes.
 ottla.growing.topics | list | _schemas,connect-configs,connect-offsets,connect-status,_confluent-ksql-*,*-changelog,*-repartition | medium | read-only | any | active
     Topics that get more replicas when brokers join, up to three or a lower default.replication.factor; * matches any
-    text. A topic that was created with an explicit replication factor, or has its own min.insync.replicas, stays as it is.
+    text. A topic that was created with an explicit replication factor, or has its own min.insync.replicas, never does.
 ottla.max.queued.bytes | int | 8388608 | medium | read-only | 65536.. | active
     Bytes of requests and answers one connection may have waiting before reading from it pauses.
 ottla.min.insync.replicas.auto | boolean | true | medium | cluster-wide | any | active
@@ -28,7 +28,7 @@ allow.everyone.if.no.acl.found | boolean | false | medium | read-only | any | pl
     What Kafka's authorizer does where no rule matches; there is no authorizer yet.
 super.users | string | "" | medium | read-only | any | planned
     Users Kafka's authorizer always allows, separated by semicolons; there is no authorizer yet.
-"""
+"""  # noqa: E501 - a row is one line
 
 
 class Difference(NamedTuple):
@@ -41,9 +41,7 @@ class Difference(NamedTuple):
 
 DIFFERENCES: Final = (
     Difference("controller.listener.names", "CONTROLLER", "required by Kafka; a start without any file needs a value"),
-    Difference(
-        "default.replication.factor", "-1", "3 or as many brokers as there are: a cluster survives a lost disk"
-    ),
+    Difference("default.replication.factor", "-1", "3 or as many brokers as there are: a cluster survives a lost disk"),
     Difference(
         "group.initial.rebalance.delay.ms",
         "-1",

@@ -24,7 +24,7 @@ def default_replication_factor(state: ControllerState) -> int:
 
 
 def default_min_isr(state: ControllerState, topic: str, replicas: int) -> int | None:
-    """Return the ``min.insync.replicas`` to store with a topic that has none, or None if the cluster's value applies."""
+    """Return the ``min.insync.replicas`` for a topic that has none, or None if the cluster's value applies."""
     if replicas < DEFAULT_REPLICAS or state.min_isr(topic) > 1:
         return None
     if state.layers().merged.get(MIN_ISR_AUTO, "true").strip().lower() != "true":
