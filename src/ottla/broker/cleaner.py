@@ -222,7 +222,9 @@ class LogCleaner:
             return
         config, started = self._settings(), self._clock.monotonic()
         order = CleaningOrder(
-            job=cleaning_job(held, target, config, self._clock.now_ms()),
+            job=cleaning_job(
+                held, target, config, self._clock.now_ms(), under_replicated=self._is_under_replicated(held)
+            ),
             bytes_per_second_max=config.bytes_per_second_max / max(config.threads, 1),
         )
         totals = Totals()
@@ -239,6 +241,11 @@ class LogCleaner:
                         self._report(held, target, reply, totals, self._clock.monotonic() - started)
                     case Failed():
                         self._give_up(held, reply, cleaning)
+
+    def _is_under_replicated(self, held: Log) -> bool:
+        """Return True if a replica is out of sync. All others have every record that may be cleaned."""
+        partition = self._partitions.image.partition(*held.topic_partition)
+        return partition is not None and len(partition.isr) < len(partition.replicas)
 
     async def _swapped(
         self, held: Log, cleaning: Cleaning, worker: CleanerWorker, order: CleaningOrder

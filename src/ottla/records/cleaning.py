@@ -8,7 +8,8 @@ keeps its first and last offset, sequence and epochs, so producers and coordinat
 - A record is removed if the map has a later offset for its key, or if its transaction was aborted.
 - A tombstone is kept for ``delete.retention.ms`` after the first pass that read it, and so is a marker whose
   transaction has no records left. That pass writes the end of this time into the batch as its base timestamp
-  (attribute bit 6).
+  (attribute bit 6). Unlike in Apache Kafka, both are kept beyond that time while a replica is out of sync: without
+  them it would keep the deleted keys and aborted records that it has.
 - Two batches are kept even if they have no records left, because they show how far sequences and offsets have come:
   the last batch of each producer that the log still knows, and the last batch of the cleanable part.
 
@@ -67,6 +68,8 @@ class CleaningRules(Struct, frozen=True, kw_only=True):
     decompressed_bytes_max: int
     last_records: dict[int, LastRecord]
     """The last record of each producer that the log still knows, by producer id."""
+    under_replicated: bool = False
+    """True if a replica is out of sync. Then no tombstone and no marker expires."""
 
 
 # Transactions --------------------------------------------------------------------------------------------------------
@@ -162,7 +165,7 @@ class BatchCleaner:
         kept = self._known.survivors(records.offsets, records.keys)
         horizon = header.delete_horizon
         tombstones = set(records.tombstones) if records.tombstones else None
-        if tombstones and horizon is not None and horizon <= self._rules.now_ms:
+        if tombstones and self._has_expired(horizon):
             latest = self._known.latest_offset
             kept = [index for index in kept if index not in tombstones or records.offsets[index] > latest]
         self.records_kept += len(kept)
@@ -178,12 +181,15 @@ class BatchCleaner:
     def _horizon(self) -> int:
         return self._rules.now_ms + self._rules.delete_retention_ms
 
+    def _has_expired(self, horizon: int | None) -> bool:
+        return horizon is not None and horizon <= self._rules.now_ms and not self._rules.under_replicated
+
     def _clean_control(self, header: BatchHeader, batch: memoryview) -> memoryview | bytearray | None:
         record = next(read_records(batch), None)
         self.records_read += record is not None
         spent = self._transactions.is_spent(header, None if record is None else record.key)
         horizon = header.delete_horizon
-        if record is None or (spent and horizon is not None and horizon <= self._rules.now_ms):
+        if record is None or (spent and self._has_expired(horizon)):
             return self._emptied(header)
         self.records_kept += 1
         body = bytes(batch[BATCH_OVERHEAD:])

@@ -80,7 +80,9 @@ def _overdue_ms(dirty: list[Segment], max_lag_ms: int, now_ms: int) -> int:
     return max(now_ms - max_lag_ms - earliest, 0)
 
 
-def cleaning_job(log: Log, target: Cleanable, config: CleanerConfig, now_ms: int) -> CleaningJob:
+def cleaning_job(
+    log: Log, target: Cleanable, config: CleanerConfig, now_ms: int, *, under_replicated: bool = False
+) -> CleaningJob:
     """Return the input for a ``CleaningPass`` over the present segments."""
     upper = target.upper_offset
     return CleaningJob(
@@ -100,6 +102,7 @@ def cleaning_job(log: Log, target: Cleanable, config: CleanerConfig, now_ms: int
         index_interval_bytes=log.config.index_interval_bytes,
         io_bytes=config.io_bytes,
         decompressed_bytes_max=config.decompressed_bytes_max,
+        under_replicated=under_replicated,
     )
 
 

@@ -101,6 +101,7 @@ class CleaningPass:
             upper_offset=job.upper_offset,
             decompressed_bytes_max=job.decompressed_bytes_max,
             last_records=job.last_records,
+            under_replicated=job.under_replicated,
         )
         self._cleaner = BatchCleaner(rules, self.map, self._transactions)
         return self.map.latest_offset + 1

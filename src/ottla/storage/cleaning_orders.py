@@ -35,6 +35,7 @@ class CleaningJob(Struct, frozen=True, kw_only=True):
     index_interval_bytes: int
     io_bytes: int
     decompressed_bytes_max: int
+    under_replicated: bool = False
 
 
 class CleanedSegment(Struct, frozen=True, kw_only=True):

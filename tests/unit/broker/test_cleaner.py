@@ -147,6 +147,38 @@ def test_the_last_value_of_every_key_is_what_is_left(tmp_path: Path) -> None:
     in_loop(scenario)
 
 
+async def test_tombstones_and_markers_stay_while_a_replica_is_out_of_sync(tmp_path: Path) -> None:
+    def deletions() -> set[str]:
+        log = partition_of(node).log
+        headers = [header for segment in log.segments for _, header in segment.headers() if header.record_count]
+        return {"marker" if header.is_control else "tombstone" for header in headers if header.delete_horizon}
+
+    def set_replicas(*replicas: int) -> None:
+        topic = node.partitions.image.topics[TOPIC]
+        changed = replace(topic, partitions=(replace(topic.partitions[0], replicas=replicas),))
+        node.partitions.image = replace(node.partitions.image, topics={**node.partitions.image.topics, TOPIC: changed})
+
+    async def clean_three_times() -> None:
+        for _ in range(3):
+            await write(node, 10)
+            await until_clean(node)
+
+    async with running(tmp_path, transaction_state_log_num_partitions="1") as node:
+        await create(node, delete_retention_ms="0")
+        async with Producer(node.bootstrap, transactional_id="writer") as producer:
+            await producer.begin_transaction()
+            await producer.send(TOPIC, key=b"aborted", value=b"x")
+            await producer.abort_transaction()
+        async with Producer(node.bootstrap) as producer:
+            await producer.send(TOPIC, key=b"deleted", value=None)
+        set_replicas(1, 2)
+        await clean_three_times()
+        assert deletions() == {"marker", "tombstone"}
+        set_replicas(1)
+        await clean_three_times()
+        assert deletions() == set()
+
+
 @needs_proc
 def test_the_process_comes_with_the_first_dirty_log_and_goes_with_the_last(tmp_path: Path) -> None:
     async def scenario() -> None:
