@@ -20,6 +20,8 @@ from harness.several import read_all, wait_in_sync
 from harness.started import ask
 from ottla.client.sync import Admin, Producer
 
+SHORT_SESSION = ("-c", "broker.session.timeout.ms=2000", "-c", "broker.heartbeat.interval.ms=400")
+
 
 @contextmanager
 def brokers(data: Path, *options: str, count: int = 3) -> Iterator[tuple[subprocess.Popen[bytes], str]]:
@@ -62,22 +64,40 @@ def test_a_killed_node_starts_again_and_records_outlive_the_cluster(tmp_path: Pa
 @pytest.mark.parametrize("lost", ["data", "data-3"])
 def test_a_directory_is_lost_while_the_cluster_is_stopped(tmp_path: Path, lost: str) -> None:
     data, values = tmp_path / "data", [b"0", b"1", b"2"]
-    session = ("-c", "broker.session.timeout.ms=2000", "-c", "broker.heartbeat.interval.ms=400")
     with brokers(data) as (_, bootstrap), Admin(bootstrap) as admin, Producer(bootstrap) as producer:
-        admin.create_topic("kept", partitions=3, replication_factor=3)
+        admin.create_topic("kept", partitions=3)
         for partition, value in enumerate(values):
             producer.send("kept", value=value, partition=partition)
     shutil.rmtree(tmp_path / lost)
-    with brokers(data, *session) as (_, bootstrap), Admin(bootstrap) as admin:
+    with brokers(data, *SHORT_SESSION) as (_, bootstrap), Admin(bootstrap) as admin:
         wait_in_sync(admin, "kept")
         assert sorted(read_all(bootstrap, "kept", 3)) == values
 
 
+def test_the_only_voter_does_not_start_anew_beside_its_second_broker(tmp_path: Path) -> None:
+    data = tmp_path / "data"
+    with brokers(data, count=2) as (_, bootstrap), Producer(bootstrap) as producer:
+        producer.send("kept", value=b"one")
+    shutil.rmtree(data)
+    for options in ((), ("--brokers", "2")):
+        done = start_fails(data, "--port", "0", *options)
+        assert done.returncode == 2
+        assert "has lost the metadata" in done.stderr
+    shutil.copytree(tmp_path / "data-2" / "__cluster_metadata-0", data / "__cluster_metadata-0")
+    with brokers(data, *SHORT_SESSION, count=2) as (_, bootstrap):
+        assert read_all(bootstrap, "kept", 1) == [b"one"]
+
+
 def test_a_single_broker_with_data_grows(tmp_path: Path) -> None:
     data = tmp_path / "data"
-    with brokers(data, count=1) as (_, bootstrap), Admin(bootstrap) as admin, Producer(bootstrap) as producer:
+    with (
+        brokers(data, "--services", "registry", count=1) as (process, bootstrap),
+        Admin(bootstrap) as admin,
+        Producer(bootstrap) as producer,
+    ):
         admin.create_topic("kept", partitions=1)
         producer.send("kept", value=b"one")
+        ask(f"{first_line(process, seconds=10).removeprefix('ready registry=')}/subjects")
     for count in (2, 3, 4):
         with brokers(data, count=count) as (_, bootstrap), Admin(bootstrap) as admin:
             assert len(admin.describe_cluster().brokers) == count
@@ -85,6 +105,7 @@ def test_a_single_broker_with_data_grows(tmp_path: Path) -> None:
             assert read_all(bootstrap, "kept", 1) == [b"one"]
             admin.create_topic(f"new-{count}", partitions=1, replication_factor=count)
             wait_in_sync(admin, f"new-{count}", count)
+            wait_in_sync(admin, "_schemas", min(count, 3))
     for wrong in (1, 3):
         done = start_fails(data, "--brokers", str(wrong))
         assert done.returncode == 2

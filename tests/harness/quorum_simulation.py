@@ -13,6 +13,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from random import Random
 
+from msgspec.structs import replace
+
 from ottla.model import Uuid
 from ottla.quorum import events
 from ottla.quorum.effects import (
@@ -129,10 +131,11 @@ class Simulation:
         ledger.snapshot = disk.snapshot
         settings = self.settings_of(voter)
         committed = disk.snapshot.end_offset if disk.snapshot else 0
+        is_new = not disk.entries and len(settings.voters) > 1
         node.raft = Raft(
             settings,
             ledger,
-            disk.state,
+            replace(disk.state, catching_up=True) if is_new else disk.state,
             rng=Random(self.rng.random()),
             high_watermark=committed,
             history=disk.history(settings.own if self.founds(voter) else None),
@@ -161,7 +164,7 @@ class Simulation:
         """Kill a node and give it an empty disk."""
         self.kill(node_id)
         self.lost_disks.append(self.nodes[node_id].disk)
-        self.nodes[node_id] = Node(node_id, Disk(directory_id=self.new_directory_id()))
+        self.nodes[node_id] = Node(node_id, Disk(directory_id=self.new_directory_id() if self.dynamic else None))
         self.epochs[node_id] = 0
 
     def kill(self, voter: int) -> None:

@@ -5,6 +5,7 @@ from random import Random
 
 from msgspec import Struct
 
+from ottla.broker.dispatch import ServeRoutes
 from ottla.broker.format import FormatError, NodeIdentity, open_or_format
 from ottla.broker.internal_topics import growing_topics
 from ottla.broker.metadata_loader import MetadataLoader
@@ -41,12 +42,13 @@ class MetadataFiles(Struct, frozen=True):
 
 
 async def open_metadata(
-    config: BrokerConfig, incarnation: Incarnation, disk: Disk, rng: Random, now_ms: int
+    config: BrokerConfig, incarnation: Incarnation, disk: Disk, rng: Random, now_ms: int, *, serve: ServeRoutes
 ) -> MetadataFiles:
     """Read or give the identity, lock the directories and open the metadata log. After an error no directory stays
     locked. Raises ``FormatError``, and as ``LogStore.open`` and ``MetadataLog.open``.
 
-    A new node that joins a cluster waits until one of its controllers answers. Apart from that this is blocking.
+    A new node that joins a cluster waits until one of its controllers answers, and calls ``serve`` with the routes
+    for its controller's listeners meanwhile. Apart from that this is blocking.
 
     A node that is only a controller uses no directory but that of the metadata log.
     """
@@ -54,7 +56,7 @@ async def open_metadata(
     if config.is_clustered:
         from ottla.broker.cluster_lookup import cluster_to_join, founder_of  # noqa: PLC0415 - a single node joins none
 
-        joined = await cluster_to_join(config, incarnation.controller_endpoints, disk)
+        joined = await cluster_to_join(config, incarnation.controller_endpoints, disk, serve)
         founder = None if joined else founder_of(config, incarnation.controller_endpoints)
     identity = open_or_format(
         config.metadata_log_dir,

@@ -6,6 +6,7 @@ and brokers of the cluster. If the disk of the metadata log fails, the node stop
 
 import asyncio
 import shutil
+from functools import partial
 from random import Random, SystemRandom
 
 from ottla.broker.cluster import Incarnation, MetadataFiles, make_raft_driver, make_voters_changeable, open_metadata
@@ -91,7 +92,8 @@ class ControllerNode:
         incarnation = Incarnation(
             incarnation_id=Uuid.random(self._rng), controller_endpoints=self._listeners.controller_endpoints()
         )
-        files = self._files = await open_metadata(self.config, incarnation, self._disk, self._rng, now_ms)
+        serve = partial(self._listeners.open_controllers, clock=self._clock)
+        files = self._files = await open_metadata(self.config, incarnation, self._disk, self._rng, now_ms, serve=serve)
         files.store.on_directory_failed = self._directory_failed
         driver = self._driver = make_raft_driver(
             self.config, files.identity, incarnation, (files.metadata_log, self._loader, self._clock, self._rng)

@@ -84,6 +84,10 @@ class _Ready(Struct):
     handle: Callable[[RequestContext, Any], Any]
 
 
+ServeRoutes = Callable[[Mapping[int, Route]], None]
+"""Begins to serve these routes, by API key, on some listeners."""
+
+
 class Dispatch:
     """Serves the frames of one listener."""
 

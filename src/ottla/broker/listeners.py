@@ -87,7 +87,10 @@ class Listeners:
         self._open(self._bound, routes, clock)
 
     def open_controllers(self, routes: Mapping[int, Route], clock: Clock) -> None:
-        """Begin to serve ``routes`` on the listeners of the metadata quorum."""
+        """Begin to serve ``routes`` on the listeners of the metadata quorum, instead of any earlier ones."""
+        for _, listener in self._controllers:
+            # A peer asks for the supported APIs once for each connection.
+            listener.close_connections("the served APIs change")
         self._open(self._controllers, routes, clock)
 
     def _open(
@@ -146,8 +149,9 @@ class Listeners:
             await listener.stop(0)
 
     def close(self) -> None:
-        """Release the addresses of listeners that were never opened."""
+        """Release the addresses of all listeners at once, after a failed start."""
         for _, listener in (*self._bound, *self._controllers):
+            listener.close_connections("server stops")
             listener.unbind()
         self._bound.clear()
         self._controllers.clear()

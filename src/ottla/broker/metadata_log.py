@@ -38,6 +38,8 @@ from ottla.storage.names import CLUSTER_METADATA, LOG_SUFFIX, PARTITION_METADATA
 from ottla.wire.messages.leader_change_message import LeaderChangeMessage, Voter
 
 QUORUM_STATE: Final = "quorum-state"
+CATCHING_UP: Final = "ottlaCatchingUp"
+"""A field of ``quorum-state`` that Apache Kafka does not read. It is only there while it is true."""
 BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
 READ_BYTES: Final = 4 * 1024 * 1024
 
@@ -227,6 +229,7 @@ class MetadataLog:
                 leader_id=_node_or_none(fields["leaderId"]),
                 voted_id=_node_or_none(fields["votedId"]),
                 voted_directory_id=None if voted_directory_id == Uuid.ZERO else voted_directory_id,
+                catching_up=bool(fields.get(CATCHING_UP)),
             )
         except FileNotFoundError:
             return QuorumState()
@@ -255,6 +258,8 @@ class MetadataLog:
                 "currentVoters": [{"voterId": voter} for voter in history.last.ids],
                 "data_version": 0,
             }
+            if state.catching_up:
+                fields[CATCHING_UP] = True
         else:
             fields = {
                 "leaderId": leader_id,

@@ -17,6 +17,7 @@ import asyncio
 import os
 import shutil
 from collections.abc import Callable
+from functools import partial
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING
 
@@ -213,7 +214,8 @@ class Node:
         incarnation = Incarnation(
             incarnation_id=Uuid.random(self._rng), controller_endpoints=self._listeners.controller_endpoints()
         )
-        files = await open_metadata(config, incarnation, self._disk, self._rng, now_ms)
+        serve = partial(self._listeners.open_controllers, clock=self._steady_clock)
+        files = await open_metadata(config, incarnation, self._disk, self._rng, now_ms, serve=serve)
         identity, self._store, self._metadata_log = files.identity, files.store, files.metadata_log
         self._driver = make_raft_driver(
             config, identity, incarnation, (self._metadata_log, loader, self._steady_clock, self._rng)

@@ -18,6 +18,7 @@ from random import Random
 from typing import Any, Final, Protocol
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.broker.metadata_loader import MetadataLoader
 from ottla.broker.metadata_log import MetadataBatch, MetadataLog
@@ -149,6 +150,8 @@ class RaftDriver:
         )
         ledger.snapshot = snapshot
         stored = self._log.read_quorum_state()
+        if ledger.end_offset == 0 and self.node_id in self.settings.raft.voters:
+            stored = replace(stored, catching_up=len(self.settings.raft.voters) > 1)
         return Raft(self.settings.raft, ledger, stored, rng=self._rng, high_watermark=committed, history=history)
 
     def _load_snapshot(self, snapshot: SnapshotId, content: SnapshotContent) -> None:
@@ -189,7 +192,10 @@ class RaftDriver:
 
     def _warn_waiting(self) -> None:
         voters = ",".join(map(str, self.raft.voters.ids))
-        log.warning("waiting for the metadata quorum, which needs more than half of its voters", voters=voters)
+        if self.raft.is_catching_up:
+            log.warning("waiting for the metadata quorum: a new directory needs a leader or all voters", voters=voters)
+        else:
+            log.warning("waiting for the metadata quorum, which needs more than half of its voters", voters=voters)
 
     async def submit(self, command: Command) -> Any:
         """Return the controller's answer when it is committed and published. Raises the errors of the command, and

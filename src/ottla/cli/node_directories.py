@@ -1,8 +1,8 @@
 """The data directories of a cluster on one machine: DIR, DIR-2, DIR-3 and so on.
 
 The first start with three brokers or more on the directory of a single broker makes that one the first of three voters.
-The two new voters get a copy of its metadata log before they run. With empty logs the two could elect one of
-themselves, and the cluster would lose its topics.
+The two new voters get a copy of its metadata log before they run, so that each voter has the cluster's topics
+from the start.
 """
 
 import glob
@@ -38,6 +38,26 @@ def check_starts_alone(data: Path) -> None:
         raise WrongBrokers(
             f"{data} belongs to one of {voters} nodes that elect a controller together. Start them all with "
             f"`ottla start --brokers {max(voters, used_directories(data))}`, or name them in controller.quorum.voters"
+        )
+
+
+def check_voter_survives(data: Path, voters: int = 1) -> None:
+    """Refuse to found a cluster with the first ``voters`` directories beside one that remains of their old cluster."""
+    directories = (node_directory(data, number) for number in range(1, voters + 1))
+    if any((directory / str(CLUSTER_METADATA) / QUORUM_STATE).exists() for directory in directories):
+        return
+    used = used_directories(data)
+    for number in range(voters + 1, used + 1):
+        remaining = node_directory(data, number)
+        old_voters = _read_voters(remaining)
+        if 1 not in old_voters:
+            continue
+        start = f"run `ottla start --brokers {max(used, len(old_voters))}`"
+        if number not in old_voters:
+            start = f"copy {remaining / str(CLUSTER_METADATA)} into {data} and {start}"
+        raise WrongBrokers(
+            f"{data} has lost the metadata of the cluster to which {remaining} belongs. To recover that cluster, "
+            f"{start}. To start a new one, remove the directories of all its brokers"
         )
 
 
@@ -83,7 +103,9 @@ def prepare_directories(data: Path, count: int) -> int:
         )
     if count < VOTERS:
         check_starts_alone(data)
+        check_voter_survives(data)
         return 1
+    check_voter_survives(data, VOTERS)
     if _has_changeable_voters(data):
         raise WrongBrokers(
             f"{data} belongs to a cluster whose voters are in its metadata. Start each node with its own `ottla start` "

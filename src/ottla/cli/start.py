@@ -165,10 +165,12 @@ def _warn_without_effect(settings: "Settings") -> None:
 
 
 def _check_starts_alone(config: "BrokerConfig") -> None:
-    from ottla.cli.node_directories import WrongBrokers, check_starts_alone
+    from ottla.cli.node_directories import WrongBrokers, check_starts_alone, check_voter_survives
 
     try:
         check_starts_alone(Path(config.metadata_log_dir))
+        if not config.quorum.bootstrap_servers:
+            check_voter_survives(Path(config.metadata_log_dir))
     except WrongBrokers as error:
         raise click.UsageError(str(error)) from None
 

@@ -137,11 +137,15 @@ class Listener:
                 else:
                     connection.close("server stops")
             await asyncio.sleep(0.005)
+        self.close_connections("server stops")
+
+    def close_connections(self, reason: str) -> None:
+        """Close all connections at once."""
         for connection in list(self._connections):
-            connection.close("server stops")
+            connection.close(reason)
 
     def unbind(self) -> None:
-        """Release the address of a listener that was never started."""
+        """Release the address. Open connections stay."""
         self._close_sockets()
 
     def _close_sockets(self) -> None:

@@ -22,6 +22,8 @@ class QuorumState(Struct, frozen=True, kw_only=True):
     leader_id: int | None = None
     voted_id: int | None = None
     voted_directory_id: Uuid | None = None
+    catching_up: bool = False
+    """True from a start with an empty log until the voter has caught up with a leader (``quorum.catching_up``)."""
 
 
 class LeaderChange(Struct, frozen=True, kw_only=True):

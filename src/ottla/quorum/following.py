@@ -6,6 +6,7 @@ A node that is no voter follows, too. If it knows no leader, it asks the voters,
 
 from typing import TYPE_CHECKING
 
+from ottla.quorum import catching_up
 from ottla.quorum.effects import (
     SendAddVoter,
     SendFetch,
@@ -31,6 +32,7 @@ def on_fetch_answer(raft: "Raft", event: FetchAnswered, now_ms: int) -> None:
     follower = _follower_after(raft, event, now_ms)
     if follower is None or event.refused:
         return
+    catching_up.record_answer(raft, follower, event)
     follower.has_fetched = True
     follower.leader_high_watermark = event.high_watermark
     follower.fetch_deadline = now_ms + raft.settings.fetch_timeout_ms

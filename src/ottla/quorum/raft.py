@@ -6,7 +6,8 @@ of voters has all records below the high watermark on disk; committed records ne
 ``start`` by the same steps as any other voter, and commits alone after its flush.
 
 This module has elections. ``leading`` has the part of the leader that serves the log, ``following`` that of the
-follower, ``voter_changes`` that of the leader when voters are added and removed.
+follower, ``voter_changes`` that of the leader when voters are added and removed, ``catching_up`` the rules for
+a voter that may have lost its disk.
 """
 
 from collections.abc import Callable, Mapping
@@ -16,7 +17,7 @@ from typing import Any, ClassVar, assert_never
 from msgspec import Struct
 
 from ottla.model import Uuid
-from ottla.quorum import following, leading, voter_changes
+from ottla.quorum import catching_up, following, leading, voter_changes
 from ottla.quorum.effects import (
     AnswerEpochChange,
     AnswerVote,
@@ -122,6 +123,9 @@ class Raft:
         self.voted_id = stored.voted_id if stored.epoch == self.epoch else None
         self.voted_directory_id = stored.voted_directory_id if stored.epoch == self.epoch else None
         self.leader_id = stored.leader_id if stored.epoch == self.epoch else None
+        self.is_catching_up = stored.catching_up
+        self.log_ends: dict[int, tuple[int, int]] = {}
+        """The last epoch and the end offset that each voter has named in its latest request for a vote."""
         self.high_watermark = high_watermark
         """Never -1: the content of a snapshot is committed, and an empty log is committed up to 0."""
         self.role: Role = Unattached(election_deadline=0)
@@ -272,6 +276,7 @@ class Raft:
     def _become_leader(self, granted: set[int], now_ms: int) -> None:
         me, voters = self.settings.node_id, self.voters.ids
         self.leader_id = me
+        self.is_catching_up = False
         self.out.state_changed = True
         start = self.ledger.end_offset
         leader = Leader(
@@ -362,13 +367,16 @@ class Raft:
         if self._is_stranger(event.candidate_id) or event.last_epoch > event.epoch:
             self._answer_vote(event.token, granted=False, refusal=Refusal.INVALID_REQUEST)
             return
+        if event.candidate_id in self.voters.ids:
+            self.log_ends[event.candidate_id] = (event.last_epoch, event.last_offset)
         if event.epoch < self.epoch:
             self._answer_vote(event.token, granted=False, refusal=Refusal.FENCED_LEADER_EPOCH)
             return
         if event.epoch > self.epoch and not event.pre_vote:
             self._become_unattached(event.epoch, now_ms)
         up_to_date = self.ledger.is_behind_or_equal(epoch=event.last_epoch, offset=event.last_offset)
-        granted = up_to_date and (self._would_pre_vote() if event.pre_vote else self._may_vote_for(event))
+        is_eligible = up_to_date and catching_up.may_support(self, event)
+        granted = is_eligible and (self._would_pre_vote() if event.pre_vote else self._may_vote_for(event))
         if granted and not event.pre_vote:
             self._record_vote(event, now_ms)
         self._answer_vote(event.token, granted=granted)
@@ -420,12 +428,12 @@ class Raft:
                 self._become_candidate(now_ms)
             else:
                 self._become_leader(role.granted, now_ms)
-        elif len(role.rejected) > len(self.voters) - self.voters.majority:
+        elif len(role.rejected) > len(self.voters) - catching_up.votes_needed(self):
             self._lose_election(role, now_ms)
 
     def _has_won(self, granted: set[int]) -> bool:
-        """Return True if a majority of the voters has granted its vote. A node that is being removed does not count."""
-        return sum(voter in granted for voter in self.voters.ids) >= self.voters.majority
+        """Return True if enough voters have granted their votes. A node that is being removed does not count."""
+        return sum(voter in granted for voter in self.voters.ids) >= catching_up.votes_needed(self)
 
     def _lose_election(self, role: Prospective | Candidate, now_ms: int) -> None:
         if isinstance(role, Prospective) and self.leader_id is not None:
@@ -564,6 +572,7 @@ class Raft:
                 leader_id=self.leader_id,
                 voted_id=self.voted_id,
                 voted_directory_id=None if self.voted_id is None else self.voted_directory_id,
+                catching_up=self.is_catching_up,
             )
         )
 

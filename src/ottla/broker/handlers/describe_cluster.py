@@ -4,6 +4,8 @@ Versions:
 - v1: the client can ask for the endpoints of the controllers. Only the listener of a controller answers with them, and
   it has no others. The other kind of listener answers MISMATCHED_ENDPOINT_TYPE (v0: INVALID_REQUEST).
 - v2: the answer can include fenced brokers.
+
+A new controller that still looks for its cluster answers INCONSISTENT_CLUSTER_ID. Apache Kafka has no such state.
 """
 
 from collections.abc import Callable
@@ -17,6 +19,7 @@ from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.describe_cluster_request import DescribeClusterRequest
 from ottla.wire.messages.describe_cluster_response import DescribeClusterBroker, DescribeClusterResponse
 
+NO_CLUSTER = ErrorCode.INCONSISTENT_CLUSTER_ID
 _BROKERS, _CONTROLLERS = 1, 2
 _TYPES = {_BROKERS: "BROKER", _CONTROLLERS: "CONTROLLER"}
 
@@ -75,6 +78,13 @@ class DescribeControllersHandler(Struct, frozen=True, kw_only=True):
         if request.include_cluster_authorized_operations:
             response.cluster_authorized_operations = CLUSTER_OPERATIONS
         return response
+
+
+class DescribeNoClusterHandler(Struct, frozen=True):
+    """For the listener of a controller whose directory is not formatted yet."""
+
+    def handle(self, context: RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse:
+        return DescribeClusterResponse(error_code=int(NO_CLUSTER), error_message="This node has no cluster yet.")
 
 
 def _refused(context: RequestContext, endpoint_type: int, *, own: int) -> DescribeClusterResponse:
