@@ -145,6 +145,8 @@ def test_both_kinds_join_each_other_in_changeable_voters(apache_kafka, tmp_path:
             "controller.quorum.bootstrap.servers": servers,
             "controller.quorum.auto.join.enable": "true",
         }
+    # Ottla founds a quorum without the others only if it does not know of them.
+    nodes[founder].config["controller.quorum.bootstrap.servers"] = f"127.0.0.1:{ports[founder]}"
     apache.config["controller.quorum.voters"] = ""
     nodes[11].config["ottla.cluster.id"] = apache.cluster_id if founder == 11 else ""
     try:
