@@ -1,4 +1,4 @@
-"""All brokers start again, and one of them has lost its disk or stays away. min.insync.replicas is 1, the default."""
+"""All brokers start again, and one of them has lost its disk or stays away. min.insync.replicas is 1."""
 
 from collections.abc import Callable
 from typing import Any
@@ -17,7 +17,7 @@ BROKERS = (2, 3, 4)
 def cluster(make_cluster: Callable[..., Any]) -> Any:
     cluster = make_cluster()
     cluster.join(*BROKERS)
-    topic = NewTopic(name="t", assignments=((0, BROKERS),), partitions=-1, replication_factor=-1)
+    topic = NewTopic(name="t", assignments=((0, BROKERS),), configs=(("min.insync.replicas", "1"),))
     cluster.take(cluster.controller.create_topics(CreateTopics(topics=(topic,))))
     return cluster
 
@@ -48,6 +48,13 @@ def test_the_brokers_that_return_lead_without_the_third(cluster: Any, lost: int)
     pass_session(cluster, *others)
     partition = cluster.image.partition("t", 0)
     assert (partition.leader, partition.isr, partition.recovering) == (others[0], others, False)
+
+
+def test_the_mark_of_a_clean_shutdown_does_not_count_in_a_new_directory(cluster: Any) -> None:
+    """`rm -r DIR/*` leaves the mark behind, because its name begins with a dot."""
+    replace_controller(cluster)
+    cluster.register(2, run=1, previous_epoch=cluster.epochs[2], log_dirs=(Uuid(bytes([201] * 16)),))
+    assert cluster.image.partition("t", 0).isr == (3, 4)
 
 
 def test_a_broker_leaves_the_isr_if_another_member_is_known_to_run(cluster: Any) -> None:

@@ -215,9 +215,10 @@ def _departure_records(
     After an unclean end, its log may lack records that it has acknowledged, so it must leave the ISR and the ELR.
     """
     broker_id = existing.broker_id
-    clean = command.previous_epoch == existing.epoch
+    new_disks = bool(existing.log_dirs) and set(existing.log_dirs).isdisjoint(command.log_dirs)
+    # The mark of a clean shutdown is a hidden file, which may be all that is left of a directory.
+    clean = command.previous_epoch == existing.epoch and not new_disks
     if state.image.elr_enabled and not clean:
-        new_disks = bool(existing.log_dirs) and set(existing.log_dirs).isdisjoint(command.log_dirs)
         departure = Departure(unclean=broker_id, has_no_records=new_disks)
         yield from leader_and_isr_changes(state, lambda part: broker_id in part.isr, departure)
         yield from leader_and_isr_changes(
