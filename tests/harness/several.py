@@ -44,7 +44,7 @@ class OttlaCluster:
         return ",".join(node.bootstrap for node in self.nodes.values())
 
     def start(self) -> None:
-        """Start all nodes at once, because none is ready before a majority runs."""
+        """Start all nodes at once, because a new cluster needs all its voters."""
         with ThreadPoolExecutor(len(self.nodes)) as pool:
             for started in [pool.submit(node.start) for node in self.nodes.values()]:
                 started.result()

@@ -2,52 +2,23 @@
 
 from __future__ import annotations
 
-import os
 import re
-import subprocess
-import sys
 from pathlib import Path
 
 from harness.processes import wait_until
 from harness.started import started
-
-README = Path(__file__).resolve().parents[2] / "README.md"
-TITLE = "## One story through the platform\n"
+from harness.story import README, Story
 
 
 def test_the_story_in_the_readme(tmp_path: Path) -> None:
-    section = README.read_text(encoding="utf-8").partition(TITLE)[2].partition("\n## ")[0]
-    ((name, program),) = re.findall(r'^```python title="(.*?)"\n(.*?)^```$', section, re.MULTILINE | re.DOTALL)
-    (commands,) = re.findall(r"^```bash\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
     with started(tmp_path, "--services", "all") as (_, addresses):
-        (tmp_path / name).write_text(program.replace("localhost:9092", addresses["bootstrap"]), encoding="utf-8")
-        environment = {
-            **os.environ,
-            "KAFKA_BOOTSTRAP_SERVERS": addresses["bootstrap"],
-            "OTTLA_SQL_SERVER": addresses["sql"],
-            "SCHEMA_REGISTRY_URL": addresses["registry"],
-            "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-        }
-
-        def run(text: str) -> str:
-            done = subprocess.run(
-                ["bash", "-eu", "-c", f"{text}\nkill $(jobs -p) 2>/dev/null || true\n"],
-                cwd=tmp_path,
-                env=environment,
-                capture_output=True,
-                text=True,
-                timeout=100,
-                check=False,
-            )
-            assert done.returncode == 0, (done.stdout, done.stderr[-3000:])
-            return done.stdout
-
-        printed = run(commands.replace("localhost:8083", addresses["connect"].removeprefix("http://")))
+        story = Story(tmp_path, addresses)
+        printed = story.run(story.commands)
         assert "ann has 2" in printed
         assert "ben has 1" in printed
         assert '{"user":"ann","grams":250}' in printed
-        last = commands.strip().splitlines()[-1]
-        wait_until(lambda: re.search(r"ann\W+14", run(last)) is not None, seconds=60, what="the total of ann")
+        last = story.commands.strip().splitlines()[-1]
+        wait_until(lambda: re.search(r"ann\W+14", story.run(last)) is not None, seconds=60, what="the total of ann")
         lines = tmp_path / "orders.txt"
         wait_until(lambda: lines.read_text().count("\n") == 3, seconds=60, what="the rows in the file")
 
