@@ -137,7 +137,7 @@ def _measure_line(name: str, run: Callable[[str], measure.Values], kinds: Sequen
 
 
 def render(samples: Mapping[str, Mapping[str, Mapping[str, Sequence[float]]]]) -> str:
-    """Return a Markdown table of medians, with the ratio of Ottla to Apache Kafka, or to the earlier version."""
+    """Return a Markdown table of medians, with the ratio to Apache Kafka, the earlier version or ottla-never."""
     measured = {kind for values in samples.values() for by_kind in values.values() for kind in by_kind}
     kinds = [kind for kind in ALL_KINDS if kind in measured]
     rows = ["| line | unit | " + " | ".join(kinds) + " |", "|---|---|" + "---|" * len(kinds)]
@@ -153,7 +153,8 @@ def _cell(kind: str, medians: Mapping[str, float]) -> str:
     if kind not in medians:
         return ""
     median = medians[kind]
-    reference = medians.get("apache" if "apache" in medians else measure.EARLIER.get(kind, ""), 0.0)
+    references = ("apache", measure.EARLIER.get(kind, ""), "ottla-never" if kind == "ottla-default" else "")
+    reference = next((medians[name] for name in references if name in medians), 0.0)
     ratio = f" ({median / reference:.2f}x)" if reference and kind != "apache" else ""
     return f"{median:,.0f}{ratio}" if median >= 1000 else f"{median:.3g}{ratio}"
 

@@ -22,11 +22,10 @@ from harness.apache_brokers import make_brokers
 from harness.clusters import BENCH_SERVER_FLAGS, ApacheNode, OttlaNode, ottla_command
 from harness.processes import Usage, end, first_line, free_port, spawn, usage
 from harness.several import wait_in_sync
-from measure import IDLE_SECONDS, INTERNAL_TOPICS, PARTITIONS, WARM_UP_RECORDS, Bench, Values, touch_memory
+from measure import IDLE_SECONDS, INTERNAL_TOPICS, KINDS, PARTITIONS, WARM_UP_RECORDS, Bench, Values, touch_memory
 from ottla.client.sync import Admin
 
 COUNT = 3
-KINDS = ("apache", "ottla-default")
 THREE_REPLICAS = {
     **INTERNAL_TOPICS,
     "offsets.topic.replication.factor": "3",
@@ -51,6 +50,8 @@ class Brokers:
             return
         voters = ",".join(f"{number}@127.0.0.1:{free_port()}" for number in range(1, COUNT + 1))
         shared = {**THREE_REPLICAS, "controller.quorum.voters": voters}
+        if kind == "ottla-never":
+            shared["ottla.flush"] = "never"
         self.nodes = {
             number: OttlaNode(directory / f"node-{number}", config={**shared, "node.id": str(number)})
             for number in range(1, COUNT + 1)
@@ -62,7 +63,7 @@ class Brokers:
         return ",".join(node.bootstrap for node in self.nodes.values())
 
     def start(self) -> None:
-        """Start all nodes at once, because none is ready before a majority runs."""
+        """Start all nodes at once, because a new cluster needs all its voters."""
         self._each(lambda node: node.start())
 
     def stop(self) -> None:
@@ -294,5 +295,5 @@ LINES: dict[str, tuple[Callable[[Clusters, str], Values], tuple[str, ...]]] = {
     "end to end at 1,000/s": (Clusters.latency, KINDS),
     "the leader is killed": (Clusters.killed_leader, KINDS),
     "the leader is stopped": (Clusters.stopped_leader, KINDS),
-    "start": (start, KINDS),
+    "start": (start, ("apache", "ottla-default")),
 }
