@@ -116,6 +116,15 @@ async def test_wiped_nodes_wait_for_their_cluster(
             assert list(node.partitions.image.topics) == ["orders", "payments"]
 
 
+async def test_a_copy_of_the_last_metadata_log_restores_a_majority(tmp_path: Path) -> None:
+    async with cluster_with_topic(tmp_path, "controller.quorum.voters", {}) as nodes:
+        nodes.wipe(1, 2)
+        shutil.copytree(tmp_path / "3" / "__cluster_metadata-0", tmp_path / "1" / "__cluster_metadata-0")
+        nodes.start(1, 3)
+        for node in await nodes.all_ready():
+            assert list(node.partitions.image.topics) == ["orders", "payments"]
+
+
 async def test_a_new_node_refuses_a_cluster_with_another_id_than_the_configured_one(tmp_path: Path) -> None:
     async with cluster_with_topic(tmp_path, "controller.quorum.bootstrap.servers", JOINING) as nodes:
         nodes.wipe(1)

@@ -20,7 +20,7 @@ log.cleaner.backoff.ms | long | 15000 | medium | cluster-wide | 0.. | active
 log.cleaner.dedupe.buffer.size | long | 134217728 | medium | cluster-wide | any | active
     Memory the log cleaner uses to find older records of a key.
 log.cleaner.delete.retention.ms | long | 86400000 | medium | cluster-wide | 0.. | active
-    How long a deletion marker stays in a compacted log.
+    How long a tombstone stays in a compacted log. It stays longer while a replica is out of sync.
 log.cleaner.enable | boolean | true | medium | read-only | any | active
     Whether compacted logs are cleaned, and old segments of compact,delete topics deleted.
 log.cleaner.io.buffer.load.factor | double | 0.9 | medium | cluster-wide | any | active

@@ -14,7 +14,7 @@ compression.type | string | producer | medium | cluster-wide | one uncompressed 
 compression.zstd.level | int | 3 | medium | cluster-wide | -131072..22 | active
     Level used where the broker compresses with zstd.
 delete.retention.ms | long | 86400000 | medium | cluster-wide | 0.. | active
-    How long a deletion marker stays in a compacted log.
+    How long a tombstone stays in a compacted log. It stays longer while a replica is out of sync.
 file.delete.delay.ms | long | 60000 | medium | cluster-wide | 0.. | active
     Delay before the file of a deleted segment is unlinked.
 flush.messages | long | 9223372036854775807 | medium | cluster-wide | 1.. | active
