@@ -16,6 +16,10 @@ from ottla.formats.json_text import load_json, without_comments
 PRIMITIVES: Final = frozenset(("null", "boolean", "int", "long", "float", "double", "bytes", "string"))
 NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 DEPTH_MAX: Final = 200
+NAMESPACE_CHARACTERS_MAX: Final = 1_000
+"""A namespace is copied into the full name of each type and alias in it."""
+DEFAULT_STEPS_MAX: Final = 2_000_000
+"""The limit for checking the defaults of one schema: with unions in unions the work grows exponentially."""
 _WITH_PARTS: Final = frozenset(("record", "enum", "fixed", "array", "map"))
 _OTHER_NAMES: Final[Mapping[str, str]] = {
     **dict.fromkeys(("integer", "int32", "short", "number"), "'int', 'long' and 'double'"),
@@ -34,7 +38,7 @@ _TAKEN_FIELD: Final = frozenset(("type", "name", "doc", "default", "order", "ali
 
 
 class AvroError(ValueError):
-    """A text that is no Avro schema. ``path`` names the place within it."""
+    """A text that is not a valid Avro schema. ``path`` names the place within it."""
 
     def __init__(self, path: str, reason: str) -> None:
         super().__init__(f"{path or '/'}: {reason}")
@@ -100,16 +104,33 @@ def parse_avro(text: str, references: Sequence[str] = (), *, check_names: bool =
 
     Without ``check_names`` names, defaults and numbers need not be valid, as in what other registries have accepted.
     """
+    return parse_with_references(text, references, check_names=check_names)[0]
+
+
+def parse_with_references(
+    text: str, references: Sequence[str], *, check_names: bool = True
+) -> tuple[AvroSchema, list[AvroSchema]]:
+    """Return what ``parse_avro`` does, and the schema of each reference. Every text is parsed once."""
     parser = _Parser(check_names=check_names)
-    for reference in references:
-        parser.parse(_load(reference, json.loads), "", "", 0)
-    return parser.parse(_load(text, load_json if check_names else json.loads), "", "", 0)
+    known = [parser.parse(_load(reference, json.loads), "", "", 0) for reference in references]
+    return parser.parse(_load(text, load_json if check_names else json.loads), "", "", 0), known
 
 
 def print_avro(schema: AvroSchema, known: Sequence[AvroSchema] = ()) -> str:
     """Return the canonical text. Named types of ``known`` are referred to by name."""
-    names = {one.name for root in known for one in named_types(root)}
-    return json.dumps(_tree(schema, "", names), ensure_ascii=False, separators=(",", ":"))
+    names = {declared.name for declared in all_types(*known) if declared.name}
+    text: list[str] = []
+    # Types that are inlined from a chain of references nest deeper than Python's recursion limit allows.
+    stack = [_pieces(schema, "", names)]
+    while stack:
+        piece = next(stack[-1], None)
+        if piece is None:
+            stack.pop()
+        elif isinstance(piece, str):
+            text.append(piece)
+        else:
+            stack.append(_pieces(*piece, names))
+    return "".join(text)
 
 
 def named_types(schema: AvroSchema) -> Iterator[AvroSchema]:
@@ -117,10 +138,10 @@ def named_types(schema: AvroSchema) -> Iterator[AvroSchema]:
     return (one for one in all_types(schema) if one.name)
 
 
-def all_types(schema: AvroSchema) -> Iterator[AvroSchema]:
-    """Yield a schema and all types that it contains, each once."""
+def all_types(*schemas: AvroSchema) -> Iterator[AvroSchema]:
+    """Yield schemas and all types that they contain, each once."""
     seen: set[int] = set()
-    waiting = [schema]
+    waiting = list(schemas)
     while waiting:
         one = waiting.pop()
         if id(one) in seen:
@@ -142,7 +163,7 @@ def _load(text: str, load: Callable[[str], Any]) -> Any:
     try:
         return load(text)
     except (ValueError, RecursionError) as error:
-        raise AvroError("", f"not JSON: {error}") from None
+        raise AvroError("", f"not valid JSON: {error}") from None
 
 
 def _hint(name: str) -> str:
@@ -162,6 +183,7 @@ class _Parser:
     def __init__(self, *, check_names: bool) -> None:
         self._names: dict[str, AvroSchema] = {}
         self._check_names = check_names
+        self._defaults = _Defaults()
 
     def parse(self, tree: Any, namespace: str, path: str, depth: int) -> AvroSchema:
         if depth > DEPTH_MAX:
@@ -171,7 +193,7 @@ class _Parser:
         if isinstance(tree, list):
             return self._union(tree, namespace, path, depth)
         if not isinstance(tree, dict):
-            raise AvroError(path, f"{json.dumps(tree)} is no type")
+            raise AvroError(path, f"{json.dumps(tree)} is not a type")
         kind = tree.get("type")
         if kind is None:
             raise AvroError(path, 'an object needs "type"')
@@ -207,7 +229,7 @@ class _Parser:
                 raise AvroError(f"{path}/{number}", "a union may not contain another union directly")
             label = branch.name or branch.kind
             if label in seen:
-                raise AvroError(path, f"{label!r} stands twice in a union")
+                raise AvroError(path, f"duplicate {label!r} in a union")
             seen.add(label)
         return AvroSchema(kind="union", branches=branches)
 
@@ -216,6 +238,8 @@ class _Parser:
         if name in self._names:
             raise AvroError(path, f"{name!r} is defined twice")
         own = name.rpartition(".")[0]
+        if len(own) > NAMESPACE_CHARACTERS_MAX:
+            raise AvroError(path, f"the namespace is longer than {NAMESPACE_CHARACTERS_MAX} characters")
         schema = AvroSchema(
             kind=kind,
             name=name,
@@ -240,10 +264,10 @@ class _Parser:
         for symbol in schema.symbols:
             self._check(symbol, f"{path}/symbols")
         if len(set(schema.symbols)) < len(schema.symbols):
-            raise AvroError(path, f"a symbol stands twice in enum {schema.name!r}")
+            raise AvroError(path, f"duplicate symbol in enum {schema.name!r}")
         schema.default = tree.get("default", MISSING)
         if schema.default is not MISSING and schema.default not in schema.symbols:
-            raise AvroError(path, f"the default {schema.default!r} is no symbol of enum {schema.name!r}")
+            raise AvroError(path, f"the default {schema.default!r} is not a symbol of enum {schema.name!r}")
 
     def _fill_record(self, schema: AvroSchema, tree: Mapping[str, Any], path: str, depth: int) -> None:
         fields = tree.get("fields")
@@ -258,7 +282,7 @@ class _Parser:
             name = one["name"]
             self._check(name, f"{place}/name")
             if name in seen:
-                raise AvroError(place, f"field {name!r} stands twice in {schema.name!r}")
+                raise AvroError(place, f"duplicate field {name!r} in {schema.name!r}")
             seen.add(name)
             field = AvroField(
                 name=name,
@@ -269,9 +293,15 @@ class _Parser:
                 aliases=_texts(one, "aliases", place),
                 properties=_others(one, _TAKEN_FIELD),
             )
-            if self._check_names and field.default is not MISSING and not fits(field.schema, field.default):
+            if (
+                self._check_names
+                and field.default is not MISSING
+                and not self._defaults.fits(field.schema, field.default)
+            ):
                 shown = json.dumps(field.default)
-                raise AvroError(f"{place}/default", f"{shown} is no value of field {name!r}, a {field.schema.kind}")
+                raise AvroError(
+                    f"{place}/default", f"{shown} is not a valid default for field {name!r} of type {field.schema.kind}"
+                )
             schema.fields.append(field)
 
     def _full_name(self, tree: Mapping[str, Any], namespace: str, path: str) -> str:
@@ -287,23 +317,47 @@ class _Parser:
 
     def _check(self, name: str, path: str) -> None:
         if self._check_names and not NAME.fullmatch(name):
-            raise AvroError(path, f"{name!r} is no name: letters, digits and _ are, and no digit begins it")
+            raise AvroError(
+                path, f"{name!r} is not a valid name: use letters, digits and _, and do not start with a digit"
+            )
 
 
 def fits(schema: AvroSchema, value: Any) -> bool:
     """Return True if ``value`` can be the default of a field of this type; of a union, of any of its branches."""
-    kind = schema.kind
-    if kind == "union":
-        return any(fits(branch, value) for branch in schema.branches)
-    if kind in ("record", "error"):
-        return isinstance(value, dict) and all(
-            fits(field.schema, value[field.name]) if field.name in value else field.default is not MISSING
-            for field in schema.fields
-        )
-    if kind == "array":
-        return isinstance(value, list) and all(fits(schema.inner, one) for one in value)
-    if kind == "map":
-        return isinstance(value, dict) and all(fits(schema.inner, one) for one in value.values())
+    return _Defaults().fits(schema, value)
+
+
+class _Defaults:
+    """Checks defaults against their types. Raises ``AvroError`` after ``DEFAULT_STEPS_MAX`` steps in total."""
+
+    def __init__(self) -> None:
+        self._steps = 0
+        self._symbols: dict[AvroSchema, frozenset[str]] = {}
+
+    def fits(self, schema: AvroSchema, value: Any) -> bool:
+        kind = schema.kind
+        self._steps += 1 + (len(schema.fields) if isinstance(value, dict) else 0)
+        if self._steps > DEFAULT_STEPS_MAX:
+            raise AvroError("", "the defaults are too complex to be checked against their types")
+        if kind == "union":
+            return any(self.fits(branch, value) for branch in schema.branches)
+        if kind in ("record", "error"):
+            return isinstance(value, dict) and all(
+                self.fits(field.schema, value[field.name]) if field.name in value else field.default is not MISSING
+                for field in schema.fields
+            )
+        if kind == "array":
+            return isinstance(value, list) and all(self.fits(schema.inner, item) for item in value)
+        if kind == "map":
+            return isinstance(value, dict) and all(self.fits(schema.inner, item) for item in value.values())
+        if kind == "enum":
+            if schema not in self._symbols:
+                self._symbols[schema] = frozenset(schema.symbols)
+            return isinstance(value, str) and value in self._symbols[schema]
+        return _fits_scalar(kind, value)
+
+
+def _fits_scalar(kind: str, value: Any) -> bool:
     whole = isinstance(value, int) and not isinstance(value, bool)
     number = whole or isinstance(value, float)
     return {
@@ -316,7 +370,6 @@ def fits(schema: AvroSchema, value: Any) -> bool:
         "bytes": isinstance(value, str),
         "string": isinstance(value, str),
         "fixed": isinstance(value, str),
-        "enum": value in schema.symbols,
     }[kind]
 
 
@@ -331,47 +384,68 @@ def _others(tree: Mapping[str, Any], taken: frozenset[str]) -> dict[str, Any]:
     return {name: value for name, value in tree.items() if name not in taken}
 
 
-def _tree(schema: AvroSchema, namespace: str, known: set[str]) -> Any:
-    """The schema as JSON; attributes in the order in which Java writes them."""
+_Piece = str | tuple[AvroSchema, str]
+"""Text, or a type that has to be printed in its place, with the enclosing namespace."""
+_encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+
+
+def _pieces(schema: AvroSchema, namespace: str, known: set[str]) -> Iterator[_Piece]:
+    """Yield the JSON text of a schema; attributes in the order in which Java writes them."""
     if schema.kind == "union":
-        return [_tree(branch, namespace, known) for branch in schema.branches]
-    if schema.name in known:
-        return schema.short_name if schema.namespace == namespace else schema.name
-    if schema.kind in PRIMITIVES:
-        return {"type": schema.kind, **schema.properties} if schema.properties else schema.kind
-    tree: dict[str, Any] = {"type": schema.kind}
-    if schema.kind in ("array", "map"):
+        yield "["
+        for number, branch in enumerate(schema.branches):
+            yield from ("," if number else "", (branch, namespace))
+        yield "]"
+    elif schema.name in known:
+        yield _encode(schema.short_name if schema.namespace == namespace else schema.name)
+    elif schema.kind in PRIMITIVES:
+        yield _encode({"type": schema.kind, **schema.properties} if schema.properties else schema.kind)
+    elif schema.kind in ("array", "map"):
         part = "items" if schema.kind == "array" else "values"
-        return tree | {part: _tree(schema.inner, namespace, known)} | schema.properties
-    known.add(schema.name)
-    tree["name"] = schema.short_name
-    if schema.namespace != namespace:
-        tree["namespace"] = schema.namespace
-    if schema.doc is not None:
-        tree["doc"] = schema.doc
-    if schema.kind == "enum":
-        tree["symbols"] = list(schema.symbols)
-        if schema.default is not MISSING:
-            tree["default"] = schema.default
-    elif schema.kind == "fixed":
-        tree["size"] = schema.size
+        yield from (f'{{"type":"{schema.kind}","{part}":', (schema.inner, namespace), _closing(schema.properties))
     else:
-        tree["fields"] = [_field_tree(field, schema.namespace, known) for field in schema.fields]
-    tree |= schema.properties
-    if schema.aliases:
-        own = schema.namespace
-        tree["aliases"] = [one.rpartition(".")[2] if one.rpartition(".")[0] == own else one for one in schema.aliases]
-    return tree
+        known.add(schema.name)
+        yield from _declaration_pieces(schema, namespace)
 
 
-def _field_tree(field: AvroField, namespace: str, known: set[str]) -> dict[str, Any]:
-    tree: dict[str, Any] = {"name": field.name, "type": _tree(field.schema, namespace, known)}
+def _declaration_pieces(schema: AvroSchema, namespace: str) -> Iterator[_Piece]:
+    own = schema.namespace
+    head: dict[str, Any] = {"type": schema.kind, "name": schema.short_name}
+    if own != namespace:
+        head["namespace"] = own
+    if schema.doc is not None:
+        head["doc"] = schema.doc
+    if schema.kind == "enum":
+        head["symbols"] = schema.symbols
+        if schema.default is not MISSING:
+            head["default"] = schema.default
+    elif schema.kind == "fixed":
+        head["size"] = schema.size
+    yield _encode(head).removesuffix("}")
+    if schema.kind in ("record", "error"):
+        yield ',"fields":['
+        for number, field in enumerate(schema.fields):
+            yield f'{"," if number else ""}{{"name":{_encode(field.name)},"type":'
+            yield from ((field.schema, own), _closing(_field_attributes(field)))
+        yield "]"
+    aliases = [alias.rpartition(".")[2] if alias.rpartition(".")[0] == own else alias for alias in schema.aliases]
+    yield _closing(schema.properties | ({"aliases": aliases} if aliases else {}))
+
+
+def _field_attributes(field: AvroField) -> dict[str, Any]:
+    """Return the attributes that follow a field's name and type."""
+    attributes: dict[str, Any] = {}
     if field.doc is not None:
-        tree["doc"] = field.doc
+        attributes["doc"] = field.doc
     if field.default is not MISSING:
-        tree["default"] = field.default
+        attributes["default"] = field.default
     if field.order != "ascending":
-        tree["order"] = field.order
+        attributes["order"] = field.order
     if field.aliases:
-        tree["aliases"] = list(field.aliases)
-    return tree | field.properties
+        attributes["aliases"] = field.aliases
+    return attributes | field.properties
+
+
+def _closing(attributes: Mapping[str, Any]) -> str:
+    """Return the end of a JSON object, with its last attributes."""
+    return "," + _encode(attributes).removeprefix("{") if attributes else "}"

@@ -14,10 +14,11 @@ def load_json(text: str) -> Any:
 
 def without_comments(text: str) -> str:
     """Return a text with spaces in the place of ``//`` and ``/* */`` comments, so that every line stays where it is."""
-    return _COMMENT.sub(lambda found: found[0] if found[0][0] == '"' else _NO_LINE_END.sub(" ", found[0]), text)
+    return _COMMENT.sub(lambda found: _NO_LINE_END.sub(" ", found[0]) if found["comment"] else found[0], text)
 
 
-_COMMENT: Final = re.compile(r'"(?:[^"\\]|\\.)*"|//[^\n]*|/\*.*?\*/', re.DOTALL)
+# An unterminated string or comment extends to the end; searching again from each later opening would be quadratic.
+_COMMENT: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|(?P<comment>//[^\n]*|/\*.*?\*/)|/\*.*', re.DOTALL)
 _NO_LINE_END: Final = re.compile(r"[^\n]")
 
 

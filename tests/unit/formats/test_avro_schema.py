@@ -36,14 +36,17 @@ def test_a_printed_schema_is_printed_the_same_again() -> None:
             '{"type":"record","name":"R","fields":[{"name":"a","type":"nope"}]}',
             "/fields/0/type: type 'nope' is not defined",
         ),
-        ('{"type":"record","name":"1R","fields":[]}', "is no name"),
-        ('{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":"x"}]}', '"x" is no value of field'),
-        ('{"type":"enum","name":"E","symbols":["A","A"]}', "stands twice"),
-        ('["int","int"]', "stands twice"),
+        ('{"type":"record","name":"1R","fields":[]}', "is not a valid name"),
+        (
+            '{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":"x"}]}',
+            '"x" is not a valid default',
+        ),
+        ('{"type":"enum","name":"E","symbols":["A","A"]}', "duplicate"),
+        ('["int","int"]', "duplicate"),
         ('{"type":"fixed","name":"F"}', '"size"'),
         ('{"type":"array"}', 'needs "items"'),
-        ('{"type":', "not JSON"),
-        ("[" * 5000, "not JSON"),
+        ('{"type":', "not valid JSON"),
+        ("[" * 5000, "not valid JSON"),
     ],
 )
 def test_what_is_no_schema_is_refused_with_the_place_and_the_reason(text: str, reason: str) -> None:
@@ -86,9 +89,9 @@ def test_a_schema_as_people_save_it(text: str) -> None:
         ('"datetime"', '{"type": "long", "logicalType": "timestamp-millis"}'),
         ('"integer"', "Avro has 'int', 'long' and 'double'"),
         ('{"type": "fixed", "name": "F", "size": "4"}', "/fields/0/type: \"size\" of fixed 'F' must be a number"),
-        ('"int", "default": "0"', '/fields/0/default: "0" is no value'),
-        ('"int", "default": 1.0', "/fields/0/default: 1.0 is no value"),
-        ('"int",', "not JSON: Expecting property name enclosed in double quotes: line 2"),
+        ('"int", "default": "0"', '/fields/0/default: "0" is not a valid default'),
+        ('"int", "default": 1.0', "/fields/0/default: 1.0 is not a valid default"),
+        ('"int",', "not valid JSON: Expecting property name enclosed in double quotes: line 2"),
     ],
 )
 def test_what_java_refuses_is_refused_with_its_place(kind: str, fault: str) -> None:
