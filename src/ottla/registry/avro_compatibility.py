@@ -1,12 +1,13 @@
 """Whether data written with one Avro schema can be read with another: section "Schema Resolution" of the
 specification."""
 
-from collections.abc import Iterator
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec import Struct
 
 from ottla.formats.avro_schema import MISSING, AvroField, AvroSchema
+from ottla.registry.compatibility.walk import Budget, Descend, Probe, Steps, shortened, walk
 
 PROMOTIONS: Final = {
     "int": frozenset(("long", "float", "double")),
@@ -25,10 +26,12 @@ class _Place(Struct, frozen=True):
     field: str = ""
 
     def part(self, name: str) -> "_Place":
-        return _Place(f"{self.path}/{name}", self.field)
+        return _Place(shortened(f"{self.path}/{name}"), self.field)
 
     def of_field(self, number: int, name: str) -> "_Place":
-        return _Place(f"{self.path}/fields/{number}", f"{self.field}.{name}" if self.field else name)
+        return _Place(
+            shortened(f"{self.path}/fields/{number}"), shortened(f"{self.field}.{name}" if self.field else name)
+        )
 
     def reason(self, rule: str, text: str) -> str:
         return f"{self.path or '/'}: {rule}: {text}"
@@ -42,28 +45,38 @@ class _Place(Struct, frozen=True):
 def problems(reader: AvroSchema, writer: AvroSchema) -> list[str]:
     """Return why ``reader`` cannot read everything that ``writer`` writes, each reason with its place; none if it
     can."""
-    return list(_Resolution().compare(reader, writer, _Place()))
+    budget = Budget()
+    return walk(_Resolution(budget).compare, (reader, writer), _Place(), budget)
+
+
+_Pair = tuple[AvroSchema, AvroSchema]
+"""The reader's type and the writer's."""
+_Steps = Steps[_Pair, _Place]
 
 
 class _Resolution:
-    """One comparison; pairs of named types that are being compared are not begun again."""
+    """The rules for one pair of types."""
 
-    def __init__(self) -> None:
-        self._begun: dict[tuple[int, int], None] = {}
-        """In their order."""
+    def __init__(self, budget: Budget) -> None:
+        self._budget = budget
+        self._branches: dict[AvroSchema, dict[str, list[AvroSchema]]] = {}
+        """Of each union of the reader, its branches by short name and by alias; unnamed ones under the empty name."""
 
-    def compare(self, reader: AvroSchema, writer: AvroSchema, place: _Place) -> Iterator[str]:
+    def compare(self, pair: _Pair, place: _Place) -> _Steps:
+        reader, writer = pair
         if writer.kind == "union":
             for number, branch in enumerate(writer.branches):
-                yield from self.compare(reader, branch, place.part(str(number)) if reader.kind == "union" else place)
+                yield Descend((reader, branch), place.part(str(number)) if reader.kind == "union" else place)
             return
         if reader.kind == "union":
-            if not any(self._readable(branch, writer) for branch in reader.branches):
-                yield place.reason(
-                    "MISSING_UNION_BRANCH",
-                    f"{place.subject} may have been written as {_label(writer)}, and the reader's union has no branch "
-                    "for it; add it to the union",
-                )
+            for branch in self._candidates(reader, writer):
+                if (yield Probe((branch, writer))):
+                    return
+            yield place.reason(
+                "MISSING_UNION_BRANCH",
+                f"{place.subject} may have been written as {_label(writer)}, and the reader's union has no branch "
+                "for it; add it to the union",
+            )
             return
         if reader.kind != writer.kind:
             promotions = PROMOTIONS.get(writer.kind, frozenset())
@@ -77,23 +90,22 @@ class _Resolution:
             return
         if reader.kind in ("array", "map"):
             part = "items" if reader.kind == "array" else "values"
-            yield from self.compare(reader.inner, writer.inner, place.part(part))
+            yield Descend((reader.inner, writer.inner), place.part(part))
         elif reader.name:
             yield from self._named(reader, writer, place)
 
-    def _readable(self, reader: AvroSchema, writer: AvroSchema) -> bool:
-        """Return True if one branch can read the writer. Begun pairs are forgotten again where it cannot."""
-        before = len(self._begun)
-        readable = next(self.compare(reader, writer, _Place()), None) is None
-        while not readable and len(self._begun) > before:
-            self._begun.popitem()
-        return readable
+    def _candidates(self, union: AvroSchema, writer: AvroSchema) -> Sequence[AvroSchema]:
+        """Return the branches of a union whose names allow them to read the writer's type."""
+        if union not in self._branches:
+            self._branches[union] = {}
+            for branch in union.branches:
+                for name in (branch.short_name, *branch.aliases):
+                    self._branches[union].setdefault(name, []).append(branch)
+        branches = self._branches[union]
+        return [*branches.get(writer.short_name, ()), *branches.get(writer.name, ())]
 
-    def _named(self, reader: AvroSchema, writer: AvroSchema, place: _Place) -> Iterator[str]:
-        pair = (id(reader), id(writer))
-        if pair in self._begun:
-            return
-        self._begun[pair] = None
+    def _named(self, reader: AvroSchema, writer: AvroSchema, place: _Place) -> _Steps:
+        self._budget.spend(sum(len(side.fields) + len(side.symbols) + len(side.aliases) for side in (reader, writer)))
         if reader.short_name != writer.short_name and writer.name not in reader.aliases:
             yield place.part("name").reason(
                 "NAME_MISMATCH",
@@ -109,7 +121,8 @@ class _Resolution:
                     "needs a field of its own",
                 )
         elif reader.kind == "enum":
-            missing = [symbol for symbol in writer.symbols if symbol not in reader.symbols]
+            symbols = set(reader.symbols)
+            missing = [symbol for symbol in writer.symbols if symbol not in symbols]
             if missing and reader.default is MISSING:
                 yield place.part("symbols").reason(
                     "MISSING_ENUM_SYMBOLS",
@@ -118,13 +131,13 @@ class _Resolution:
         else:
             yield from self._fields(reader, writer, place)
 
-    def _fields(self, reader: AvroSchema, writer: AvroSchema, place: _Place) -> Iterator[str]:
+    def _fields(self, reader: AvroSchema, writer: AvroSchema, place: _Place) -> _Steps:
         written = {field.name: field for field in writer.fields}
         for number, field in enumerate(reader.fields):
             inner = place.of_field(number, field.name)
             source = _source(field, written)
             if source is not None:
-                yield from self.compare(field.schema, source.schema, inner.part("type"))
+                yield Descend((field.schema, source.schema), inner.part("type"))
             elif field.default is MISSING:
                 yield inner.reason(
                     "READER_FIELD_MISSING_DEFAULT_VALUE",

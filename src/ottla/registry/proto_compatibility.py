@@ -3,13 +3,16 @@
 Fields are compared by number, so names do not matter. A scalar may become another one with the same bytes.
 """
 
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Final
 
 from msgspec import Struct
 
 from ottla.formats.proto.names import Declared, Names
 from ottla.formats.proto.schema import SCALARS, Enum, Field, Message, OneOf
+from ottla.registry.compatibility.walk import REASONS_MAX, shortened
 
 GROUPS: Final = (
     frozenset(("int32", "int64", "uint32", "uint64", "bool", "an enum")),
@@ -27,7 +30,7 @@ TEXTS: Final = GROUPS[2]
 
 def problems(new: Names, old: Names) -> list[str]:
     """Return why values of ``old`` may be misread with ``new``, each reason with its place; none if they never are."""
-    return list(_Comparison(new, old).files())
+    return list(islice(_Comparison(new, old).files(), REASONS_MAX))
 
 
 class _Comparison:
@@ -35,6 +38,8 @@ class _Comparison:
         self._new = new
         self._old = old
         self._begun: set[tuple[str, str]] = set()
+        self._imported: deque[tuple[Message, Message, tuple[str, str], str]] = deque()
+        """Imported messages that are still to be compared. Their chains can be longer than the recursion limit."""
 
     def files(self) -> Iterator[str]:
         new, old = self._new.file, self._old.file
@@ -44,6 +49,8 @@ class _Comparison:
                 "it has to stay the same"
             )
         yield from self._messages(new.messages, old.messages, (new.package, old.package), "")
+        while self._imported:
+            yield from self._message(*self._imported.popleft())
 
     def _messages(
         self, new: Sequence[Message], old: Sequence[Message], scopes: tuple[str, str], path: str
@@ -92,6 +99,8 @@ class _Comparison:
                     f"{path}: FIELD_NUMERIC_LABEL_CHANGED: {old.label} became {new.label}, which numbers cannot; "
                     "a new field with another number can have it"
                 )
+            elif new.label == "required" != old.label:
+                yield f"{path}: REQUIRED_FIELD_ADDED: the field became required, and old values may lack it"
 
     def _types(self, new: "str | Declared", old: "str | Declared", path: str) -> Iterator[str]:
         if isinstance(new, str) and isinstance(old, str):
@@ -111,7 +120,7 @@ class _Comparison:
         elif new.origin or old.origin:
             assert isinstance(new.type, Message)
             assert isinstance(old.type, Message)
-            yield from self._message(new.type, old.type, (new.name, old.name), path)
+            self._imported.append((new.type, old.type, (new.name, old.name), shortened(path)))
 
 
 class _Map(Struct, frozen=True):
@@ -142,9 +151,9 @@ def _oneofs(new: Message, old: Message, now: Mapping[int, Field], path: str) -> 
     """Find fields that exclude each other now, and did not before."""
     single = {field.number for field in old.fields}
     before = {one.name: one for one in old.oneofs}
-    members = {field.number for one in old.oneofs for field in one.fields}
+    homes = {field.number: oneof.name for oneof in old.oneofs for field in oneof.fields}
     for oneof in new.oneofs:
-        numbers = {field.number for field in oneof.fields}
+        merged = sorted({homes[field.number] for field in oneof.fields if field.number in homes})
         moved = sorted(field.name for field in oneof.fields if field.number in single)
         place = f"{path}/{oneof.name}"
         if len(moved) > 1:
@@ -152,10 +161,15 @@ def _oneofs(new: Message, old: Message, now: Mapping[int, Field], path: str) -> 
                 f"{place}: MULTIPLE_FIELDS_MOVED_TO_ONEOF: {', '.join(moved)} exclude each other now, and old values "
                 "may have all; only one of them may move into a new oneof"
             )
-        elif moved and numbers & members:
+        elif moved and merged:
             yield (
                 f"{place}: FIELD_MOVED_TO_EXISTING_ONEOF: {moved[0]} excludes fields that old values may have beside "
                 "it; keep it outside of the oneof"
+            )
+        elif len(merged) > 1:
+            yield (
+                f"{place}: FIELD_MOVED_TO_EXISTING_ONEOF: fields of the oneofs {', '.join(merged)} exclude each other "
+                "now, and old values may have a field of each; keep them in separate oneofs"
             )
         yield from _gone(before.get(oneof.name), now, place)
 

@@ -1,5 +1,5 @@
 """Whether one JSON Schema may follow another: a table of the rules. Covers: registry/json_compatibility,
-registry/json_limits."""
+registry/compatibility."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import pytest
 
 from ottla.formats.json_schema import JsonResolver, parse_json_schema
 from ottla.registry import json_compatibility
+from ottla.registry.compatibility import walk
 
 # A row: the old schema, the new one, and a part of the reason against it; none if it is compatible.
 TEXT, INTEGER, NUMBER, NULL = ({"type": one} for one in ("string", "integer", "number", "null"))
@@ -182,8 +183,8 @@ COMBINATIONS = [
     ({"allOf": [thing(a=TEXT)]}, thing(a=TEXT), ""),
     (thing(a=TEXT), {"allOf": [thing(a=TEXT)]}, ""),
     ({"allOf": [TEXT, text(maxLength=3)]}, text(maxLength=3), ""),
-    ({"allOf": [TEXT, text(maxLength=3)]}, text(maxLength=2), "this demand is new, or stricter than before"),
-    ({"allOf": [TEXT, text(maxLength=3)]}, {"anyOf": [INTEGER, NULL]}, "no branch accepts what was accepted before"),
+    ({"allOf": [TEXT, text(maxLength=3)]}, text(maxLength=2), "#/maxLength: 2 refuses"),
+    ({"allOf": [TEXT, text(maxLength=3)]}, {"anyOf": [INTEGER, NULL]}, "#/anyOf: what was accepted by this"),
     ({"oneOf": [TEXT, NULL], "title": "T"}, {"oneOf": [TEXT, NULL]}, ""),
     (thing({"oneOf": [thing(a=TEXT)]}, b=TEXT), thing({"oneOf": [thing(a=TEXT), TEXT]}, b=TEXT), ""),
     ({"not": INTEGER}, {"not": NUMBER}, "#/not: more is refused now"),
@@ -205,7 +206,74 @@ REFERENCES = [
     (thing(next={"$ref": "#"}), thing(next={"$ref": "#"}), ""),
     (thing(next={"$ref": "#"}, a=INTEGER), thing(next={"$ref": "#"}, a=TEXT), "#/properties/a/type"),
 ]
-EVERY = [*TYPES, *LIMITS, *VALUES, *PROPERTIES, *ARRAYS, *COMBINATIONS, *REFERENCES]
+DRAFT_7 = {"$schema": "http://json-schema.org/draft-07/schema#"}
+DRAFT_2020 = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
+BASED = {"$defs": {"base": thing(id=INTEGER)}, "$ref": "#/$defs/base"}
+SEALED = {**DRAFT_2020, "unevaluatedProperties": False}
+SHORT = {**DRAFT_2020, "unevaluatedItems": False}
+CONTAINS = {**DRAFT_2020, "contains": INTEGER}
+KIND_A, KIND_B = (thing({"required": [name]}, **{name: TEXT}) for name in "ab")
+NEGATED_SELF = thing(a={"not": {"$ref": "#"}})
+
+
+def conditional(target: Any) -> dict[str, Any]:
+    return {"$defs": {"x": target}, "if": {"$ref": "#/$defs/x"}, "then": False}
+
+
+def dynamic(target: Any) -> dict[str, Any]:
+    return {**DRAFT_2020, "$defs": {"x": {"$dynamicAnchor": "x", **target}}, "items": {"$dynamicRef": "#x"}}
+
+
+DRAFTS = [
+    # Keywords beside a reference count from draft 2019-09 on.
+    (thing(DRAFT_2020 | BASED, x=TEXT), thing(DRAFT_2020 | BASED, x=INTEGER), "#/properties/x/type: string"),
+    (thing(DRAFT_2020 | BASED, x=INTEGER), thing(DRAFT_2020 | BASED, x=NUMBER), ""),
+    (DRAFT_2020 | BASED, {**DRAFT_2020, **BASED, "required": ["id"]}, "'id' is required now"),
+    (thing(DRAFT_7 | BASED, x=TEXT), thing(DRAFT_7 | BASED, x=INTEGER), ""),
+    (thing(DRAFT_7 | BASED, x=TEXT), thing(DRAFT_2020 | BASED, x=TEXT), "'x' was added to an open object"),
+    (array(**DRAFT_7, prefixItems=[TEXT]), array(**DRAFT_2020, prefixItems=[TEXT]), "#/items/0/type"),
+    (dynamic(NUMBER), dynamic(INTEGER), "#/items/type: number"),
+    (dynamic(INTEGER), dynamic(NUMBER), ""),
+    # Counted items
+    (CONTAINS, {**CONTAINS, "minContains": 3}, "#/minContains"),
+    ({**CONTAINS, "minContains": 3}, CONTAINS, ""),
+    ({**CONTAINS, "minContains": 0}, CONTAINS, "#/minContains"),
+    ({**CONTAINS, "maxContains": 3}, {**CONTAINS, "maxContains": 2}, "#/maxContains"),
+    ({**CONTAINS, "maxContains": 2}, {**CONTAINS, "maxContains": 3}, ""),
+    ({**CONTAINS, "maxContains": 2}, {**CONTAINS, "maxContains": 2, "contains": NUMBER}, "#/maxContains"),
+    # What no other keyword evaluates
+    ({**SHORT, "prefixItems": [{}, {}]}, {**SHORT, "prefixItems": [{}]}, "#/items/1: nothing is accepted"),
+    ({**SHORT, "prefixItems": [{}]}, {**SHORT, "prefixItems": [{}, TEXT]}, ""),
+    ({**SEALED, "allOf": [thing(a=TEXT), thing(b=TEXT)]}, {**SEALED, "allOf": [thing(a=TEXT)]}, "'b' was removed"),
+    (thing(SEALED | BASED, a=TEXT), thing(SEALED | BASED, a=TEXT, b=TEXT), ""),
+    ({**SEALED, "oneOf": [KIND_A]}, {**SEALED, "oneOf": [KIND_A, KIND_B]}, ""),
+    ({**SEALED, "anyOf": [KIND_A]}, {**SEALED, "anyOf": [{"required": ["a"]}]}, "'a' was removed"),
+]
+SUBTLETIES = [
+    ({"enum": [1]}, {"enum": [True]}, "#/enum: 1 is not accepted"),
+    ({"enum": [1.0]}, {"enum": [1], **INTEGER}, ""),
+    (number(maximum=5), number(maximum=5, exclusiveMaximum=5), "#/exclusiveMaximum"),
+    (conditional(INTEGER), conditional(NUMBER), "#/if: another condition"),
+    (NEGATED_SELF, {**NEGATED_SELF, "title": "T"}, ""),
+    (NEGATED_SELF, {**NEGATED_SELF, "type": ["object", "null"]}, "#/properties/a/not"),
+    ({"type": ["string", "null"]}, {"anyOf": [NULL, TEXT]}, ""),
+    ({"enum": [1, 2]}, {"oneOf": [{"const": 2}, {"const": 1}]}, ""),
+    ({"anyOf": [{"anyOf": [TEXT, NULL]}, INTEGER]}, {"anyOf": [TEXT, NULL, INTEGER]}, ""),
+]
+WORDS = {"patternProperties": {"^([a-z]+_?)+$": TEXT}, **CLOSED}
+LOOKAHEAD = {"patternProperties": {"^(?!x)": TEXT}, **CLOSED}
+PATTERNS = [
+    # A backtracking matcher needs years to find that this name does not match.
+    (thing(WORDS), thing(WORDS, customer_shipping_address_street_name_in_the_second_line2=INTEGER), ""),
+    (thing(WORDS), thing(WORDS, street_name=INTEGER), "'street_name' was added, and refuses"),
+    (thing(LOOKAHEAD), thing(LOOKAHEAD, a=TEXT), ""),
+    (thing(LOOKAHEAD), thing(LOOKAHEAD, a=INTEGER), "'a' was added, and refuses"),
+    (thing({"patternProperties": {r"\u0061": TEXT}}), thing(bab=TEXT), ""),
+    (thing(a=TEXT), thing({"patternProperties": {"^a$": INTEGER}}, a={}), "#/properties/a/type"),
+    ({"patternProperties": {"^a": TEXT}, **CLOSED}, {"patternProperties": {"^a": TEXT, "^b": NULL}}, ""),
+    ({"patternProperties": {"^a": TEXT}, **CLOSED}, {"patternProperties": {"^a": TEXT, "^ab": NULL}}, "^ab/type"),
+]
+EVERY = [*TYPES, *LIMITS, *VALUES, *PROPERTIES, *ARRAYS, *COMBINATIONS, *REFERENCES, *DRAFTS, *SUBTLETIES, *PATTERNS]
 
 
 def problems(old: Any, new: Any, *, lenient: bool = False) -> list[str]:
@@ -235,6 +303,8 @@ def test_every_schema_may_follow_itself(schema: Any) -> None:
         (thing(a=TEXT), thing(a=INTEGER), "#/properties/a/type"),
         (thing(a=TEXT), thing({"required": ["b"]}, a=TEXT, b=INTEGER), "'b' is required now"),
         ({"type": "object"}, TEXT, "#/type"),
+        (thing(DRAFT_2020 | BASED, x=TEXT), thing(DRAFT_2020 | BASED, x=INTEGER), "#/properties/x/type"),
+        (thing({"oneOf": [thing(a=TEXT)]}), thing(a=INTEGER), "/properties/a/type"),
     ],
 )
 def test_the_lenient_policy_expects_only_properties_that_are_named(old: Any, new: Any, reason: str) -> None:
@@ -257,4 +327,27 @@ def test_alternatives_within_alternatives_end() -> None:
     assert problems(nested(8, INTEGER), nested(8, NUMBER)) == []
     assert problems(nested(8, NUMBER), nested(8, INTEGER))
     wide = {"oneOf": [thing({"required": [f"p{number}"]}, a=text(maxLength=number)) for number in range(400)]}
-    assert problems(wide, {"oneOf": wide["oneOf"][::-1]}) == ["#: " + json_compatibility.TOO_COMPLEX]
+    assert problems(wide, {"oneOf": wide["oneOf"][::-1]}) == []
+
+
+@pytest.mark.parametrize("keyword", ["oneOf", "anyOf"])
+def test_a_long_list_of_constants_can_be_extended_and_reordered(keyword: str) -> None:
+    codes = [{"const": code, "title": f"Code {code}"} for code in range(2_000)]
+    extended = [{"const": code} for code in range(2_000, -1, -1)]
+    assert problems({keyword: codes}, {keyword: extended}) == []
+    assert len(problems({keyword: extended}, {keyword: codes})) == 1
+
+
+def test_a_comparison_ends_with_its_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    old = {"anyOf": [text(minLength=length) for length in range(50)]}
+    new = {"anyOf": [*(number(minimum=minimum) for minimum in range(50)), TEXT]}
+    assert problems(old, new) == []
+    monkeypatch.setattr(walk, "STEPS_MAX", 1_000)
+    assert problems(old, new) == [walk.TOO_COMPLEX]
+
+
+def test_an_imported_schema_with_invalid_keywords_can_be_compared() -> None:
+    old = {"type": "object", "required": True, "properties": {"a": {"type": "string", "maxLength": "5"}, "b": 7}}
+    new = thing(a=text(maxLength=5))
+    (reason,) = json_compatibility.problems(new, old, JsonResolver(new), JsonResolver(old))
+    assert reason.startswith("#/properties/a/maxLength")

@@ -69,10 +69,15 @@ CASES = [
     ("oneof x { int32 a = 1; int32 b = 2; }", "int32 b = 2; oneof x { int32 a = 1; }", ""),
     ("oneof x { int32 a = 1; int32 b = 2; }", "", ""),
     ("oneof x { int32 a = 1; }", "oneof y { int32 a = 1; }", ""),
+    ("oneof x { int32 a = 1; } oneof y { int32 b = 2; }", "oneof x { int32 a = 1; int32 b = 2; }", "oneofs x, y"),
+    ("oneof x { int32 a = 1; } oneof y { int32 b = 2; }", "oneof z { int32 a = 1; int32 b = 2; }", "oneofs x, y"),
+    ("oneof x { int32 a = 1; int32 b = 2; }", "oneof x { int32 a = 1; } oneof y { int32 b = 2; }", ""),
     ("oneof x { int32 a = 1; }", "oneof y { string a = 1; }", "FIELD_SCALAR_KIND_CHANGED"),
     ("oneof x { int32 a = 1; }", "oneof x { int32 a = 1; int32 b = 2; }", ""),
 ]
 REQUIRED = [
+    ("optional string a = 1;", "required string a = 1;", "a: REQUIRED_FIELD_ADDED"),
+    ("required string a = 1;", "required string a = 1;", ""),
     ("optional int32 a = 1;", "optional int32 a = 1; required int32 b = 2;", "b: REQUIRED_FIELD_ADDED"),
     ("required int32 a = 1;", "", "a: REQUIRED_FIELD_REMOVED"),
 ]
