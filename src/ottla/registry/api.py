@@ -3,7 +3,7 @@
 Paths, answers and error codes are those of its registry 8.x.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
@@ -13,9 +13,8 @@ from starlette.responses import Response
 from ottla.model.machine import Decision
 from ottla.registry import contexts
 from ottla.registry.answers import Describer, answer, text_answer
-from ottla.registry.comparisons import Comparisons, with_comparisons
 from ottla.registry.contracts import read_rules
-from ottla.registry.errors import RegistryError
+from ottla.registry.errors import INVALID_RULE_SET, INVALID_SCHEMA, RegistryError
 from ottla.registry.records import StoredSchema
 from ottla.registry.requests import (
     SEARCH_MAX,
@@ -26,8 +25,10 @@ from ottla.registry.requests import (
     subject_param,
     tags_refused,
 )
+from ottla.registry.schemas import Schema
 from ottla.registry.subjects import Subjects
 from ottla.registry.types import TYPES
+from ottla.registry.work import SchemaThreads, SchemaWork
 from ottla.services.http import flag, path_value
 from ottla.services.topic_machine import TopicRecord
 
@@ -42,6 +43,7 @@ class SchemasApi:
     def __init__(self, subjects: Subjects, submit: "Submit[Any]") -> None:
         self._subjects = subjects
         self._submit = submit
+        self._threads = SchemaThreads()
 
     def reads(self) -> Mapping[tuple[str, str], Handler]:
         """Return the handlers that change nothing."""
@@ -83,6 +85,32 @@ class SchemasApi:
             return name
         return contexts.inside(contexts.split(name)[0], config.alias)
 
+    async def _ask(self, subject: str, question: Callable[[SchemaWork], T]) -> T:
+        """Return the answer to a question that parses or compares schemas."""
+
+        async def attempt(work: SchemaWork) -> T:
+            return question(work)
+
+        return await self._threads.complete(self._subjects.state.resolver(subject), attempt)
+
+    async def _text(self, request: Request, subject: str, schema: Schema) -> str:
+        """Return the text of a schema in the format that the request names."""
+        return (await self._texts(request, [(subject, schema)]))[0]
+
+    async def _texts(self, request: Request, schemas: Sequence[tuple[str, Schema]]) -> list[str]:
+        """Return the texts of schemas, each given with its subject. Only a ``format`` makes them need a thread."""
+        form = request.query_params.get("format", "")
+        if not form:
+            return [schema.text for _, schema in schemas]
+        return await self._threads.run([partial(self._subjects.text, *entry, form) for entry in schemas])
+
+    async def _answer_version(self, request: Request, stored: StoredSchema) -> Response:
+        return answer(Describer(request).version(stored, await self._text(request, stored.subject, stored.schema)))
+
+    async def _describe_schema(self, request: Request, context: str, schema: Schema) -> dict[str, Any]:
+        text = await self._text(request, f":{context}:", schema)
+        return Describer(request).content(f":{context}:", schema, text) | {"guid": schema.guid}
+
     # Subjects
 
     async def _names(self, request: Request) -> Response:
@@ -95,13 +123,13 @@ class SchemasApi:
     async def _register(self, request: Request) -> Response:
         subject, draft, force = self._subject(request), await read_draft(request), flag(request, "force")
 
-        async def register(comparisons: Comparisons) -> StoredSchema:
-            command = partial(self._subjects.register, subject, draft, force=force, comparisons=comparisons)
+        async def register(work: SchemaWork) -> StoredSchema:
+            command = partial(self._subjects.register, subject, draft, force=force, work=work)
             stored: StoredSchema = await self._submit(command)
             return stored
 
         while True:
-            stored = await with_comparisons(register)
+            stored = await self._threads.complete(self._subjects.state.resolver(subject), register)
             if self._subjects.holds(stored):
                 return self._registered(request, stored)
 
@@ -109,20 +137,21 @@ class SchemasApi:
         """Answer a request to register a schema that is registered already; None for any other."""
         if request.method != "POST":
             return None
-        found = self._subjects.registered(self._subject(request), await read_draft(request))
+        subject, draft = self._subject(request), await read_draft(request)
+        found = await self._ask(subject, partial(self._subjects.registered, subject, draft))
         return None if found is None else self._registered(request, found)
 
     def _registered(self, request: Request, stored: StoredSchema) -> Response:
         read = self._subjects.state.subjects[stored.subject][stored.version]  # With the time of its record.
-        described = Describer(self._subjects, request).version(read)
+        described = Describer(request).version(read, read.schema.text)
         # Clients would keep this text instead of their own, which for Protobuf is a descriptor.
         del described["schema"]
         return answer(described)
 
     async def _find(self, request: Request) -> Response:
-        subject, draft = self._subject(request), await read_draft(request)
-        found = self._subjects.find(subject, draft, deleted=flag(request, "deleted"))
-        return answer(Describer(self._subjects, request).version(found))
+        subject, draft, deleted = self._subject(request), await read_draft(request), flag(request, "deleted")
+        found = await self._ask(subject, lambda work: self._subjects.find(subject, draft, deleted=deleted, work=work))
+        return await self._answer_version(request, found)
 
     async def _delete_subject(self, request: Request) -> Response:
         subject, permanent = self._subject(request), flag(request, "permanent")
@@ -131,7 +160,7 @@ class SchemasApi:
     async def _with_properties(self, request: Request) -> Response:
         wanted, deleted = properties_of(request), flag(request, "deleted")
         found = self._subjects.with_properties(self._subject(request), wanted, deleted=deleted)
-        return answer(Describer(self._subjects, request).version(found))
+        return await self._answer_version(request, found)
 
     async def _versions(self, request: Request) -> Response:
         subject, only = self._subject(request), flag(request, "deletedOnly")
@@ -142,11 +171,11 @@ class SchemasApi:
         return answer(page(request, [-one.version if negative and one.deleted else one.version for one in chosen]))
 
     async def _version(self, request: Request) -> Response:
-        return answer(Describer(self._subjects, request).version(self._chosen(request)))
+        return await self._answer_version(request, self._chosen(request))
 
     async def _version_text(self, request: Request) -> Response:
         chosen = self._chosen(request)
-        return text_answer(Describer(self._subjects, request).text(chosen.subject, chosen.schema))
+        return text_answer(await self._text(request, chosen.subject, chosen.schema))
 
     async def _referenced_by(self, request: Request) -> Response:
         subject, version = self._subject(request), path_value(request, "version")
@@ -173,8 +202,9 @@ class SchemasApi:
         rule_type = request.query_params.get("ruleType")
         if rule_type:
             found = [one for one in found if _has_rule(one, rule_type)]
-        describer = Describer(self._subjects, request)
-        described = [describer.version(one) for one in page(request, found, most=SEARCH_MAX)]
+        versions = page(request, found, most=SEARCH_MAX)
+        texts = await self._texts(request, [(stored.subject, stored.schema) for stored in versions])
+        described = list(map(Describer(request).version, versions, texts))
         if flag(request, "aliases"):
             aliases = self._subjects.aliases()
             described = [
@@ -187,14 +217,14 @@ class SchemasApi:
 
     async def _by_id(self, request: Request) -> Response:
         context, schema = self._subjects.by_id(number_of(request), subject_param(request))
-        described = Describer(self._subjects, request).content(f":{context}:", schema) | {"guid": schema.guid}
+        described = await self._describe_schema(request, context, schema)
         if flag(request, "fetchMaxId"):
             described["maxId"] = self._subjects.state.ids_of(context).highest
         return answer(described)
 
     async def _text_by_id(self, request: Request) -> Response:
         context, schema = self._subjects.by_id(number_of(request), subject_param(request))
-        return text_answer(Describer(self._subjects, request).text(f":{context}:", schema))
+        return text_answer(await self._text(request, f":{context}:", schema))
 
     async def _subjects_of_id(self, request: Request) -> Response:
         return answer(page(request, sorted({one.subject for one in self._uses(request)})))
@@ -208,7 +238,7 @@ class SchemasApi:
 
     async def _by_guid(self, request: Request) -> Response:
         context, _, schema = self._subjects.by_guid(path_value(request, "guid"))[0]
-        return answer(Describer(self._subjects, request).content(f":{context}:", schema) | {"guid": schema.guid})
+        return answer(await self._describe_schema(request, context, schema))
 
     async def _ids_of_guid(self, request: Request) -> Response:
         found = self._subjects.by_guid(path_value(request, "guid"))
@@ -218,14 +248,11 @@ class SchemasApi:
 
     async def _check(self, request: Request) -> Response:
         subject, draft, verbose = self._subject(request), await read_draft(request), flag(request, "verbose")
-
-        async def check(comparisons: Comparisons) -> list[str]:
-            return self._subjects.check(subject, draft, request.path_params.get("version"), comparisons)
-
+        version = request.path_params.get("version")
         try:
-            reasons = await with_comparisons(check)
+            reasons = await self._ask(subject, partial(self._subjects.check, subject, draft, version))
         except RegistryError as error:
-            if not verbose or error.code not in (42201, 42210):
+            if not verbose or error.code not in (INVALID_SCHEMA, INVALID_RULE_SET):
                 raise
             reasons = [error.message]
         return answer({"is_compatible": not reasons} | ({"messages": reasons} if verbose else {}))

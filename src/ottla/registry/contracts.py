@@ -115,10 +115,10 @@ def check_rules(rules: RuleSet | None) -> None:
         for rule in getattr(rules, kind) or ():
             if rule.name is None or not NAME.fullmatch(rule.name):
                 raise ContractError(
-                    f"{rule.name!r} is no name for a rule: up to 64 letters, digits, _ and -, no digit first"
+                    f"{rule.name!r} is not a valid rule name: a letter or _, then up to 63 letters, digits, _ and -"
                 )
             if rule.name in names:
-                raise ContractError(f"two rules are called {rule.name!r}")
+                raise ContractError(f"duplicate rule name {rule.name!r}")
             names.add(rule.name)
             if not rule.type:
                 raise ContractError(f"rule {rule.name!r} has no type")

@@ -1,67 +1,77 @@
 """Finding the version of a subject that has a given schema, also if it is written in other words."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Final
 
 from msgspec import Struct, structs
 
 from ottla.registry.contracts import without_version
 from ottla.registry.records import StoredSchema
-from ottla.registry.schemas import InvalidSchema, Resolve, Schema, canonical, formatted
+from ottla.registry.schemas import Canonical, InvalidSchema, Resolve, Schema, formatted
 
 DIGESTS_MAX: Final = 10_000
 
 
-class Match(Struct, frozen=True, kw_only=True):
-    """What does not make another schema."""
+class NormalDigests:
+    """A cache of the digests of normal forms, which are slow to compute. Thread-safe."""
 
-    resolve: Resolve
-    digests: dict[Schema, bytes] = {}
-    """Of the normal forms of schemas, which take a while to make."""
-    normalize: bool = False
-    """The order of keys."""
-    unversioned: bool = True
-    """The version that is noted in the metadata."""
+    def __init__(self) -> None:
+        self._digests: dict[Schema, bytes] = {}
 
-    def find(self, versions: Sequence[StoredSchema], schema: Schema) -> StoredSchema | None:
-        """Return the first version that has a schema."""
-        found = next((one for one in versions if one.schema == schema), None)
-        if found is not None:
-            return found
-        wanted = self._plain(schema).md5
-        found = next((one for one in versions if wanted in self._forms(one.schema, schema)), None)
-        return found or next((one for one in versions if one.reprinted and self.is_same(one.schema, schema)), None)
+    def of(self, schema: Schema, resolve: Resolve) -> bytes:
+        """Return the digest of a schema's normal form. Raises ``InvalidSchema``."""
+        digest = self._digests.get(schema)
+        if digest is None:
+            if len(self._digests) >= DIGESTS_MAX:
+                self._digests.clear()
+            digest = self._digests[schema] = Canonical(schema, normalize=True, check=False).run(resolve).md5
+        return digest
 
-    def is_same(self, one: Schema, other: Schema) -> bool:
+    def are_equal(self, first: Schema, second: Schema, resolve: Resolve) -> bool:
         """Return True if two schemas have the same normal form."""
         try:
-            return one.type == other.type and self._normal_digest(one) == self._normal_digest(other)
+            return first.type == second.type and self.of(first, resolve) == self.of(second, resolve)
         except InvalidSchema:
             return False
 
-    def _forms(self, stored: Schema, wanted: Schema) -> Iterator[bytes]:
+
+class Search(Struct, frozen=True, kw_only=True):
+    """The task of finding the first of ``versions`` that is equivalent to ``schema``."""
+
+    versions: tuple[StoredSchema, ...]
+    schema: Schema
+    digests: NormalDigests
+    normalize: bool
+    """Ignore the order of keys."""
+    unversioned: bool
+    """Ignore the version that is noted in the metadata."""
+
+    def run(self, resolve: Resolve) -> StoredSchema | None:
+        wanted = self._plain(self.schema).md5
+        for stored in self.versions:
+            if wanted in self._forms(stored.schema, resolve):
+                return stored
+        for stored in self.versions:
+            if stored.reprinted and self.digests.are_equal(stored.schema, self.schema, resolve):
+                return stored
+        return None
+
+    def _forms(self, stored: Schema, resolve: Resolve) -> Iterator[bytes]:
         """Yield the digests of the forms in which a stored schema may be sent."""
-        if (stored.type, stored.rules) != (wanted.type, wanted.rules):
+        if (stored.type, stored.rules) != (self.schema.type, self.schema.rules):
             return
         plain = self._plain(stored)
         yield plain.md5
         try:
             if self.normalize:
-                yield self._normal_digest(plain)
-            if stored.references and not wanted.references:
+                yield self.digests.of(plain, resolve)
+            if stored.references and not self.schema.references:
                 # The wanted text may have the types in it that the stored one refers to.
-                text = formatted(stored, self.resolve, "resolved")
+                text = formatted(stored, resolve, "resolved")
                 if text != stored.text:
                     yield structs.replace(plain, text=text, references=()).md5
         except InvalidSchema:
             return
-
-    def _normal_digest(self, schema: Schema) -> bytes:
-        if schema not in self.digests:
-            if len(self.digests) >= DIGESTS_MAX:
-                self.digests.clear()
-            self.digests[schema] = canonical(schema, self.resolve, normalize=True, check=False).md5
-        return self.digests[schema]
 
     def _plain(self, schema: Schema) -> Schema:
         metadata = without_version(schema.metadata) if self.unversioned else schema.metadata

@@ -3,19 +3,23 @@
 from collections.abc import Sequence
 from typing import Any, Final, TypeVar
 
+import msgspec
 from msgspec import Struct
 from starlette.requests import Request
 
-from ottla.registry import contexts
+from ottla.registry import contexts, errors
 from ottla.registry.contracts import Metadata, RuleSet
 from ottla.registry.errors import RegistryError
 from ottla.registry.schemas import Reference
-from ottla.registry.subjects import Draft
+from ottla.registry.subjects import DIGITS_MAX, RECORD_BYTES_MAX, Draft
 from ottla.registry.types import TYPES
 from ottla.services.http import flag, path_value, read_json
 
 SEARCH_MAX: Final = 1000
 """As many schemas are returned at once."""
+TEXT_CHARACTERS_MAX: Final = 2 * RECORD_BYTES_MAX
+"""A schema with more characters, white space not counted, is refused before it is parsed. The margin is for comments
+and base64, which are not stored."""
 
 T = TypeVar("T")
 
@@ -40,9 +44,10 @@ async def read_draft(request: Request) -> Draft:
     body: SchemaRequest = await read_json(request, SchemaRequest)
     if body.schema_tags_to_add or body.schema_tags_to_remove or body.propagate_schema_tags:
         raise tags_refused()
+    _check_size(body)
     kind = (body.schema_type or "AVRO").upper()
     if kind not in TYPES:
-        raise RegistryError(422, 42201, f"{kind!r} is no type of schema; there are {', '.join(TYPES)}")
+        raise errors.invalid_schema(f"unknown schema type {kind!r}; valid types are {', '.join(TYPES)}")
     return Draft(
         text=body.schema or "",
         type=kind,
@@ -55,8 +60,24 @@ async def read_draft(request: Request) -> Draft:
     )
 
 
+def _check_size(body: SchemaRequest) -> None:
+    text = body.schema or ""
+    if len(text) - sum(map(text.count, " \t\r\n")) > TEXT_CHARACTERS_MAX:
+        raise errors.schema_too_large(f"it has more than {TEXT_CHARACTERS_MAX} characters, white space not counted")
+    if len(msgspec.json.encode((body.references, body.metadata, body.rule_set))) > RECORD_BYTES_MAX:
+        raise errors.schema_too_large(f"its references, metadata and rules exceed {RECORD_BYTES_MAX} bytes")
+
+
+async def read_config(request: Request) -> dict[str, Any]:
+    """Return the fields of a configuration in a request."""
+    if len(await request.body()) > RECORD_BYTES_MAX:
+        raise errors.invalid_config(f"it exceeds the limit of {RECORD_BYTES_MAX} bytes")
+    fields: dict[str, Any] = await read_json(request)
+    return fields
+
+
 def tags_refused() -> RegistryError:
-    return RegistryError(422, 42205, "this registry does not edit the tags in a schema; register it with them")
+    return errors.not_permitted("Editing the tags of a schema is not supported. Register the schema with its tags.")
 
 
 def owner_of(request: Request) -> str | None:
@@ -75,8 +96,8 @@ def subject_param(request: Request, name: str = "subject") -> str:
 def number_of(request: Request) -> int:
     """Return the id in a path."""
     text = path_value(request, "id")
-    if not text.isdecimal():
-        raise RegistryError(404, 404, f"{text!r} is no id")
+    if not text.isdecimal() or len(text) > DIGITS_MAX:
+        raise RegistryError(404, 404, f"HTTP 404 Not Found: {text!r} is not a schema id")
     return int(text)
 
 
@@ -86,7 +107,7 @@ def page(request: Request, values: Sequence[T], *, most: int | None = None) -> S
     try:
         offset, limit = (int(value) for value in given.values())
     except ValueError:
-        raise RegistryError(400, 400, f"offset and limit are whole numbers, not {given}") from None
+        raise RegistryError(400, 400, f"Bad Request: offset and limit must be integers; got {given}") from None
     rest = values[max(offset, 0) :]
     if most is not None and not 0 < limit <= most:
         limit = most
@@ -97,5 +118,7 @@ def properties_of(request: Request) -> dict[str, str]:
     """Return the properties that repeated parameters ``key`` and ``value`` name."""
     names, values = (request.query_params.getlist(name) for name in ("key", "value"))
     if len(names) != len(values):
-        raise RegistryError(400, 400, f"each key has a value: there are {len(names)} keys and {len(values)} values")
+        raise RegistryError(
+            400, 400, f"Bad Request: each key needs a value; got {len(names)} keys and {len(values)} values"
+        )
     return dict(zip(names, values, strict=True))

@@ -2,13 +2,19 @@
 
 import hashlib
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from operator import attrgetter
+from typing import Final
 from uuid import UUID
 
 from msgspec import Struct, structs
 
 from ottla.registry.contracts import hashed_parts
 from ottla.registry.types import FAULTS, TYPES, Source
+
+REFERENCED_CHARACTERS_MAX: Final = 10_000_000
+"""The limit for the texts of all schemas that one schema references, directly or not. They are parsed together."""
 
 
 class Reference(Struct, frozen=True):
@@ -47,32 +53,49 @@ class Schema(Struct, frozen=True, kw_only=True):
 
 
 class InvalidSchema(ValueError):
-    """A text that is no schema of its type."""
+    """A text that is not a valid schema of its type."""
 
 
 Resolve = Callable[[Reference], Schema]
 """Finds a referenced schema. Raises ``InvalidSchema``."""
 
 
-def canonical(schema: Schema, resolve: Resolve, *, normalize: bool = False, check: bool = True) -> Schema:
-    """Return the schema with the text that is stored and compared. Raises ``InvalidSchema``.
+class Canonical(Struct, frozen=True):
+    """The task of giving a schema the text that is stored and compared."""
 
-    With ``normalize`` it is the same for all schemas that differ only in the order of keys or references. Without
-    ``check`` names and defaults need not be valid, as in what other registries have accepted.
-    """
-    references = schema.references
-    if normalize:
-        references = tuple(sorted(dict.fromkeys(references), key=lambda one: (one.subject, one.version)))
-    try:
-        text = TYPES[schema.type].canonical(source_of(schema, resolve), normalize=normalize, check=check)
-    except FAULTS as error:
-        raise InvalidSchema(f"not a valid {schema.type} schema: {error}") from None
-    return structs.replace(schema, text=text, references=references)
+    schema: Schema
+    normalize: bool
+    """Make it the same for all schemas that differ only in the order of keys or references."""
+    check: bool
+    """Without it names and defaults need not be valid, as in schemas that other registries have accepted."""
+
+    def run(self, resolve: Resolve) -> Schema:
+        schema, references = self.schema, self.schema.references
+        if self.normalize:
+            references = tuple(sorted(dict.fromkeys(references), key=attrgetter("subject", "version")))
+        with reading(schema.type):
+            text = TYPES[schema.type].canonical(source_of(schema, resolve), normalize=self.normalize, check=self.check)
+            text.encode()  # An escape in the schema may stand for a lone surrogate, which cannot be stored.
+        return structs.replace(schema, text=text, references=references)
 
 
 def formatted(schema: Schema, resolve: Resolve, form: str) -> str:
-    """Return the text of a stored schema in another form."""
-    return TYPES[schema.type].formatted(source_of(schema, resolve), form) if form else schema.text
+    """Return the text of a stored schema in another form. Raises ``InvalidSchema``."""
+    if not form:
+        return schema.text
+    with reading(schema.type):
+        return TYPES[schema.type].formatted(source_of(schema, resolve), form)
+
+
+@contextmanager
+def reading(schema_type: str) -> Iterator[None]:
+    """Turn the errors of all parsers into ``InvalidSchema``."""
+    try:
+        yield
+    except (*FAULTS, UnicodeEncodeError) as error:
+        raise InvalidSchema(f"not a valid {schema_type} schema: {error}") from None
+    except RecursionError:
+        raise InvalidSchema(f"the {schema_type} schema is nested too deeply") from None
 
 
 def source_of(schema: Schema, resolve: Resolve) -> Source:
@@ -81,18 +104,25 @@ def source_of(schema: Schema, resolve: Resolve) -> Source:
 
 
 def _referenced(schema: Schema, resolve: Resolve) -> Mapping[str, str]:
-    """Return the texts of all schemas that one refers to, directly or not, by name; what is used comes first."""
-    found: dict[str, str] = {}
-    begun: set[Reference] = set()
-
-    def collect(one: Schema) -> None:
-        for reference in one.references:
-            if reference in begun:
-                continue
-            begun.add(reference)
-            target = resolve(reference)
-            collect(target)
-            found.setdefault(reference.name, target.text)
-
-    collect(schema)
-    return found
+    """Return the texts of all schemas that one references, directly or not, by name; dependencies come first."""
+    texts: dict[str, str] = {}
+    visited: set[Reference] = set()
+    characters = 0
+    stack = [("", schema, iter(schema.references))]
+    while stack:
+        name, current, references = stack[-1]
+        reference = next((reference for reference in references if reference not in visited), None)
+        if reference is None:
+            stack.pop()
+            if stack:
+                texts.setdefault(name, current.text)
+            continue
+        visited.add(reference)
+        target = resolve(reference)
+        characters += len(target.text)
+        if characters > REFERENCED_CHARACTERS_MAX:
+            raise InvalidSchema(
+                f"the referenced schemas have more than {REFERENCED_CHARACTERS_MAX} characters in total"
+            )
+        stack.append((reference.name, target, iter(target.references)))
+    return texts

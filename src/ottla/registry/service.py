@@ -9,7 +9,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp
 
 from ottla.client import Admin
-from ottla.registry.answers import write_error
+from ottla.registry.answers import negotiate, write_error
 from ottla.registry.api import Handler, SchemasApi
 from ottla.registry.context_paths import ContextPaths
 from ottla.registry.election import Election
@@ -71,8 +71,21 @@ def registry_application(
     table |= settings.reads()
     for key, handler in (*schemas.writes().items(), *settings.writes().items()):
         table[key] = handler if forwarding is None else forwarding.written(handler)
-    routes = [Route(path, handler, methods=[method]) for (method, path), handler in table.items()]
+    routes = [Route(path, _negotiated(handler), methods=[method]) for (method, path), handler in table.items()]
     return ContextPaths(application(routes, write_error, not_ready=not_ready))
+
+
+def _negotiated(handler: Handler) -> Handler:
+    """Return a handler that obeys the ``Accept`` header. A request that it cannot satisfy is refused before it acts."""
+
+    async def serve(request: Request) -> Response:
+        media_type = negotiate(",".join(request.headers.getlist("accept")))
+        response = await handler(request)
+        if "content-type" in response.headers:
+            response.headers["content-type"] = media_type
+        return response
+
+    return serve
 
 
 def _fresh(handler: Handler, catch_up: Callable[[], Awaitable[None]]) -> Handler:

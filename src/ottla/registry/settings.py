@@ -6,8 +6,8 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
+from ottla.registry import errors
 from ottla.registry.contracts import ContractError, Metadata, RuleSet, check_rules, metadata_text, rules_text
-from ottla.registry.errors import RegistryError
 
 LEVELS: Final = (
     "NONE",
@@ -71,29 +71,31 @@ def changed(config: Config, request: Mapping[str, Any]) -> Config:
     """Return a configuration with the fields of a request. One that is null there is no longer set."""
     fields = {("compatibilityLevel" if name == "compatibility" else name): value for name, value in request.items()}
     known = {name: value for name, value in fields.items() if name in NAMES}
-    for name, choices, code in (("compatibilityLevel", LEVELS, 42203), ("compatibilityPolicy", POLICIES, 42203)):
+    for name, setting, choices in (
+        ("compatibilityLevel", "level", LEVELS),
+        ("compatibilityPolicy", "policy", POLICIES),
+    ):
         if known.get(name) is not None:
-            known[name] = _one_of(name, str(known[name]), choices, code)
+            value = str(known[name])
+            if value.upper() not in choices:
+                raise errors.invalid_compatibility(setting, value, choices)
+            known[name] = value.upper()
     try:
         new = msgspec.convert({**config.stored(), **known}, Config)
         for rules in (new.default_rule_set, new.override_rule_set):
             check_rules(rules)
     except msgspec.ValidationError as error:
-        raise RegistryError(422, 422, f"not a configuration: {error}") from None
+        raise errors.invalid_config(str(error)) from None
     except ContractError as error:
-        raise RegistryError(422, 42210, str(error)) from None
+        raise errors.invalid_rule_set(str(error)) from None
     return new
 
 
 def known_mode(mode: str) -> str:
     """Return a mode as it is stored. Raises ``RegistryError``."""
-    return _one_of("mode", mode, MODES, 42204)
-
-
-def _one_of(name: str, value: str, choices: tuple[str, ...], code: int) -> str:
-    if value.upper() not in choices:
-        raise RegistryError(422, code, f"{value!r} is no {name}; there are {', '.join(choices)}")
-    return value.upper()
+    if mode.upper() not in MODES:
+        raise errors.invalid_mode(mode, MODES)
+    return mode.upper()
 
 
 def _written(value: Any) -> Any:

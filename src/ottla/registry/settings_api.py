@@ -7,10 +7,11 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from ottla import __version__
+from ottla.registry import errors
 from ottla.registry.answers import answer
 from ottla.registry.api import Handler, Submit
 from ottla.registry.errors import RegistryError
-from ottla.registry.requests import owner_of, page
+from ottla.registry.requests import owner_of, page, read_config
 from ottla.registry.settings import Config
 from ottla.registry.subjects import Subjects
 from ottla.services.http import flag, path_value, read_json
@@ -71,7 +72,7 @@ class SettingsApi:
         return answer(self._subjects.config(owner, inherited=flag(request, "defaultToGlobal")).stored())
 
     async def _set_config(self, request: Request) -> Response:
-        owner, body = owner_of(request), await read_json(request)
+        owner, body = owner_of(request), await read_config(request)
         config: Config = await self._submit(lambda: self._subjects.set_config(owner, body))
         if config.compatibility_level is not None and "compatibility" in body:
             body["compatibility"] = config.compatibility_level
@@ -116,16 +117,16 @@ class SettingsApi:
     async def _deployment(self, _: Request) -> Response:
         return answer({"attributes": []})
 
-    # What is not served
+    # Not supported
 
-    async def _association(self, _: Request) -> Response:
+    async def _association(self, request: Request) -> Response:
         # Serialisers ask before their first record. With this answer they take the subject from the topic's name.
-        raise RegistryError(404, 40410, "this registry has no associations of topics with subjects")
+        raise errors.association_not_found(path_value(request, "rest"))
 
     async def _no_associations(self, _: Request) -> Response:
-        raise RegistryError(
-            422, 42205, "this registry has no associations: a topic's subjects are TOPIC-key, TOPIC-value"
+        raise errors.not_permitted(
+            "Associations are not supported. The subjects of a topic are TOPIC-key and TOPIC-value."
         )
 
     async def _no_keys(self, _: Request) -> Response:
-        raise RegistryError(501, 501, "this registry keeps no encryption keys: /dek-registry is not served")
+        raise RegistryError(501, 501, "HTTP 501 Not Implemented: encryption keys (/dek-registry) are not supported")

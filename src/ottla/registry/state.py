@@ -12,7 +12,7 @@ import msgspec
 from msgspec import structs
 
 from ottla.registry import contexts
-from ottla.registry.matching import Match
+from ottla.registry.matching import NormalDigests
 from ottla.registry.records import (
     IdsMax,
     Key,
@@ -112,7 +112,7 @@ class State:
             yield from versions.values()
 
     def resolver(self, subject: str) -> Resolve:
-        """Return what finds the references of a subject's schemas, in deleted versions too."""
+        """Return what finds the references of a subject's schemas, in deleted versions too. It is thread-safe."""
         context, _ = contexts.split(subject)
 
         def resolve(reference: Reference) -> Schema:
@@ -210,7 +210,7 @@ class State:
         and rules, when it deletes a version or gives a known id to another subject."""
         if stored.reprinted:
             first = structs.replace(first, metadata="", rules="")
-        return first.type in TYPES and Match(resolve=self.resolver(stored.subject)).is_same(first, stored.schema)
+        return first.type in TYPES and NormalDigests().are_equal(first, stored.schema, self.resolver(stored.subject))
 
     def _remove(self, subject: str, version: int) -> None:
         versions = self.subjects.get(subject, {})

@@ -1,6 +1,7 @@
 """Subjects, versions, ids and settings: the machine behind the registry.
 
 Its log is the topic `_schemas`. Commands decide and write nothing themselves; ``apply`` is the only mutator.
+Methods that parse or compare schemas do so through a ``SchemaWork``, and raise its ``WorkPending``.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -9,8 +10,7 @@ from typing import Any, Final
 from msgspec import Struct, structs
 
 from ottla.model.machine import Decision
-from ottla.registry import contexts
-from ottla.registry.comparisons import Comparisons
+from ottla.registry import contexts, errors
 from ottla.registry.contracts import (
     VERSION_PROPERTY,
     ContractError,
@@ -25,9 +25,8 @@ from ottla.registry.contracts import (
     rules_text,
     with_version,
 )
-from ottla.registry.errors import RegistryError
 from ottla.registry.levels import reasons_against
-from ottla.registry.matching import Match
+from ottla.registry.matching import NormalDigests, Search
 from ottla.registry.records import (
     Key,
     StoredSchema,
@@ -40,15 +39,18 @@ from ottla.registry.records import (
     write_schema,
 )
 from ottla.registry.reserved_fields import reserved_faults
-from ottla.registry.schemas import InvalidSchema, Reference, Schema, canonical, formatted
+from ottla.registry.schemas import Canonical, InvalidSchema, Reference, Schema, formatted
 from ottla.registry.settings import DEFAULT_LEVEL, DEFAULT_MODE, IMPORTING, Config, changed, known_mode
 from ottla.registry.state import State
+from ottla.registry.work import SchemaWork
 from ottla.services.topic_machine import TopicRecord
 
 NOTHING_SET: Final = Config()
 DEFAULTS: Final = Config(compatibility_level=DEFAULT_LEVEL)
 RECORD_BYTES_MAX: Final = 1_000_000
 """What brokers accept by default, less some room for the batch."""
+DIGITS_MAX: Final = 20
+"""Of an id or a version in a path; ``int`` raises for very long numbers."""
 
 
 class Draft(Struct, frozen=True, kw_only=True):
@@ -74,7 +76,7 @@ class Subjects:
         """``defaults`` hold where no configuration says something else."""
         self.state = State()
         self._defaults = defaults
-        self._digests: dict[Schema, bytes] = {}
+        self._digests = NormalDigests()
 
     def apply(self, record: TopicRecord, offset: int) -> None:
         """Fold one record of the topic. Raises ``ValueError`` for one that is not understood."""
@@ -84,35 +86,36 @@ class Subjects:
     # Schemas: commands
 
     def register(
-        self, subject: str, draft: Draft, *, force: bool = False, comparisons: Comparisons | None = None
+        self, subject: str, draft: Draft, *, force: bool = False, work: SchemaWork | None = None
     ) -> Decision[TopicRecord, StoredSchema]:
         """Register a schema under a subject, or return the version that has it. With ``force`` it need not be
-        compatible. Raises what ``comparisons`` raise, like ``check``."""
+        compatible."""
         _check_subject(subject)
-        known = self.registered(subject, draft)
+        work = self._work(subject, work)
+        known = self._registered(subject, draft, work)
         if known is not None:
             return Decision(response=known)
         mode = self._check_registers(subject, draft)
         next_version = max(self.state.subjects.get(subject, {}), default=0) + 1
         config = self.config(subject)
         full = draft if mode in IMPORTING else self._filled(subject, draft, config, next_version)
-        schema = self._canonical(subject, full, check=mode not in IMPORTING and config.validate_names is not False)
-        known = self._same(subject, schema, full)
+        check = mode not in IMPORTING and config.validate_names is not False
+        schema = self._canonical(subject, full, work, check=check)
+        known = self._same(subject, schema, full, work)
         if known is not None and not self.holds(known):
             next_version = known.version  # Another instance has taken its id: it gets a new one.
         elif known is not None and draft.id <= 0:
             return Decision(response=known)
         if mode not in IMPORTING:
             self._check_references(subject, schema)
-            if not force:
-                self._check_compatible(subject, schema, comparisons or Comparisons())
+            if not force and (reasons := self._reasons(subject, schema, self._live(subject), work)):
+                raise errors.incompatible_schema(subject, reasons)
         stored = self._placed(subject, schema, draft, next_version)
         return Decision(records=self._records_of(stored), response=stored)
 
-    def registered(self, subject: str, draft: Draft) -> StoredSchema | None:
+    def registered(self, subject: str, draft: Draft, work: SchemaWork | None = None) -> StoredSchema | None:
         """Return the version that registering a schema would return, if it would write nothing."""
-        known = self._known(subject, draft)
-        return known if known is not None and self.holds(known) and draft.id in (0, -1, known.id) else None
+        return self._registered(subject, draft, self._work(subject, work))
 
     def holds(self, stored: StoredSchema) -> bool:
         """Return True if a version is there with its schema, and its id is that of no other schema.
@@ -132,13 +135,12 @@ class Subjects:
     def delete_version(self, subject: str, version: str, *, permanent: bool) -> Decision[TopicRecord, int]:
         """Delete one version: first marked as deleted, then with ``permanent`` removed."""
         self._check_writable(subject)
-        stored = self.version(subject, version, deleted=True)
+        # A soft delete of "latest" takes the newest live version, so repeating it deletes one version after another.
+        stored = self.version(subject, version, deleted=permanent or _version_number(version) is not None)
         if stored.deleted and not permanent:
-            raise RegistryError(404, 40406, f"version {stored.version} of {subject!r} was deleted before")
+            raise errors.already_soft_deleted(subject, stored.version)
         if permanent and not stored.deleted:
-            raise RegistryError(
-                404, 40407, f"version {stored.version} of {subject!r} must be deleted without permanent first"
-            )
+            raise errors.not_soft_deleted(subject, stored.version)
         self._check_unused([stored], deleted=permanent)
         if permanent:
             return Decision(records=self._removal([stored]), response=stored.version)
@@ -151,11 +153,12 @@ class Subjects:
         self._check_writable(subject)
         every = self.state.subjects.get(subject, {})
         live = [stored for stored in every.values() if not stored.deleted]
-        if not every or (not live and not permanent):
-            code = 40404 if every else 40401
-            raise RegistryError(404, code, f"subject {subject!r} {'was deleted before' if every else 'does not exist'}")
+        if not every:
+            raise errors.subject_not_found(subject)
+        if not live and not permanent:
+            raise errors.already_soft_deleted(subject)
         if permanent and live:
-            raise RegistryError(404, 40405, f"subject {subject!r} must be deleted without permanent first")
+            raise errors.not_soft_deleted(subject)
         chosen = sorted(every.values() if permanent else live, key=_version)
         self._check_unused(chosen, deleted=permanent)
         versions = [stored.version for stored in chosen]
@@ -187,25 +190,25 @@ class Subjects:
         every = self.state.subjects.get(subject, {}).values()
         found = sorted(one.version for one in every if deleted or not one.deleted)
         if not found:
-            raise RegistryError(404, 40401, f"subject {subject!r} does not exist")
+            raise errors.subject_not_found(subject)
         return found
 
     def version(self, subject: str, version: str, *, deleted: bool = False) -> StoredSchema:
         """Return one version, given as a number or ``latest``."""
-        latest = version.lower() == "latest" or version == "-1"
-        if not latest and not (version.isdecimal() and 0 < int(version) < 2**31):
-            raise RegistryError(422, 42202, f"{version!r} is no version: a number from 1 on, or 'latest'")
+        number = _version_number(version)
         known = self.versions(subject, deleted=deleted)
-        if not latest and int(version) not in known:
-            raise RegistryError(404, 40402, f"subject {subject!r} has no version {version}")
-        return self.state.subjects[subject][known[-1] if latest else int(version)]
+        if number is not None and number not in known:
+            raise errors.version_not_found(subject, version)
+        return self.state.subjects[subject][known[-1] if number is None else number]
 
-    def find(self, subject: str, draft: Draft, *, deleted: bool = False) -> StoredSchema:
+    def find(
+        self, subject: str, draft: Draft, *, deleted: bool = False, work: SchemaWork | None = None
+    ) -> StoredSchema:
         """Return the version of a subject that has this schema, or with ``normalize`` one with the same normal form."""
         self.versions(subject, deleted=True)
-        found = self._known(subject, draft, deleted=deleted)
+        found = self._known(subject, draft, self._work(subject, work), deleted=deleted)
         if found is None:
-            raise RegistryError(404, 40403, f"subject {subject!r} has no such schema")
+            raise errors.schema_not_found(f"no version of subject '{subject}' has this schema")
         return found
 
     def with_properties(self, subject: str, wanted: Mapping[str, str], *, deleted: bool = False) -> StoredSchema:
@@ -215,7 +218,7 @@ class Subjects:
             metadata = read_metadata(stored.schema.metadata) or Metadata()
             if wanted.items() <= metadata.properties.items():
                 return stored
-        raise RegistryError(404, 40403, f"no version of {subject!r} has the properties {dict(wanted)}")
+        raise errors.schema_not_found(f"no version of subject '{subject}' has the metadata properties {dict(wanted)}")
 
     def by_id(self, number: int, subject: str = "") -> tuple[str, Schema]:
         """Return a schema and its context: that of ``subject``; for a subject without one, any where it has the id."""
@@ -230,7 +233,7 @@ class Subjects:
             schema = self.state.ids_of(place).schemas.get(number)
             if schema is not None:
                 return place, schema
-        raise RegistryError(404, 40403, f"there is no schema with id {number}")
+        raise errors.id_not_found(number)
 
     def uses_of_id(self, number: int, subject: str = "", *, deleted: bool = False) -> list[StoredSchema]:
         """Return the versions that have this id."""
@@ -250,32 +253,33 @@ class Subjects:
             if number is not None
         ]
         if not found:
-            raise RegistryError(404, 40403, f"there is no schema with guid {guid}")
+            raise errors.id_not_found(guid)
         return found
 
     def referenced_by(self, stored: StoredSchema, *, deleted: bool = False) -> list[int]:
         """Return the ids of the schemas that refer to this version."""
         return sorted({one.id for one in self.state.users([stored], deleted=deleted)})
 
-    def check(
-        self, subject: str, draft: Draft, version: str | None, comparisons: Comparisons | None = None
-    ) -> list[str]:
+    def check(self, subject: str, draft: Draft, version: str | None, work: SchemaWork | None = None) -> list[str]:
         """Return why a schema could not follow: one version, or without one all that registering compares it with."""
         _check_subject(subject)
-        if version is None or (version.lower() in ("latest", "-1") and subject not in self.state.subjects):
-            compared = None
-        else:
-            compared = [self.version(subject, version)]
-        schema = self._canonical(subject, draft, check=True)
+        compared = self._live(subject)
+        if version is not None:
+            number = _version_number(version)
+            compared = compared[:1] if number is None else [stored for stored in compared if stored.version == number]
+            if number is not None and not compared:
+                raise errors.version_not_found(subject, version)
+        work = self._work(subject, work)
+        schema = self._canonical(subject, draft, work, check=True)
         self._check_references(subject, schema)
-        return self._reasons(subject, schema, comparisons or Comparisons(), compared)
+        return self._reasons(subject, schema, compared, work)
 
     def text(self, subject: str, schema: Schema, form: str) -> str:
-        """Return the text of a schema of a subject's context in the form that ``format`` names."""
+        """Return the text of a schema of a subject's context in the form that ``format`` names. Thread-safe."""
         try:
             return formatted(schema, self.state.resolver(subject), form)
         except InvalidSchema as error:
-            raise RegistryError(422, 42201, str(error)) from None
+            raise errors.invalid_schema(str(error)) from None
 
     # Settings
 
@@ -284,7 +288,7 @@ class Subjects:
         if not inherited and owner not in (None, contexts.GLOBAL):
             found = self.state.configs.get(owner)
             if found is None:
-                raise RegistryError(404, 40408, f"subject {owner!r} has no configuration of its own")
+                raise errors.no_subject_config(owner)
             return found
         config = self._defaults
         for place in (contexts.GLOBAL, contexts.scope(owner), owner):
@@ -296,7 +300,7 @@ class Subjects:
         places = (owner, contexts.scope(owner), contexts.GLOBAL) if inherited else (owner,)
         found = next((self.state.modes[one] for one in places if one in self.state.modes), None)
         if found is None and not inherited and owner not in (None, contexts.GLOBAL):
-            raise RegistryError(404, 40409, f"subject {owner!r} has no mode of its own")
+            raise errors.no_subject_mode(owner)
         return found or DEFAULT_MODE
 
     def aliases(self) -> dict[str, list[str]]:
@@ -319,7 +323,7 @@ class Subjects:
         config = self.state.configs.get(owner)
         if config is None:
             if owner is not None:
-                raise RegistryError(404, 40401, f"subject {owner!r} has no configuration of its own")
+                raise errors.subject_not_found(owner, "It has no subject-level configuration.")
             return Decision(response=self._defaults)
         return Decision(records=self.state.removal(Key("CONFIG", owner)), response=config)
 
@@ -330,12 +334,13 @@ class Subjects:
         """
         mode = known_mode(mode)
         if mode == "FORWARD" and owner is not None:
-            raise RegistryError(422, 42205, "the mode FORWARD is for the whole registry, not for a subject")
+            raise errors.not_permitted("Forward mode is only supported globally, not for a subject or a context")
         cleared: tuple[TopicRecord, ...] = ()
         if mode == "IMPORT" and self.mode(owner) != "IMPORT" and not force:
             if any(contexts.covers(owner, name) for name in self.names()):
-                place = "the registry" if owner is None else repr(owner)
-                raise RegistryError(422, 42205, f"{place} has schemas; force=true imports beside them")
+                raise errors.not_permitted(
+                    "Cannot import since found existing subjects. Set force=true to import anyway."
+                )
             cleared = (write_ids_max(self.state.ids_max()), write_cleared(owner))
         return Decision(records=(*cleared, write_mode(owner, mode)), response=mode)
 
@@ -344,56 +349,80 @@ class Subjects:
         mode = self.state.modes.get(owner)
         inner = [one for one in self.state.modes if recursive and one is not None and contexts.covers(owner, one)]
         if mode is None and not inner and owner is not None:
-            raise RegistryError(404, 40401, f"subject {owner!r} has no mode of its own")
+            raise errors.subject_not_found(owner, "It has no subject-level mode.")
         gone = [record for one in {owner: None} | dict.fromkeys(inner) for record in self._mode_removal(one)]
         return Decision(records=tuple(gone), response=mode or DEFAULT_MODE)
 
     def delete_context(self, context: str) -> Decision[TopicRecord, str]:
         """Remove a context that has no subjects."""
         if context == contexts.DEFAULT or context not in self.state.contexts():
-            raise RegistryError(422, 42205, f"there is no context {context!r} that can be deleted")
+            raise errors.not_permitted(
+                f"Cannot delete context '{context}': it is the default context or does not exist"
+            )
         if any(contexts.split(name)[0] == context for name in self.state.subjects):
-            raise RegistryError(422, 42211, f"context {context!r} has subjects; delete them first, for good")
+            raise errors.context_not_empty(context)
         return Decision(records=self.state.removal(Key("CONTEXT", context=context)), response=context)
 
     # Inside: finding and filling
 
-    def _known(self, subject: str, draft: Draft, *, deleted: bool = False) -> StoredSchema | None:
+    def _work(self, subject: str, work: SchemaWork | None) -> SchemaWork:
+        if work is None:
+            return SchemaWork(self.state.resolver(subject))
+        work.discard_stale()
+        return work
+
+    def _live(self, subject: str) -> list[StoredSchema]:
+        """Return the versions that are not deleted, newest first."""
+        versions = self.state.subjects.get(subject, {}).values()
+        return sorted((stored for stored in versions if not stored.deleted), key=_version, reverse=True)
+
+    def _registered(self, subject: str, draft: Draft, work: SchemaWork) -> StoredSchema | None:
+        known = self._known(subject, draft, work)
+        return known if known is not None and self.holds(known) and draft.id in (0, -1, known.id) else None
+
+    def _known(self, subject: str, draft: Draft, work: SchemaWork, *, deleted: bool = False) -> StoredSchema | None:
         """Return the version that has a schema: as it is in the request, or filled from the newest version."""
         if not draft.text.strip():
             return None
-        schema = self._canonical(subject, draft, check=False)
-        found = self._same(subject, schema, draft, deleted=deleted)
+        schema = self._canonical(subject, draft, work, check=False)
+        found = self._same(subject, schema, draft, work, deleted=deleted)
         if found is not None or (draft.metadata is not None and draft.rules is not None):
             return found
         filled = self._filled(subject, draft, self.config(subject), 0)
         if (filled.metadata, filled.rules) == (draft.metadata, draft.rules):
             return None
         schema = structs.replace(schema, metadata=metadata_text(filled.metadata), rules=rules_text(filled.rules))
-        return self._same(subject, schema, draft, deleted=deleted)
+        return self._same(subject, schema, draft, work, deleted=deleted)
 
-    def _same(self, subject: str, schema: Schema, draft: Draft, *, deleted: bool = False) -> StoredSchema | None:
+    def _same(
+        self, subject: str, schema: Schema, draft: Draft, work: SchemaWork, *, deleted: bool = False
+    ) -> StoredSchema | None:
         """Return the newest version with a schema, which was made of ``draft``."""
         every = sorted(self.state.subjects.get(subject, {}).values(), key=_version, reverse=True)
-        match = Match(
-            resolve=self.state.resolver(subject),
+        versions = tuple(stored for stored in every if deleted or not stored.deleted)
+        identical = next((stored for stored in versions if stored.schema == schema), None)
+        if identical is not None or not versions:
+            return identical
+        search = Search(
+            versions=versions,
+            schema=schema,
             digests=self._digests,
             normalize=self._normalizes(subject, draft),
             unversioned=draft.metadata is None or VERSION_PROPERTY not in draft.metadata.properties,
         )
-        return match.find([one for one in every if deleted or not one.deleted], schema)
+        return work.result(search)
 
     def _normalizes(self, subject: str, draft: Draft) -> bool:
         return draft.normalize or bool(self.config(subject).normalize)
 
     def _filled(self, subject: str, draft: Draft, config: Config, version: int) -> Draft:
         """Return a request with what it leaves out: from the newest version, the defaults, and what is prescribed."""
-        live = [one for one in self.state.subjects.get(subject, {}).values() if not one.deleted]
-        newest = max(live, key=_version).schema if live else None
+        live = self._live(subject)
+        newest = live[0].schema if live else None
         if not draft.text.strip():
             if newest is None:
-                raise RegistryError(
-                    422, 42201, "the schema is empty, and there is no version before it to take it from"
+                raise errors.invalid_schema(
+                    "the schema is empty, and the subject has no earlier version to take it from"
                 )
             draft = structs.replace(draft, text=newest.text, type=newest.type, references=newest.references)
         metadata, rules = draft.metadata, draft.rules
@@ -407,13 +436,13 @@ class Subjects:
             metadata = with_version(metadata, version)
         return structs.replace(draft, metadata=metadata, rules=rules)
 
-    def _canonical(self, subject: str, draft: Draft, *, check: bool) -> Schema:
+    def _canonical(self, subject: str, draft: Draft, work: SchemaWork, *, check: bool) -> Schema:
         context, _ = contexts.split(subject)
+        unpinned = dict.fromkeys(reference.subject for reference in draft.references if reference.version == -1)
+        latest = {name: self.versions(contexts.inside(context, name))[-1] for name in unpinned}
         references = tuple(
-            structs.replace(one, version=self.version(contexts.inside(context, one.subject), "latest").version)
-            if one.version == -1
-            else one
-            for one in draft.references
+            structs.replace(reference, version=latest[reference.subject]) if reference.version == -1 else reference
+            for reference in draft.references
         )
         schema = Schema(
             type=draft.type,
@@ -425,13 +454,11 @@ class Subjects:
         try:
             if self.config(subject).validate_rules is not False:
                 check_rules(draft.rules)
-            return canonical(
-                schema, self.state.resolver(subject), normalize=self._normalizes(subject, draft), check=check
-            )
+            return work.result(Canonical(schema, normalize=self._normalizes(subject, draft), check=check))
         except ContractError as error:
-            raise RegistryError(422, 42210, str(error)) from None
+            raise errors.invalid_rule_set(str(error)) from None
         except InvalidSchema as error:
-            raise RegistryError(422, 42201, str(error)) from None
+            raise errors.invalid_schema(str(error)) from None
 
     def _has(self, subject: str, number: int) -> bool:
         return any(one.id == number for one in self.state.subjects.get(subject, {}).values())
@@ -444,23 +471,25 @@ class Subjects:
         if draft.id > 0:
             number = draft.id
             if ids.schemas.get(number, schema) != schema:
-                raise RegistryError(422, 42205, f"id {number} belongs to another schema")
+                raise errors.not_permitted(
+                    f"Overwrite new schema with id {number} is not permitted. Another schema has this id."
+                )
             if draft.version > 0:
                 version = draft.version
             if version in self.state.subjects.get(subject, {}) and draft.version > 0:
-                raise RegistryError(422, 42205, f"{subject!r} has a version {version} already")
+                raise errors.not_permitted(
+                    f"Overwrite of version {version} is not permitted. Subject '{subject}' already has it."
+                )
         else:
             number = ids.numbers.get(schema, ids.highest + 1)
             if draft.version > 0 and draft.version != version:
-                raise RegistryError(422, 42201, f"the next version of {subject!r} is {version}")
+                raise errors.version_out_of_sequence(subject, version)
         return StoredSchema(subject=subject, version=version, id=number, schema=schema)
 
     def _records_of(self, stored: StoredSchema) -> tuple[TopicRecord, ...]:
         record = write_schema(stored)
         if len(record.value or b"") > RECORD_BYTES_MAX:
-            raise RegistryError(
-                422, 42209, f"the schema is too large: as a record it may have {RECORD_BYTES_MAX} bytes"
-            )
+            raise errors.schema_too_large(f"its record would exceed the limit of {RECORD_BYTES_MAX} bytes")
         context, _ = contexts.split(stored.subject)
         new = (write_context(context),) if context not in self.state.contexts() else ()
         # A deleted version with this id is not needed any more: the id is found in the new one.
@@ -486,60 +515,46 @@ class Subjects:
 
     # Inside: what is refused
 
-    def _reasons(
-        self,
-        subject: str,
-        schema: Schema,
-        comparisons: Comparisons,
-        compared: Sequence[StoredSchema] | None = None,
-    ) -> list[str]:
-        if compared is None:
-            live = (one for one in self.state.subjects.get(subject, {}).values() if not one.deleted)
-            compared = sorted(live, key=_version, reverse=True)
-        config, resolve = self.config(subject), self.state.resolver(subject)
-        before = [one.schema for one in compared[:1]]
-        faults = reserved_faults(schema, before, resolve) if config.validate_fields else []
-        return [*faults, *reasons_against(schema, compared, config, resolve, comparisons)]
-
-    def _check_compatible(self, subject: str, schema: Schema, comparisons: Comparisons) -> None:
-        reasons = self._reasons(subject, schema, comparisons)
-        if reasons:
-            raise RegistryError(
-                409, 409, f"the schema is not compatible with what {subject!r} has: " + "; ".join(reasons)
-            )
+    def _reasons(self, subject: str, schema: Schema, compared: Sequence[StoredSchema], work: SchemaWork) -> list[str]:
+        config = self.config(subject)
+        before = [stored.schema for stored in compared[:1]]
+        faults = reserved_faults(schema, before, work) if config.validate_fields else []
+        return [*faults, *reasons_against(schema, compared, config, work)]
 
     def _check_references(self, subject: str, schema: Schema) -> None:
         """Refuse references of a new schema to deleted versions: with these removed for good, nothing could read it."""
         context, _ = contexts.split(subject)
-        for one in schema.references:
-            if self.state.subjects[contexts.inside(context, one.subject)][one.version].deleted:
-                raise RegistryError(
-                    422, 42201, f"reference {one.name!r}: version {one.version} of {one.subject!r} is deleted"
+        for reference in schema.references:
+            if self.state.subjects[contexts.inside(context, reference.subject)][reference.version].deleted:
+                raise errors.invalid_schema(
+                    f"reference {reference.name!r}: version {reference.version} of {reference.subject!r} is deleted"
                 )
 
     def _check_unused(self, chosen: Sequence[StoredSchema], *, deleted: bool) -> None:
         users = self.state.users(chosen, deleted=deleted)
         if users:
             named = ", ".join(
-                f"{one.subject!r} version {one.version}{' (deleted, not yet for good)' if one.deleted else ''}"
-                for one in users[:5]
+                f"{one.subject!r} version {one.version}{' (soft deleted)' if one.deleted else ''}" for one in users[:5]
             )
-            raise RegistryError(422, 42206, f"{chosen[0].subject!r} is used by {named}")
+            raise errors.reference_exists(chosen[0].subject, named)
 
     def _check_writable(self, owner: str | None) -> str:
         """Return the mode of a subject that may be changed."""
         mode = self.mode(owner)
         if mode.startswith("READONLY"):
-            raise RegistryError(422, 42205, f"{'the registry' if owner is None else repr(owner)} is in the mode {mode}")
+            target = "The registry" if owner is None else f"Subject {owner}"
+            raise errors.not_permitted(f"{target} is in read-only mode ({mode})")
         return mode
 
     def _check_registers(self, subject: str, draft: Draft) -> str:
         mode = self._check_writable(subject)
         if draft.id > 0 and mode not in IMPORTING:
-            raise RegistryError(422, 42205, f"the id {draft.id} can be chosen only in the mode IMPORT, this is {mode}")
+            raise errors.not_permitted(
+                f"Subject {subject} is not in import mode: id {draft.id} cannot be chosen in mode {mode}"
+            )
         if draft.id <= 0 and mode in IMPORTING:
-            raise RegistryError(
-                422, 42205, f"in the mode {mode} a schema is registered with the id that it has elsewhere"
+            raise errors.not_permitted(
+                f"Subject {subject} is not in read-write mode: mode {mode} requires the id of the schema"
             )
         return mode
 
@@ -548,6 +563,15 @@ def _version(stored: StoredSchema) -> int:
     return stored.version
 
 
+def _version_number(version: str) -> int | None:
+    """Return the number that a version in a path stands for; None for the latest version."""
+    if version.lower() in ("latest", "-1"):
+        return None
+    if not (version.isdecimal() and len(version) <= DIGITS_MAX and 0 < int(version) < 2**31):
+        raise errors.invalid_version(version)
+    return int(version)
+
+
 def _check_subject(subject: str) -> None:
     if not subject or contexts.is_context(subject) or any(ord(character) < 32 for character in subject):
-        raise RegistryError(422, 42208, f"{subject!r} is no name for a subject")
+        raise errors.invalid_subject(subject)

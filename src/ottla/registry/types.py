@@ -1,14 +1,14 @@
 """The three types of schemas: how each is read, written, compared and shown."""
 
 import base64
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
 from ottla.formats.avro_normal import normalize_avro
-from ottla.formats.avro_schema import AvroError, AvroSchema, parse_avro, print_avro
+from ottla.formats.avro_schema import AvroError, AvroSchema, parse_avro, parse_with_references, print_avro
 from ottla.formats.json_schema import JsonResolver, JsonSchemaError, parse_json_schema, print_json_schema
 from ottla.formats.proto.checks import check_proto
 from ottla.formats.proto.descriptor_reader import load_proto
@@ -19,7 +19,8 @@ from ottla.formats.proto.printer import print_proto
 from ottla.formats.proto.schema import ProtoError
 from ottla.registry import avro_compatibility, json_compatibility, proto_compatibility
 
-PARSED_MAX: Final = 64
+PARSED_MAX: Final = 8
+"""Parsed schemas that are cached, of each type. One with its references can take tens of megabytes."""
 FAULTS: Final = (AvroError, JsonSchemaError, ProtoError)
 """What is raised for a text that is no schema."""
 
@@ -59,9 +60,7 @@ class Avro:
     """Avro's schemas. The form ``resolved`` contains the types that the stored text only names."""
 
     def canonical(self, source: Source, *, normalize: bool, check: bool) -> str:
-        texts = list(source.references.values())
-        known = [parse_avro(text, texts[:number], check_names=False) for number, text in enumerate(texts)]
-        schema = parse_avro(source.text, texts, check_names=check)
+        schema, known = parse_with_references(source.text, list(source.references.values()), check_names=check)
         if normalize:
             normalize_avro(schema)
         return print_avro(schema, known)
@@ -82,9 +81,7 @@ class Json:
 
     def canonical(self, source: Source, *, normalize: bool, check: bool) -> str:
         schema = parse_json_schema(source.text, check=check)
-        resolver = _resolver(source, schema)
-        for reference in json_references(schema):
-            resolver.resolve({"$ref": reference})
+        _resolver(source, schema).check()
         return print_json_schema(schema, sort_keys=normalize)
 
     def problems(self, reader: Source, writer: Source, *, lenient: bool) -> list[str]:
@@ -128,17 +125,6 @@ class Protobuf:
 
 
 TYPES: Final[Mapping[str, SchemaType]] = {"JSON": Json(), "PROTOBUF": Protobuf(), "AVRO": Avro()}
-
-
-def json_references(schema: Any) -> Sequence[str]:
-    """Return every ``$ref`` within a schema."""
-    if isinstance(schema, list):
-        return [found for one in schema for found in json_references(one)]
-    if not isinstance(schema, dict):
-        return []
-    own = schema.get("$ref")
-    inner = [found for one in schema.values() for found in json_references(one)]
-    return [own, *inner] if isinstance(own, str) else inner
 
 
 def _avro(source: Source) -> AvroSchema:

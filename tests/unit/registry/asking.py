@@ -26,7 +26,7 @@ class Asked:
 
     def __call__(self, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, Any]:
         """Return the status and the answer, read as JSON where it is that."""
-        return asyncio.run(self._ask(method, path, body, headers))
+        return asyncio.run(self.request(method, path, body, **headers))
 
     async def _submit(self, command: Callable[[], Any]) -> Any:
         decision = command()
@@ -43,7 +43,8 @@ class Asked:
     async def _cluster_id(self) -> str:
         return "cluster"
 
-    async def _ask(self, method: str, path: str, body: Any, headers: dict[str, str]) -> tuple[int, Any]:
+    async def request(self, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, Any]:
+        """Do the same in the running event loop."""
         raw, _, query = path.partition("?")
         sent = {"content-type": "application/json", **{name.replace("_", "-"): text for name, text in headers.items()}}
         scope = {

@@ -90,7 +90,7 @@ def test_an_id_is_never_given_again_also_after_compaction_and_a_restart() -> Non
 def test_a_schema_gets_the_id_and_version_that_are_wanted_or_is_refused() -> None:
     registry = Registry()
     subjects = registry.subjects
-    with pytest.raises(RegistryError, match="the id 77 can be chosen only in the mode IMPORT") as caught:
+    with pytest.raises(RegistryError, match="not in import mode: id 77 cannot be chosen") as caught:
         subjects.register("a", structs.replace(TEXT, id=77))
     assert caught.value.code == 42205
     with pytest.raises(RegistryError, match="the next version of 'a' is 1") as caught:
@@ -240,3 +240,14 @@ def test_a_schema_is_found_by_its_digest_as_long_as_it_has_an_id() -> None:
     assert [found[:2] for found in subjects.by_guid(second.schema.guid.upper())] == [(".", 2), (".c", other.id)]
     registry.delete("b")
     assert [found[:2] for found in subjects.by_guid(second.schema.guid)] == [(".c", other.id)]
+
+
+def test_deleting_latest_again_deletes_the_next_version() -> None:
+    registry = Registry()
+    subjects = registry.subjects
+    for name in ("int", "long", "double"):
+        registry(subjects.register("a", Draft(text=f'"{name}"')))
+    assert [registry(subjects.delete_version("a", "latest", permanent=False)) for _ in range(3)] == [3, 2, 1]
+    with pytest.raises(RegistryError, match="Subject 'a' not found"):
+        subjects.delete_version("a", "latest", permanent=False)
+    assert [registry(subjects.delete_version("a", "latest", permanent=True)) for _ in range(3)] == [3, 2, 1]

@@ -32,6 +32,6 @@ def test_a_reset_forgets_all_schemas_and_the_address_stays() -> None:
         assert registry.register("a", ORDER) == 1
         kafka.reset()
         assert kafka.schema_registry_url == url
-        with pytest.raises(RegistryClientError, match="there is no schema with id 1"):
+        with pytest.raises(RegistryClientError, match="Schema 1 not found"):
             RegistryClient(url).schema(1)
         assert RegistryClient(url).register("b", '"string"') == 1
