@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import msgspec
 
 from ottla.client import Admin, Consumer, ConsumerRecord, KafkaError, TopicMetadata, TopicPartition
+from ottla.console.masking import masked
 from ottla.console.shown import Shown, show
 from ottla.runtime.telemetry import get_logger
 
@@ -146,7 +147,7 @@ class LiveView:
             "offset": record.offset,
             "timestamp": record.timestamp,
             "key": self._show("key", record.key),
-            "value": self._show("value", record.value),
+            "value": self._show("value", masked(record.key, record.value)),
             "headers": [[name, show(value)] for name, value in record.headers],
         }
 
