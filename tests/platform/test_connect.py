@@ -8,7 +8,7 @@ import random
 import socket
 import sqlite3
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +32,7 @@ SECONDS = 60.0
 @pytest.fixture
 def start_worker(
     cluster: Cluster, unique: Callable[[str], str], tmp_path: Path
-) -> Iterator[Callable[[], ConnectWorker]]:
+) -> Iterator[Callable[..., ConnectWorker]]:
     """Start workers of one Connect cluster, which has topics and a group of its own."""
     name = unique("connect")
     settings = {
@@ -46,8 +46,8 @@ def start_worker(
     }
     workers: list[ConnectWorker] = []
 
-    def start() -> ConnectWorker:
-        workers.append(ConnectWorker(cluster.bootstrap, tmp_path, settings))
+    def start(more: Mapping[str, str] | None = None) -> ConnectWorker:
+        workers.append(ConnectWorker(cluster.bootstrap, tmp_path, {**settings, **(more or {})}))
         workers[-1].start()
         return workers[-1]
 
@@ -443,3 +443,27 @@ def shared_worker(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) ->
     worker.start()
     yield worker
     worker.stop()
+
+
+def test_connectors_obey_the_workers_settings_for_their_clients(
+    start_worker: Callable[..., ConnectWorker], cluster: Cluster, tmp_path: Path, unique: Callable[[str], str]
+) -> None:
+    topic, out, log = unique("t"), tmp_path / "out", tmp_path / "in"
+    worker = start_worker({"consumer.auto.offset.reset": "latest", "producer.max.request.size": "2000"})
+    with Admin(cluster.bootstrap) as admin, Producer(cluster.bootstrap) as producer:
+        admin.create_topic(topic)
+        producer.send(topic, b'"before the sink"')
+    name = unique("out")
+    assert worker.ask("PUT", f"/connectors/{name}/config", sink(out, topic))[0] == 201
+    wait_until(
+        lambda: bool(worker.ask("GET", f"/connectors/{name}/offsets")[1]["offsets"]),
+        seconds=SECONDS,
+        what="the sink to commit where it begins",
+    )
+    log.write_text("short\n" + "long" * 1000 + "\n")
+    source = {"connector.class": "FileStreamSource", "file": str(log), "topic": topic, "batch.size": "1"}
+    assert worker.ask("PUT", "/connectors/in/config", source)[0] == 201
+    wait_for_state(worker, "in", "FAILED")
+    assert "2000" in worker.ask("GET", "/connectors/in/status")[1]["connector"]["trace"]
+    wait_until(lambda: bool(lines(out)), seconds=SECONDS, what="the short line")
+    assert lines(out) == ["short"]

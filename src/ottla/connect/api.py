@@ -198,7 +198,7 @@ class ConnectApi:
         if given is not plugin:
             raise HttpError(400, f"connector.class is not {plugin.short_name}, which the address names")
         stored = self._connect.configs.connectors.get(config.get("name", ""), {})
-        errors = problems(restored(config, stored))
+        errors = problems(restored(config, stored), self._connect.settings.allowed_directories)
         if not config.get("name"):
             errors.append(ConfigError("name", "this setting is missing"))
         shown = hidden(config)

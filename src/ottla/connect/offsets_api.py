@@ -43,7 +43,7 @@ class OffsetsApi:
         if self._is_source(name):
             offsets = self._connect.offsets.every(name)
         else:
-            async with Admin.from_config(self._connect.settings.clients) as admin:
+            async with Admin.from_config(self._connect.settings.connector_clients.admin) as admin:
                 found = await admin.group_offsets(sink_group(name))
             offsets = [
                 {
@@ -72,7 +72,7 @@ class OffsetsApi:
             known = [StoredOffset(one["partition"], None) for one in self._connect.offsets.every(name)]
             await self._store(name, known)
         else:
-            async with Admin.from_config(self._connect.settings.clients) as admin:
+            async with Admin.from_config(self._connect.settings.connector_clients.admin) as admin:
                 (error,) = (await admin.delete_groups([sink_group(name)])).values()
             if error is not None and error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                 raise _refusal(error)
@@ -80,7 +80,7 @@ class OffsetsApi:
 
     async def _store(self, name: str, offsets: list[StoredOffset]) -> None:
         """Write the offsets of a source, after the end of any process that could still write its own."""
-        async with Admin.from_config(self._connect.settings.clients) as admin:
+        async with Admin.from_config(self._connect.settings.connector_clients.admin) as admin:
             await admin.fence_producers([transactional_id(self._connect.settings.group_id, name)])
         records = tuple(write_offset(name, one.partition, one.offset) for one in offsets)
         if records:
@@ -91,7 +91,7 @@ class OffsetsApi:
         places = {_place(one.partition): one.offset for one in offsets}
         wanted = {place: _offset(offset) for place, offset in places.items() if offset is not None}
         forgotten = [place for place, offset in places.items() if offset is None]
-        async with Admin.from_config(self._connect.settings.clients) as admin:
+        async with Admin.from_config(self._connect.settings.connector_clients.admin) as admin:
             group = sink_group(name)
             results = await admin.alter_group_offsets(group, wanted) if wanted else {}
             results |= await admin.delete_group_offsets(group, forgotten) if forgotten else {}

@@ -3,10 +3,12 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Final
 
 from msgspec import Struct
 
+from ottla.connect.allowed_directories import AllowedDirectories
+from ottla.connect.connector_clients import ConnectorClients
 from ottla.connect.connectors import Connector
 from ottla.connect.state import Offsets
 from ottla.connect.task_thread import TaskThread
@@ -17,8 +19,8 @@ IDLE_SECONDS: Final = 0.1
 class WorkerParts(Struct, frozen=True, kw_only=True):
     """What the connectors of a worker share."""
 
-    clients: Mapping[str, Any]
-    """The settings of Kafka's clients."""
+    clients: ConnectorClients
+    allowed_directories: AllowedDirectories
     group_id: str
     offsets: Offsets
     offsets_topic: str

@@ -33,7 +33,8 @@ class Connect:
     def __init__(self, config: Mapping[str, Any]) -> None:
         """``config`` has the settings of Kafka's clients, and those of a worker under the names of Connect."""
         self.settings = settings = worker_settings(config)
-        self.configs, self.offsets, self.statuses = Configs(self._config_changed), Offsets(), Statuses()
+        self.configs = Configs(self._config_changed, settings.allowed_directories)
+        self.offsets, self.statuses = Offsets(), Statuses()
         self._config_driver = _driver(self.configs, settings.configs_topic, settings)
         self._offset_driver = _driver(self.offsets, settings.offsets_topic, settings, SETTLE_SECONDS)
         self._status_driver = _driver(self.statuses, settings.status_topic, settings)
@@ -51,7 +52,8 @@ class Connect:
         self._supervisor = Supervisor()
         await asyncio.gather(*(driver.start() for driver in self._drivers))
         parts = WorkerParts(
-            clients=self.settings.clients,
+            clients=self.settings.connector_clients,
+            allowed_directories=self.settings.allowed_directories,
             group_id=self.settings.group_id,
             offsets=self.offsets,
             offsets_topic=self.settings.offsets_topic,

@@ -28,6 +28,7 @@ MISSING_SECONDS: Final = 1.0
 """How often to look for topics that are not there yet."""
 TOPICS_SECONDS: Final = 30.0
 """How often to look for new partitions, and for new topics of a pattern."""
+CONSUMER_DEFAULTS: Final = {"auto.offset.reset": "earliest", "isolation.level": "read_committed"}
 
 
 def sink_group(connector: str) -> str:
@@ -38,16 +39,15 @@ def sink_group(connector: str) -> str:
 async def run_sink(run: Run) -> None:
     """Work until the run is to stop. Raises what goes wrong."""
     consumer = Consumer.from_config(
-        run.worker.clients,
+        {**CONSUMER_DEFAULTS, **run.worker.clients.consumer},
         dialect="java",
         group=sink_group(run.name),
-        auto_offset_reset="earliest",
         enable_auto_commit=False,
-        isolation_level="read_committed",
     )
-    async with Admin.from_config(run.worker.clients) as admin, consumer:
+    async with Admin.from_config(run.worker.clients.consumer_admin) as admin, consumer:
         with run.telling():
-            task: SinkTask = await run.thread.call(lambda: run.connector.open_task(run.config))
+            allowed = run.worker.allowed_directories
+            task: SinkTask = await run.thread.call(lambda: run.connector.open_task(run.config, allowed))
             run.running()
             try:
                 await _Sink(run, admin, consumer, task).run()
@@ -143,7 +143,7 @@ class _Sink:
             return
         new = places - self._positions.keys()
         committed = await self._consumer.committed(new)
-        starts = await self._consumer.start_offsets(new)
+        starts = await self._reset_offsets({place for place in new if committed[place] is None})
         self._positions = {place: at for place, at in self._positions.items() if place in places}
         self._positions |= {place: starts[place] if one is None else one.offset for place, one in committed.items()}
         begun = {place: _begun(one.metadata) for place, one in committed.items() if one is not None}
@@ -151,6 +151,18 @@ class _Sink:
         if unfinished:
             await self._finish(unfinished)
         await self._consumer.assign(self._positions)
+
+    async def _reset_offsets(self, places: set[TopicPartition]) -> dict[TopicPartition, int]:
+        """Return where to begin in partitions without a committed offset, as ``auto.offset.reset`` says."""
+        if not places:
+            return {}
+        policy = (CONSUMER_DEFAULTS | dict(self._run.worker.clients.consumer))["auto.offset.reset"]
+        if policy.strip().lower() == "earliest":
+            return await self._consumer.start_offsets(places)
+        ends = await self._consumer.end_offsets(places)
+        # Without this commit a restart would skip the records that arrive until then.
+        await self._commit({place: (end, None) for place, end in ends.items()})
+        return ends
 
     async def _finish(self, begun: Mapping[TopicPartition, Begun]) -> None:
         """Read the records again that an earlier run has begun to write, and have the task write those missing."""

@@ -3,7 +3,7 @@ last record that readers see.
 """
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final
 
 from ottla.client import Producer
 from ottla.connect.conversion import Conversion
@@ -29,17 +29,26 @@ def overridden(config: Mapping[str, str]) -> dict[str, str]:
     return {key.removeprefix(OVERRIDE): value for key, value in config.items() if key.startswith(OVERRIDE)}
 
 
+def producer_settings(worker: Mapping[str, Any], config: Mapping[str, str]) -> dict[str, Any]:
+    """Return the settings of a source's producer. Timeouts that are not set fit those that are."""
+    given = {**worker, **overridden(config)}
+    delivery_ms = int(given.get("delivery.timeout.ms", max(TRANSACTION_MS, int(given.get("request.timeout.ms", 0)))))
+    timeouts = {
+        "transaction.timeout.ms": TRANSACTION_MS,
+        "delivery.timeout.ms": delivery_ms,
+        "request.timeout.ms": min(TRANSACTION_MS, delivery_ms) // 2,
+    }
+    return timeouts | given
+
+
 async def run_source(run: Run) -> None:
     """Work until the run is to stop. Raises what goes wrong."""
     conversion = Conversion(run.name, run.config)
-    creation = TopicCreation(run.config, run.worker.clients)
+    creation = TopicCreation(run.config, run.worker.clients.admin)
     producer = Producer.from_config(
-        {**run.worker.clients, **overridden(run.config)},
+        producer_settings(run.worker.clients.producer, run.config),
         dialect="java",
         transactional_id=transactional_id(run.worker.group_id, run.name),
-        transaction_timeout_ms=TRANSACTION_MS,
-        delivery_timeout_ms=TRANSACTION_MS,
-        request_timeout_ms=TRANSACTION_MS / 2,
     )
     # From its start on no other process can write for this connector.
     async with producer:
@@ -47,7 +56,9 @@ async def run_source(run: Run) -> None:
             await run.worker.settle_offsets(run.name)
             offsets = run.worker.offsets
             task: SourceTask = await run.thread.call(
-                lambda: run.connector.open_task(run.config, lambda partition: offsets.find(run.name, partition))
+                lambda: run.connector.open_task(
+                    run.config, lambda partition: offsets.find(run.name, partition), run.worker.allowed_directories
+                )
             )
             run.running()
             try:

@@ -6,6 +6,7 @@ from typing import Any, Final, Literal, TypeVar
 import msgspec
 from msgspec import Struct, field
 
+from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.connect.connectors import problems
 from ottla.connect.secrets import restored
 from ottla.model.machine import Decision
@@ -29,7 +30,7 @@ class Restart(Struct, frozen=True):
 class Configs:
     """Which connectors there are, and whether they should run."""
 
-    def __init__(self, changed: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, changed: Callable[[], None] = lambda: None, allowed: AllowedDirectories = UNRESTRICTED) -> None:
         """``changed`` is called after each record."""
         self.connectors: dict[str, dict[str, str]] = {}
         self.restarts: dict[str, Restart] = {}
@@ -37,6 +38,7 @@ class Configs:
         """Of the last record."""
         self._targets: dict[str, TargetState] = {}
         self._changed = changed
+        self._allowed = allowed
 
     def find(self, name: str) -> dict[str, str]:
         """Return the configuration of a connector. Raises ``HttpError`` if there is none."""
@@ -64,7 +66,7 @@ class Configs:
             raise HttpError(
                 400, f"Connector name configuration ({given}) doesn't match connector name in the URL ({name})"
             )
-        errors = problems(properties)
+        errors = problems(properties, self._allowed)
         if errors:
             told = "\n".join(map(str, errors))
             raise HttpError(

@@ -26,9 +26,12 @@ class TopicCreation:
         new = set(names) - self._known
         if not new or not self._settings:
             return
-        topics = [self._described(name) for name in sorted(new)]
         async with Admin.from_config(self._clients) as admin:
-            for result in (await admin.create_topics(topics)).values():
+            # Without the Create ACL, creating a topic that exists fails with TOPIC_AUTHORIZATION_FAILED.
+            missing = new - {topic.name for topic in await admin.list_topics(internal=True)}
+            topics = [self._described(name) for name in sorted(missing)]
+            results = await admin.create_topics(topics) if topics else {}
+            for result in results.values():
                 if isinstance(result, KafkaError) and result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
                     raise result
         self._known |= new

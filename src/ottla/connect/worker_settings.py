@@ -5,6 +5,8 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from ottla.connect.allowed_directories import SETTING, UNRESTRICTED, AllowedDirectories
+from ottla.connect.connector_clients import PREFIXES, ConnectorClients, connector_clients
 from ottla.connect.data import ConfigError
 
 PORT: Final = 8083
@@ -28,15 +30,7 @@ WITHOUT_EFFECT: Final = (
 )
 """Settings of Java's workers that need not be obeyed here: the connectors come along, offsets are stored with each
 transaction, the service's own address is that of its socket, and a topic gets one partition."""
-NOT_FOR_CLIENTS: Final = (
-    "rest.",
-    "producer.",
-    "consumer.",
-    "admin.",
-    "config.providers",
-    "connector.client.",
-    "ssl.client.auth",
-)
+NOT_FOR_CLIENTS: Final = ("rest.", "config.providers", "connector.client.", "ssl.client.auth")
 
 
 class WorkerSettings(Struct, frozen=True, kw_only=True):
@@ -55,6 +49,9 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
     converters: Mapping[str, str] = {}
     """Those of connectors that name none."""
     clients: Mapping[str, Any] = {}
+    """For the worker's own clients: its group and its three topics."""
+    connector_clients: ConnectorClients = ConnectorClients()
+    allowed_directories: AllowedDirectories = UNRESTRICTED
 
     def with_converters(self, config: Mapping[str, str]) -> dict[str, str]:
         """Return the configuration of a connector with the worker's converters where it has none of its own."""
@@ -69,7 +66,7 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
 
 
 def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
-    """Take a worker's settings out of those of its clients. Raises ``ConfigError`` for one that is not supported."""
+    """Take a worker's settings out of those of its clients. Raises ``ValueError`` for an invalid one."""
     rest = dict(config)
     host = rest.pop("rest.advertised.host.name", "127.0.0.1")
     port = rest.pop("rest.advertised.port", PORT)
@@ -81,6 +78,8 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
         "status_topic": rest.pop("status.storage.topic", "connect-status"),
     }
     converters = {key: rest.pop(key) for key in list(rest) if key.startswith(("key.converter", "value.converter"))}
+    prefixed = {key: rest.pop(key) for key in list(rest) if key.startswith(PREFIXES)}
+    allowed = AllowedDirectories.parse(rest.pop(SETTING, ""))
     for key in list(rest):
         if key.startswith(WITHOUT_EFFECT):
             del rest[key]
@@ -94,4 +93,6 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
         worker_id=f"{host}:{port}",
         converters=converters,
         clients=rest,
+        connector_clients=connector_clients(rest, prefixed),
+        allowed_directories=allowed,
     )

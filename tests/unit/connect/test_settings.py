@@ -164,5 +164,5 @@ def test_the_settings_of_a_worker_are_told_from_those_of_clients() -> None:
     assert (settings.worker_id, settings.replicas_max) == ("127.0.0.1:18083", 1)
     assert settings.with_converters({"a": "b"})["value.converter.schemas.enable"] == "false"
     assert settings.with_converters({"value.converter": "StringConverter"}) == {"value.converter": "StringConverter"}
-    with pytest.raises(ConfigError, match="producer"):
-        worker_settings({"producer.linger.ms": "5"})
+    with pytest.raises(ConfigError, match=r"rest\.extension\.classes"):
+        worker_settings({"rest.extension.classes": "com.example.Auth"})

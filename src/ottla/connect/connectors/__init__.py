@@ -7,13 +7,17 @@ from typing import Any, Final, Literal
 
 from msgspec import Struct
 
+from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.connect.data import ConfigError
 from ottla.connect.settings import COMMON, SINK, SOURCE, Rule, common_problems
 
 
 class Connector(Struct, frozen=True):
-    """One kind of connector. Its module has ``SETTINGS``, ``check(config)``, and ``open_task``: of a source with the
-    configuration and a function that finds stored offsets, of a sink with the configuration."""
+    """One kind of connector. Its module has ``SETTINGS``, ``check(config)``, ``files(config)`` and ``open_task``.
+
+    ``open_task`` takes the configuration, for a source a function that finds stored offsets, and the allowed
+    directories.
+    """
 
     class_name: str
     kind: Literal["source", "sink"]
@@ -35,6 +39,16 @@ class Connector(Struct, frozen=True):
         """Return what is wrong with settings that depend on each other, or are missing."""
         function: Callable[[Mapping[str, str]], list[ConfigError]] = self._module.check
         return function
+
+    def check_files(self, config: Mapping[str, str], allowed: AllowedDirectories) -> list[ConfigError]:
+        """Return an error for each setting that names a file outside the allowed directories."""
+        errors = []
+        for key, path in self._module.files(config):
+            try:
+                allowed.resolve(path)
+            except (PermissionError, ValueError) as error:
+                errors.append(ConfigError(key, str(error)))
+        return errors
 
     @property
     def open_task(self) -> Callable[..., Any]:
@@ -71,13 +85,14 @@ def connector_of(config: Mapping[str, str]) -> Connector:
     return found
 
 
-def problems(config: Mapping[str, str]) -> list[ConfigError]:
+def problems(config: Mapping[str, str], allowed: AllowedDirectories = UNRESTRICTED) -> list[ConfigError]:
     """Return what is wrong with a configuration, one error for each setting."""
     try:
         connector = connector_of(config)
     except ConfigError as error:
         return [error]
     errors = [*common_problems(config, connector.settings), *connector.check(config)]
+    errors += connector.check_files(config, allowed)
     if connector.kind == "sink" and bool(config.get("topics")) == bool(config.get("topics.regex")):
         errors.append(ConfigError("topics", "name the topics with either topics or topics.regex"))
     for prefix in ("key.converter", "value.converter"):

@@ -12,6 +12,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
 
+from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.connect.connectors import required
 from ottla.connect.data import ConfigError, SinkRecord
 from ottla.connect.settings import Rule, anything
@@ -24,19 +25,25 @@ def check(config: Mapping[str, str]) -> list[ConfigError]:
     return required(config, "file")
 
 
-def open_task(config: Mapping[str, str]) -> "FileSink":
-    return FileSink(Path(config["file"]))
+def files(config: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Return the files that a task opens, each with the setting that names it."""
+    return [("file", config["file"])] if config.get("file") else []
+
+
+def open_task(config: Mapping[str, str], allowed: AllowedDirectories = UNRESTRICTED) -> "FileSink":
+    return FileSink(Path(config["file"]), allowed)
 
 
 class FileSink:
     """Appends to one file."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, allowed: AllowedDirectories = UNRESTRICTED) -> None:
         # The path itself may be longer than what can be committed.
         self._name = sha256(os.fsencode(path.absolute())).hexdigest()[:16]
-        if path.exists() and not path.is_file():
+        resolved = allowed.resolve(path)
+        if resolved.exists() and not resolved.is_file():
             raise ValueError(f"{path} is no regular file")
-        self._file = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, 0o666)
+        self._file = allowed.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT)
         try:
             fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:

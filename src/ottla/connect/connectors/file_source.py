@@ -1,13 +1,18 @@
-"""Lines of a file as records, from where the last run ended. A line without its end is waited for.
+"""Lines of a file as records, from where the last run ended. A line without its newline is waited for.
 
-A file that was replaced or became shorter, as log rotation does it, is read from its beginning.
+A file that was replaced or truncated, as log rotation does it, is read from its beginning. To recognize that after a
+restart too, an offset has a fingerprint beside Kafka Connect's ``position``: a checksum of the file's first bytes and
+of those before the position. Inode numbers would not do: they are reused, and change when a volume is copied.
 """
 
 import os
+import stat
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, BinaryIO, Final
+from typing import Any, Final
+from zlib import crc32
 
+from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.connect.connectors import required
 from ottla.connect.data import ConfigError, Schema, SourceRecord
 from ottla.connect.settings import Rule, anything, number
@@ -18,6 +23,8 @@ log = get_logger(__name__)
 SETTINGS: Final[Mapping[str, Rule]] = {"file": anything, "topic": anything, "batch.size": number(1)}
 BATCH_BYTES: Final = 1 << 20
 BATCH_SIZE: Final = "2000"
+FINGERPRINT_BYTES: Final = 512
+"""How many bytes a fingerprint covers at each end. Stored offsets depend on it."""
 STRING: Final = Schema(type="string")
 
 
@@ -25,69 +32,120 @@ def check(config: Mapping[str, str]) -> list[ConfigError]:
     return required(config, "file", "topic")
 
 
-def open_task(config: Mapping[str, str], offset_of: Callable[[dict[str, Any]], dict[str, Any] | None]) -> "FileSource":
-    found = offset_of({"filename": config["file"]})
-    position = 0 if found is None else int(found["position"])
-    return FileSource(config["file"], config["topic"], position, int(config.get("batch.size", BATCH_SIZE)))
+def files(config: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Return the files that a task opens, each with the setting that names it."""
+    return [("file", config["file"])] if config.get("file") else []
+
+
+def open_task(
+    config: Mapping[str, str],
+    offset_of: Callable[[dict[str, Any]], dict[str, Any] | None],
+    allowed: AllowedDirectories = UNRESTRICTED,
+) -> "FileSource":
+    allowed.resolve(config["file"])
+    offset = offset_of({"filename": config["file"]}) or {"position": 0}
+    return FileSource(config["file"], config["topic"], offset, int(config.get("batch.size", BATCH_SIZE)), allowed)
 
 
 class FileSource:
     """Follows one file."""
 
-    def __init__(self, name: str, topic: str, position: int, records_max: int) -> None:
+    def __init__(
+        self, name: str, topic: str, offset: Mapping[str, Any], records_max: int, allowed: AllowedDirectories
+    ) -> None:
         self._name = name
-        self._path = Path(name)
         self._topic = topic
-        self._position = position
         self._records_max = records_max
-        self._file: BinaryIO | None = None
+        self._allowed = allowed
+        self._position = int(offset["position"])
+        self._fingerprint = str(offset.get("fingerprint", ""))
+        self._file: int | None = None
         self._warned = False
         """True after the warning that there is no file."""
 
     def poll(self) -> list[SourceRecord]:
-        file = self._current()
+        file = self._opened()
         if file is None:
             return []
-        file.seek(self._position)
-        data = file.read(BATCH_BYTES)
-        lines = data.split(b"\n")[:-1]
-        if not lines and len(data) == BATCH_BYTES:
+        # Looked at first: all that was written to this file before its successor got data is read below.
+        replaced = self._is_replaced(file)
+        start = max(0, self._position - FINGERPRINT_BYTES)
+        window = os.pread(file, self._position - start + BATCH_BYTES, start)
+        head = os.pread(file, FINGERPRINT_BYTES, 0)
+        if not self._continues(head, window[: self._position - start]):
+            log.warning("the file was replaced or truncated; reading it from its beginning", file=self._name)
+            self._position, self._fingerprint = 0, ""
+            return self.poll()
+        *lines, rest = window[self._position - start :].split(b"\n")
+        if lines:
+            return [self._advance(line, head, window, start) for line in lines[: self._records_max]]
+        if len(rest) == BATCH_BYTES:
             raise ValueError(f"{self._name}: the line at byte {self._position} is longer than {BATCH_BYTES} bytes")
-        return [self._record(line) for line in lines[: self._records_max]]
+        if not replaced:
+            return []
+        self.close()
+        self._position, self._fingerprint = 0, ""
+        # The last line of the old file will not get its newline any more.
+        return [self._record(rest)] if rest else self.poll()
 
     def close(self) -> None:
+        file, self._file = self._file, None
+        if file is not None:
+            os.close(file)
+
+    def _opened(self) -> int | None:
+        """Return the descriptor of the file that is being read, None if there is no file yet."""
         if self._file is not None:
-            self._file.close()
-
-    def _current(self) -> BinaryIO | None:
-        """Return the file at the path, None if there is none."""
-        if self._file is not None and self._position >= os.fstat(self._file.fileno()).st_size:
-            self._reopen_replaced(self._file)
-        if self._file is None and self._path.exists():
-            self._file = self._path.open("rb")
-            self._warned = False
-            if os.fstat(self._file.fileno()).st_size < self._position:
-                self._position = 0
-        elif self._file is None and not self._warned:
+            return self._file
+        try:
+            file = self._allowed.open(self._name, os.O_RDONLY)
+        except FileNotFoundError:
+            if not self._warned:
+                log.warning("a source waits for its file, which does not exist", file=Path(self._name).absolute())
             self._warned = True
-            log.warning("a source waits for its file, which does not exist", file=self._path.absolute())
-        return self._file
+            return None
+        if not stat.S_ISREG(os.fstat(file).st_mode):
+            os.close(file)
+            raise ValueError(f"{self._name} is not a regular file")
+        self._file, self._warned = file, False
+        return file
 
-    def _reopen_replaced(self, file: BinaryIO) -> None:
-        """At the end of a file, look whether it became shorter or another one stands in its place."""
-        here = os.fstat(file.fileno())
-        if here.st_size < self._position:
-            self._position = 0
-        elif self._path.exists() and not os.path.samestat(self._path.stat(), here):
-            file.close()
-            self._file, self._position = None, 0
+    def _is_replaced(self, file: int) -> bool:
+        """Return True if another file with data has the name. While it is empty, the writer may still use this one."""
+        try:
+            successor = os.stat(self._name)
+        except FileNotFoundError:
+            return False
+        return successor.st_size > 0 and not os.path.samestat(successor, os.fstat(file))
+
+    def _continues(self, head: bytes, tail: bytes) -> bool:
+        """Return True if the file's first bytes, and those before the position, are the ones that were read."""
+        if self._position == 0:
+            return True
+        if len(tail) < min(self._position, FINGERPRINT_BYTES):
+            return False
+        if self._fingerprint.startswith(f"{self._position}:"):
+            return self._fingerprint == _fingerprint(self._position, head[: len(tail)], tail)
+        # An offset of Kafka Connect or of an earlier release, or one whose position was altered over the REST API.
+        return tail.endswith((b"\n", b"\r"))
+
+    def _advance(self, line: bytes, head: bytes, window: bytes, start: int) -> SourceRecord:
+        """Move past a line and return its record. ``window`` has the bytes of the file from ``start`` on."""
+        self._position += len(line) + 1
+        end = self._position - start
+        tail = window[max(0, end - FINGERPRINT_BYTES) : end]
+        self._fingerprint = _fingerprint(self._position, head[: len(tail)], tail)
+        return self._record(line)
 
     def _record(self, line: bytes) -> SourceRecord:
-        self._position += len(line) + 1
         return SourceRecord(
             topic=self._topic,
             value=line.removesuffix(b"\r").decode("utf-8", "replace"),
             value_schema=STRING,
             partition={"filename": self._name},
-            offset={"position": self._position},
+            offset={"position": self._position, "fingerprint": self._fingerprint},
         )
+
+
+def _fingerprint(position: int, head: bytes, tail: bytes) -> str:
+    return f"{position}:{crc32(head):08x}{crc32(tail):08x}"

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
+from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.connect.connectors import names, required
 from ottla.connect.connectors.postgres_database import PostgresDatabase, connect_options
 from ottla.connect.connectors.sqlite_database import SqliteDatabase
@@ -91,8 +92,18 @@ def check(config: Mapping[str, str]) -> list[ConfigError]:
     return errors
 
 
-def open_task(config: Mapping[str, str], offset_of: OffsetOf) -> "JdbcSource":
-    database = _connect(config)
+def files(config: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Return the files that a task opens, each with the setting that names it."""
+    url = config.get("connection.url", "")
+    if url.startswith("jdbc:sqlite:"):
+        return [("connection.url", url.removeprefix("jdbc:sqlite:"))]
+    return []
+
+
+def open_task(
+    config: Mapping[str, str], offset_of: OffsetOf, allowed: AllowedDirectories = UNRESTRICTED
+) -> "JdbcSource":
+    database = _connect(config, allowed)
     try:
         return JdbcSource(config, database, offset_of)
     except BaseException:
@@ -253,13 +264,14 @@ def chosen_tables(config: Mapping[str, str], tables: Sequence[TableName]) -> tup
     return chosen, missing
 
 
-def _connect(config: Mapping[str, str]) -> Database:
+def _connect(config: Mapping[str, str], allowed: AllowedDirectories) -> Database:
     url = config["connection.url"].removeprefix("jdbc:")
     mapping = config.get("numeric.mapping", "").lower()
     if not mapping:
         mapping = "precision_only" if is_true(config, "numeric.precision.mapping") else "none"
     zone = ZoneInfo(config.get("db.timezone", "UTC"))
     if url.startswith("sqlite:"):
-        return SqliteDatabase(url.removeprefix("sqlite:"), numeric_mapping=mapping, zone=zone)
+        path = allowed.resolve(url.removeprefix("sqlite:"))
+        return SqliteDatabase(str(path), numeric_mapping=mapping, zone=zone)
     user, password = config.get("connection.user"), config.get("connection.password")
     return PostgresDatabase(url, user, password, numeric_mapping=mapping, zone=zone)

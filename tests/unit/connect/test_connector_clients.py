@@ -1,0 +1,78 @@
+"""`producer.*`, `consumer.*` and `admin.*` of a worker, and topic creation without the Create ACL."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+
+import pytest
+
+from ottla.client import Admin, ErrorCode, KafkaError, NewTopic
+from ottla.connect.data import ConfigError
+from ottla.connect.source_run import producer_settings
+from ottla.connect.topic_creation import TopicCreation
+from ottla.connect.worker_settings import worker_settings
+from ottla.testing import KafkaBroker
+
+
+def login(user: str) -> str:
+    return f'org.apache.kafka.common.security.plain.PlainLoginModule required username="{user}" password="pw";'
+
+
+WORKER = {
+    "bootstrap.servers": "kafka:9092",
+    "security.protocol": "SASL_PLAINTEXT",
+    "sasl.mechanism": "PLAIN",
+    "sasl.jaas.config": login("worker"),
+}
+
+
+def test_each_kind_of_client_inherits_the_workers_settings_and_overrides_its_own() -> None:
+    settings = worker_settings(
+        WORKER
+        | {"producer.sasl.jaas.config": login("source"), "producer.acks": "all"}
+        | {"consumer.sasl.jaas.config": login("sink"), "consumer.max.poll.records": "10"}
+    )
+    clients = settings.connector_clients
+    assert settings.clients == clients.admin == WORKER
+    assert clients.producer == WORKER | {"sasl.jaas.config": login("source"), "acks": "all"}
+    assert clients.consumer == WORKER | {"sasl.jaas.config": login("sink"), "max.poll.records": "10"}
+    assert clients.consumer_admin == WORKER | {"sasl.jaas.config": login("sink")}
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "message"),
+    [
+        ("producer.acks", "1", "producer.acks: '1' is not supported"),
+        ("producer.transactional.id", "mine", "each source has its own"),
+        ("consumer.enable.auto.commit", "true", "a sink commits"),
+        ("consumer.value.deserializer", "org.apache.kafka.common.serialization.StringDeserializer", "converters"),
+        ("producer.lingr.ms", "5", "unknown setting lingr.ms; did you mean linger.ms"),
+        ("admin.request.timeout.ms", "soon", r"admin.\*: request.timeout.ms='soon'"),
+    ],
+)
+def test_a_setting_that_cannot_be_obeyed_stops_the_worker(key: str, value: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        worker_settings(WORKER | {key: value})
+
+
+def test_a_connectors_override_wins_and_timeouts_that_are_set_stay() -> None:
+    worker = {"max.request.size": "1", "request.timeout.ms": "90000", "transaction.timeout.ms": "120000"}
+    assert producer_settings(worker, {"producer.override.max.request.size": "2"}) == worker | {
+        "max.request.size": "2",
+        "delivery.timeout.ms": 90_000,
+    }
+
+
+def test_a_topic_that_exists_needs_no_permission_to_create_it(
+    kafka: KafkaBroker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def deny(_: Admin, topics: Iterable[NewTopic]) -> dict[str, KafkaError]:
+        return {topic.name: KafkaError(ErrorCode.TOPIC_AUTHORIZATION_FAILED, topic.name) for topic in topics}
+
+    existing = kafka.topic("existing")
+    monkeypatch.setattr(Admin, "create_topics", deny)
+    creation = TopicCreation({"topic.creation.default.partitions": "1"}, {"bootstrap.servers": kafka.bootstrap_servers})
+    asyncio.run(creation.ensure([existing]))
+    with pytest.raises(KafkaError, match="not-there"):
+        asyncio.run(creation.ensure([existing, "not-there"]))
