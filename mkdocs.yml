@@ -23,6 +23,7 @@ nav:
       - connect.md
       - streams.md
       - sql.md
+      - security.md
   - How to:
       - how-to/serve-others.md
       - how-to/run-for-good.md

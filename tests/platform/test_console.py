@@ -215,3 +215,20 @@ def test_errors_are_json(console: Service) -> None:
         400,
         {"error": "newest is a number up to 1000", "code": 400},
     )
+
+
+def test_a_page_of_another_origin_may_link_to_the_console_but_not_call_it(
+    page: Any, console: Service, cluster: clusters.Cluster, tmp_path: Path
+) -> None:
+    call = "url => fetch(url, {headers: {'X-Trace': '1'}}).then(answer => answer.status, () => 'blocked')"
+    origin = console.url.replace("127.0.0.1", "localhost")
+    allowed = f"ottla.services.allowed.origins={origin}"
+    with (
+        serving("console", cluster.bootstrap, tmp_path, "-c", allowed) as second,
+        page.context.browser.new_page() as tab,
+    ):
+        tab.goto(f"{origin}/livez")
+        assert tab.evaluate(call, f"{second.url}/api/cluster") == 200
+        assert tab.evaluate(call, f"{console.url}/api/cluster") == "blocked"
+        tab.evaluate("url => { location.href = url }", console.url)
+        tab.wait_for_selector("nav >> text=Groups")

@@ -7,15 +7,55 @@ import errno
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
+from msgspec import Struct
+
 from ottla.cli.output import say
-from ottla.cli.serving import REGISTRY_URL, SERVICES, child_command, open_socket, url_of
+from ottla.cli.serving import (
+    ALLOWED_DIRECTORIES,
+    REGISTRY_URL,
+    SERVICES,
+    Specification,
+    child_command,
+    exposure_warning,
+    listen_failure,
+    open_socket,
+    url_of,
+)
+from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, access_rules
 from ottla.services.launcher import ServicesProcess
 
 if TYPE_CHECKING:
     import socket
 
+    from ottla.config.broker import BrokerConfig
+
+SERVICES_HOST: Final = "ottla.services.host"
 WORK: Final = {"connect": "connect-configs", "sql": "_confluent-ksql-default__command_topic"}
 """The topic of each service that goes on with something after a restart."""
+
+
+class ServicesPlan(Struct, frozen=True, kw_only=True):
+    """The services of one `ottla start`."""
+
+    ports: Mapping[str, int]
+    host: str
+    settings: Mapping[str, str]
+    advertised_hosts: tuple[str, ...]
+
+
+def plan_services(ports: Mapping[str, int], config: "BrokerConfig") -> ServicesPlan:
+    """Take the settings of the services from those of the broker. Raises ``ValueError`` for an invalid one."""
+    given = config.properties
+    settings = {key: given[key] for key in (ALLOWED_ORIGINS, ALLOWED_HOSTS, ALLOWED_DIRECTORIES) if given.get(key)}
+    # The services start later, in another process: an invalid setting has to fail this command.
+    access_rules(settings)
+    if ALLOWED_DIRECTORIES in settings:
+        from ottla.connect.allowed_directories import AllowedDirectories
+
+        AllowedDirectories.parse(settings[ALLOWED_DIRECTORIES])
+    host = given.get(SERVICES_HOST, "").strip("[] ") or config.broker_listeners[0].host
+    names = (host, *(listener.host for listener in (*config.listeners, *config.advertised_listeners)))
+    return ServicesPlan(ports=ports, host=host, settings=settings, advertised_hosts=tuple(dict.fromkeys(names)))
 
 
 def chosen_services(text: str | None, *, usual_port: bool) -> dict[str, int]:
@@ -46,23 +86,29 @@ def open_sockets(services: Mapping[str, int], host: str) -> "dict[str, socket.so
         try:
             sockets[name] = open_socket(host, port)
         except OSError as error:
-            reason = "another process has it" if error.errno == errno.EADDRINUSE else error.strerror
-            say(f"{name} is not served: it cannot listen on port {port}: {reason}")
+            address = f"port {port}" if error.errno == errno.EADDRINUSE else f"{host}, port {port}"
+            say(f"{name} is not served: it cannot listen on {address}: {listen_failure(error)}")
     return sockets
 
 
-def start_services(
-    sockets: "Mapping[str, socket.socket]", bootstrap: str, holds_records: Callable[[str], bool]
-) -> ServicesProcess:
-    """Have the sockets served by a process that starts when it is needed, and print where they are."""
-    config = {"bootstrap.servers": bootstrap}
+def start_services(plan: ServicesPlan, bootstrap: str, holds_records: Callable[[str], bool]) -> ServicesProcess | None:
+    """Open the sockets, have them served by a process that starts when it is needed, and print where they are."""
+    sockets = open_sockets(plan.ports, plan.host)
+    if not sockets:
+        return None
+    config = {"bootstrap.servers": bootstrap, **plan.settings}
+    if (warning := exposure_warning(sockets, config, f"-c {SERVICES_HOST}=")) is not None:
+        say(warning)
     if "registry" in sockets:
         config[REGISTRY_URL] = url_of(sockets["registry"])
 
     def with_work() -> tuple[str, ...]:
         return tuple(name for name, topic in WORK.items() if name in sockets and holds_records(topic))
 
-    process = ServicesProcess(sockets, lambda descriptors: child_command(config, descriptors, with_work()))
+    def command(descriptors: Mapping[str, int]) -> list[str]:
+        return child_command(Specification(config, dict(descriptors), with_work(), plan.advertised_hosts))
+
+    process = ServicesProcess(sockets, command)
     process.start(at_once=bool(with_work()))
     for name, one in sockets.items():
         print(f"ready {name}={url_of(one)}", flush=True)  # noqa: T201

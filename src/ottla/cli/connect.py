@@ -6,8 +6,9 @@ import click
 
 from ottla.cli.connection import Connection
 from ottla.cli.options import HELP_NAMES, Number, connection_options
-from ottla.cli.service_files import EVERYWHERE, listener_of, own_name, with_file
+from ottla.cli.service_files import listener_of, with_file
 from ottla.cli.serving import DEFAULT_HOST, SERVICES
+from ottla.cli.standalone import run_standalone, service_settings_option, without_access_settings
 
 NAME: Final = "connect"
 
@@ -31,27 +32,23 @@ def command() -> None:
     type=Number(0, 65535),
     help=f"0: a free one.  [default: that of listeners in FILE, or {SERVICES[NAME].port}]",
 )
+@service_settings_option
 @connection_options
-def start(properties: str | None, host: str | None, port: int | None, connection: Connection) -> None:
+def start(
+    properties: str | None, host: str | None, port: int | None, assignments: dict[str, str], connection: Connection
+) -> None:
     """Serve Connect for a cluster. Workers with the same group.id share their connectors.
 
     When it can serve, the first line on stdout is `ready connect=http://HOST:PORT`.
     """
-    from ottla.cli.serving import open_socket, serve
     from ottla.connect.data import ConfigError
     from ottla.connect.worker_settings import worker_settings
-    from ottla.runtime import loop
-    from ottla.runtime.telemetry import log_to_stderr
 
     config = dict(connection.config) if properties is None else with_file(properties, connection)
+    config |= assignments
     try:
         listener = listener_of(NAME, config.get("listeners", ""))
-        Connection(config=worker_settings(config).clients).check()
+        Connection(config=worker_settings(without_access_settings(config)).clients).check()
     except (ConfigError, ValueError) as error:
         raise click.UsageError(str(error)) from None
-    log_to_stderr("warning")
-    listening = open_socket(listener[0] if host is None else host, listener[1] if port is None else port)
-    address, taken = listening.getsockname()[:2]
-    config.setdefault("rest.advertised.host.name", own_name() if address in EVERYWHERE else address)
-    config.setdefault("rest.advertised.port", str(taken))
-    loop.run(serve(config, {NAME: listening}, at_once=(NAME,), announce=True))
+    run_standalone(NAME, config, listener[0] if host is None else host, listener[1] if port is None else port)

@@ -3,7 +3,7 @@
 import click
 
 from ottla.cli.options import HELP_NAMES
-from ottla.cli.serving import start_command
+from ottla.cli.standalone import start_command
 
 
 @click.group(name="console", context_settings=HELP_NAMES)

@@ -1,5 +1,4 @@
-"""The services above the broker: which there are, their process beside `ottla start`, and `ottla NAME start` for each
-alone.
+"""The services above the broker: which there are, their sockets, and the process that serves them.
 
 `python -m ottla.cli.serving SPECIFICATION` is the child process that `ottla start` hands its sockets to.
 """
@@ -9,15 +8,11 @@ import signal
 import sys
 from collections.abc import Mapping
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-import click
 import msgspec
 from msgspec import Struct
 
-from ottla.cli.connection import Connection
-from ottla.cli.options import HELP_NAMES, Number, connection_options
-from ottla.cli.output import say
 from ottla.runtime.children import module_command
 
 if TYPE_CHECKING:
@@ -25,11 +20,13 @@ if TYPE_CHECKING:
 
     from starlette.responses import Response
 
+    from ottla.services.access import AccessRules
     from ottla.services.server import Service
 
 DEFAULT_HOST: Final = "127.0.0.1"
 BACKLOG: Final = 128
 REGISTRY_URL: Final = "schema.registry.url"
+ALLOWED_DIRECTORIES: Final = "ottla.connect.allowed.directories"
 
 
 class KnownService(Struct, frozen=True):
@@ -50,17 +47,17 @@ SERVICES: Final[Mapping[str, KnownService]] = {
 
 
 class Specification(Struct, frozen=True):
-    """What the child process is told: the settings of its clients, and the descriptor of each service's socket."""
+    """What the child process is told: the settings of the services, and the descriptor of each service's socket."""
 
     config: dict[str, str]
     descriptors: dict[str, int]
     at_once: tuple[str, ...] = ()
     """Services that have work to resume."""
+    advertised_hosts: tuple[str, ...] = ()
 
 
-def child_command(config: Mapping[str, str], descriptors: Mapping[str, int], at_once: tuple[str, ...]) -> list[str]:
+def child_command(specification: Specification) -> list[str]:
     """Return the command line of the services' process."""
-    specification = Specification(dict(config), dict(descriptors), at_once)
     return module_command("ottla.cli.serving", msgspec.json.encode(specification).decode())
 
 
@@ -70,6 +67,11 @@ def open_socket(host: str, port: int) -> "socket.socket":
 
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     return socket.create_server((host, port), family=family, backlog=BACKLOG)
+
+
+def listen_failure(error: OSError) -> str:
+    """Return the reason why ``open_socket`` has failed."""
+    return "another process has it" if error.errno == errno.EADDRINUSE else str(error.strerror)
 
 
 def url_of(listening: "socket.socket") -> str:
@@ -82,9 +84,35 @@ def url_of(listening: "socket.socket") -> str:
     return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
 
 
+def exposure_warning(sockets: "Mapping[str, socket.socket]", config: Mapping[str, str], host_option: str) -> str | None:
+    """Return a warning that names the services which other machines can reach; None if there are none.
+
+    ``host_option`` is how this command sets their address, up to the value.
+    """
+    from ottla.services.access import is_loopback
+
+    addresses = {name: listening.getsockname()[:2] for name, listening in sockets.items()}
+    exposed = {
+        name: f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        for name, (host, port) in addresses.items()
+        if not is_loopback(host)
+    }
+    if not exposed:
+        return None
+    listed = ", ".join(f"{name} ({address})" for name, address in exposed.items())
+    warning = f"warning: exposed to the network without authentication: {listed}."
+    if "connect" in exposed and not config.get(ALLOWED_DIRECTORIES):
+        warning += f" Connectors can read and write any file of this user until {ALLOWED_DIRECTORIES} is set."
+    return f"{warning} For local access only, use {host_option}{DEFAULT_HOST}."
+
+
 def make_service(name: str, config: Mapping[str, str], listening: "socket.socket") -> "Service":
     """Make a service that serves ``listening``."""
+    from ottla.services import access
+
     known = SERVICES[name]
+    foreign = access.SETTINGS if name == "connect" else (*access.SETTINGS, ALLOWED_DIRECTORIES)
+    config = {key: value for key, value in config.items() if key not in foreign}
     if name not in ("sql", "console"):
         # These two read values themselves; the clients of the others do not know this setting.
         config = {key: value for key, value in config.items() if key != REGISTRY_URL}
@@ -103,51 +131,27 @@ def write_error(name: str, status: int, code: int | None, message: str) -> "Resp
     return response
 
 
-def start_command(name: str) -> click.Command:
-    """Make `ottla NAME start`: one service in the foreground, for any Kafka cluster."""
-
-    @click.command(name="start", context_settings=HELP_NAMES)
-    @click.option("--host", default=DEFAULT_HOST, show_default=True, help="Address to listen on.")
-    @click.option(
-        "--port", type=Number(0, 65535), default=SERVICES[name].port, show_default=True, help="0: a free one."
-    )
-    @connection_options
-    def start(host: str, port: int, connection: Connection) -> int:
-        from ottla.runtime import loop
-        from ottla.runtime.telemetry import log_to_stderr
-
-        log_to_stderr("warning")
-        try:
-            sockets = {name: open_socket(host, port)}
-        except OSError as error:
-            reason = "another process has it" if error.errno == errno.EADDRINUSE else error.strerror
-            say(f"error: {name} cannot listen on {host}, port {port}: {reason}")
-            say("fix: choose another port with --port, 0 for a free one, or an address of this machine with --host.")
-            return 1
-        loop.run(serve(connection.config, sockets, at_once=(name,), announce=True))
-        return 0
-
-    start.help = (
-        f"Serve the {name} service for a cluster. When it can serve, the first line on stdout is "
-        f"`ready {name}=http://HOST:PORT`."
-    )
-    return start
-
-
 async def serve(
-    config: Mapping[str, str], sockets: "Mapping[str, socket.socket]", *, at_once: tuple[str, ...], announce: bool
+    config: Mapping[str, str],
+    sockets: "Mapping[str, socket.socket]",
+    *,
+    access: "AccessRules",
+    at_once: tuple[str, ...],
+    announce: bool,
 ) -> None:
     """Serve until SIGTERM or SIGINT."""
     import asyncio
     from functools import partial
 
+    from ottla.runtime.limits import raise_open_files_limit
     from ottla.services.server import ServiceServer, ServiceSocket
 
+    raise_open_files_limit()
     services = [
         ServiceSocket(name, one, partial(make_service, name, config, one), partial(write_error, name))
         for name, one in sockets.items()
     ]
-    server = ServiceServer(services)
+    server = ServiceServer(services, access=access)
     running = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         running.add_signal_handler(number, server.stop)
@@ -162,8 +166,8 @@ async def serve(
     async with asyncio.TaskGroup() as group:
         group.create_task(server.run(), name="services")
         for service in services:
-            if service.name in at_once:
-                await service.wake()
+            if service.name in at_once and await server.wake(service) is None:
+                return
             if announce:
                 sys.stdout.write(f"ready {service.name}={url_of(service.socket)}\n")
                 sys.stdout.flush()
@@ -174,11 +178,13 @@ def _child(text: str) -> None:
 
     from ottla.runtime import loop
     from ottla.runtime.telemetry import log_to_stderr
+    from ottla.services.access import access_rules
 
     log_to_stderr("warning")
-    given: Any = msgspec.json.decode(text, type=Specification)
+    given = msgspec.json.decode(text, type=Specification)
     sockets = {name: socket.socket(fileno=descriptor) for name, descriptor in given.descriptors.items()}
-    loop.run(serve(given.config, sockets, at_once=given.at_once, announce=False))
+    access = access_rules(given.config, given.advertised_hosts)
+    loop.run(serve(given.config, sockets, access=access, at_once=given.at_once, announce=False))
 
 
 if __name__ == "__main__":

@@ -6,7 +6,8 @@ from typing import Any
 import click
 
 from ottla.cli.options import HELP_NAMES, output_option
-from ottla.cli.serving import SERVICES, start_command
+from ottla.cli.serving import SERVICES
+from ottla.cli.standalone import start_command
 
 
 @click.group(name="sql", invoke_without_command=True, context_settings=HELP_NAMES)

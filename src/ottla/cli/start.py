@@ -16,12 +16,14 @@ if TYPE_CHECKING:
 
     from ottla.broker.controller_node import ControllerNode
     from ottla.broker.node import Node
+    from ottla.cli.beside import ServicesPlan
     from ottla.config.broker import BrokerConfig
     from ottla.config.sources import Settings
     from ottla.services.launcher import ServicesProcess
 
 DEFAULT_HOST: Final = "127.0.0.1"
 DEFAULT_PORT: Final = 9092
+SERVICE_SETTINGS: Final = ("ottla.services.", "ottla.connect.")
 
 
 @click.command(name="start", context_settings={"help_option_names": ["-h", "--help"]})
@@ -184,7 +186,7 @@ async def _serve_cluster(config: "BrokerConfig", services: str | None, brokers: 
     stop = asyncio.Event()
     _stop_on_signals(stop)
     listener = config.broker_listeners[0]
-    chosen = _chosen_services(services, listener.port)
+    chosen = _plan_services(services, config)
     try:
         plan = plan_cluster(brokers, host=listener.host, port=listener.port, data=Path(config.log_dirs[0]))
     except WrongBrokers as error:
@@ -194,22 +196,34 @@ async def _serve_cluster(config: "BrokerConfig", services: str | None, brokers: 
         files = (file for node in plan.nodes for file in (node.directory / f"{topic}-0").glob("*.log"))
         return any(file.stat().st_size for file in files)
 
-    return await run_cluster(
-        plan, shared, stop, lambda bootstrap: _start_services(chosen, listener.host, bootstrap, holds_records)
-    )
+    return await run_cluster(plan, shared, stop, lambda bootstrap: _start_services(chosen, bootstrap, holds_records))
 
 
-def _chosen_services(services: str | None, port: int) -> dict[str, int]:
-    """Return the services to serve beside a broker at ``port``, each with its own port."""
-    usual_port = port == DEFAULT_PORT
+def _plan_services(services: str | None, config: "BrokerConfig") -> "ServicesPlan | None":
+    """Return the services to serve beside the broker, None if there are none."""
+    usual_port = config.broker_listeners[0].port == DEFAULT_PORT
     if services is None and not usual_port:
-        return {}
-    from ottla.cli.beside import chosen_services
+        _warn_without_services(config)
+        return None
+    from ottla.cli.beside import chosen_services, plan_services
 
     try:
-        return chosen_services(services, usual_port=usual_port)
+        ports = chosen_services(services, usual_port=usual_port)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--services") from None
+    try:
+        return plan_services(ports, config) if ports else None
+    except ValueError as error:
+        raise click.UsageError(str(error)) from None
+
+
+def _warn_without_services(config: "BrokerConfig") -> None:
+    from ottla.runtime.telemetry import get_logger
+
+    reason = f"on another port than {DEFAULT_PORT} there are no services without --services"
+    for name in config.properties:
+        if name.startswith(SERVICE_SETTINGS):
+            get_logger(__name__).warning("setting without effect", key=name, reason=reason)
 
 
 async def _serve(
@@ -222,8 +236,7 @@ async def _serve(
     from ottla.runtime import collector
     from ottla.runtime.limits import raise_open_files_limit
 
-    listener = config.broker_listeners[0]
-    chosen = _chosen_services(services, listener.port)
+    chosen = _plan_services(services, config)
     raise_open_files_limit()
     stop = asyncio.Event()
     _stop_on_signals(stop)
@@ -240,7 +253,7 @@ async def _serve(
         hint = explain_reach(config.broker_listeners, config.advertised_listeners, node.bootstrap)
         if hint is not None:
             say(hint)
-        process = _start_services(chosen, listener.host, node.bootstrap, lambda topic: _holds_records(node, topic))
+        process = _start_services(chosen, node.bootstrap, lambda topic: _holds_records(node, topic))
         await _watch(node, stop)
         if process is not None:
             await process.stop()
@@ -323,16 +336,13 @@ async def _start_unless_stopped(node: "Node | ControllerNode", stop: "asyncio.Ev
 
 
 def _start_services(
-    chosen: dict[str, int], host: str, bootstrap: str, holds_records: "Callable[[str], bool]"
+    plan: "ServicesPlan | None", bootstrap: str, holds_records: "Callable[[str], bool]"
 ) -> "ServicesProcess | None":
-    if not chosen:
+    if plan is None:
         return None
-    from ottla.cli.beside import open_sockets, start_services
+    from ottla.cli.beside import start_services
 
-    sockets = open_sockets(chosen, host)
-    if not sockets:
-        return None
-    return start_services(sockets, bootstrap, holds_records)
+    return start_services(plan, bootstrap, holds_records)
 
 
 def _holds_records(node: "Node", topic: str) -> bool:

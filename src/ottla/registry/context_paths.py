@@ -29,7 +29,8 @@ class ContextPaths:
         if scope["type"] == "http":
             path = (scope.get("raw_path") or scope["path"].encode()).partition(b"?")[0].decode("ascii", "replace")
             found = PREFIX.fullmatch(path)
-            if found is not None:
+            # DELETE /contexts/.ctx/ means the context itself, not its root.
+            if found is not None and (found["rest"].strip("/") or scope["method"] != "DELETE"):
                 new, query = rewritten(unquote(found["context"]), found["rest"], scope["query_string"].decode())
                 scope = {**scope, "path": unquote(new), "raw_path": new.encode(), "query_string": query.encode()}
         await self._app(scope, receive, send)

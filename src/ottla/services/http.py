@@ -2,7 +2,8 @@
 
 A service gives its routes and how it writes an error; ``application`` adds the limit on bodies, the health paths
 ``/livez`` and ``/readyz``, and answers for everything that goes wrong. Names in a path may contain ``%2F``, so routes
-are matched against the path as it was sent, and ``path_value`` decodes one part of it.
+are matched against the path as it was sent, and ``path_value`` decodes one part of it. Trailing slashes are
+ignored, as in the Java services.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -13,7 +14,7 @@ import msgspec
 from msgspec import Struct
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
-from starlette.requests import Request
+from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import BaseRoute, Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -81,6 +82,9 @@ def application(
         # The client's log says so already; a page that asks every few seconds must not fill it with tracebacks.
         return write_error(503, None, f"the cluster is not reachable: {error}")
 
+    async def disconnected(_: Request, __: Exception) -> Response:
+        return write_error(400, None, "the client disconnected before it had sent the whole body")
+
     async def failed(request: Request, error: Exception) -> Response:
         log.error("request failed", method=request.method, path=request.url.path, exc_info=error)
         return write_error(500, None, f"{type(error).__name__}: {error}")
@@ -91,6 +95,7 @@ def application(
             HttpError: refused,
             HTTPException: unrouted,
             ConnectionError: unreachable,
+            ClientDisconnect: disconnected,
             Exception: failed,
         },
     )
@@ -134,8 +139,8 @@ class _Front:
             await self._app(scope, receive, send)
             return
         raw = scope.get("raw_path")
-        if raw:
-            scope = {**scope, "path": raw.partition(b"?")[0].decode("ascii", "replace")}
+        path = raw.partition(b"?")[0].decode("ascii", "replace") if raw else scope["path"]
+        scope = {**scope, "path": path.rstrip("/") or "/"}
         announced = next((value for name, value in scope["headers"] if name == b"content-length"), b"0")
         if announced.isdigit() and int(announced) > self._limit:
             answer = self._write_error(413, None, self._too_large())

@@ -1,25 +1,29 @@
 """The process of the services: one HTTP server on several sockets, each of which belongs to one service.
 
-A service starts with its first request, or at once if it has work to resume. SIGTERM finishes the requests that have
-begun, then stops the services. Streams without an end, such as a live view of the console, are ended.
+A service starts with its first request, or at once if it has work to resume; a request that the guard rejects starts
+nothing. SIGTERM finishes the requests that have begun, then stops the services. Streams without an end, such as a live
+view of the console, are ended, and so is the start of a service that still waits for its cluster.
 """
 
 import asyncio
 import socket
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager, suppress
+from functools import partial
 from typing import Final, Protocol
 
 import uvicorn
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from ottla.runtime.telemetry import get_logger
+from ottla.services.access import AccessRules
+from ottla.services.guard import Guard
 from ottla.services.http import HttpLimits, WriteError
 
 log = get_logger(__name__)
 
 STREAM_SECONDS: Final = 1.0
-"""How long a streamed answer may go on after the server was told to stop."""
+"""How long a streamed answer, or the start of a service, may go on after the server was told to stop."""
 
 
 class Service(Protocol):
@@ -57,7 +61,13 @@ class ServiceSocket:
         async with self._starting:
             if self._service is None:
                 service = self._make()
-                await service.start()
+                try:
+                    await service.start()
+                except BaseException:
+                    # Close the clients that have started. The error of the start is the one to report.
+                    with suppress(Exception):
+                        await service.stop()
+                    raise
                 self._service = service
                 log.info("service started", service=self.name)
             return self._service
@@ -71,13 +81,23 @@ class ServiceSocket:
 class ServiceServer:
     """Serves HTTP on the sockets of all services, in the running event loop."""
 
-    def __init__(self, services: list[ServiceSocket], limits: HttpLimits | None = None) -> None:
-        limits = limits or HttpLimits()
+    def __init__(
+        self, services: list[ServiceSocket], limits: HttpLimits | None = None, access: AccessRules | None = None
+    ) -> None:
+        limits, access = limits or HttpLimits(), access or AccessRules()
         self._services = services
-        self._by_port: Mapping[int, ServiceSocket] = {one.socket.getsockname()[1]: one for one in services}
+        self._guards: Mapping[int, Guard] = {
+            service.socket.getsockname()[1]: Guard(
+                partial(self._serve, service), access, service.write_error, address=service.socket.getsockname()[0]
+            )
+            for service in services
+        }
+        """By port."""
         config = uvicorn.Config(
-            self._serve,
+            self._dispatch,
             interface="asgi3",
+            # With httptools, which uvicorn prefers if it is installed, Java's "Upgrade: h2c" loses the request body.
+            http="h11",
             lifespan="off",
             proxy_headers=False,
             log_config=None,
@@ -89,9 +109,9 @@ class ServiceServer:
             timeout_graceful_shutdown=limits.stop_seconds,
         )
         self._server = _Server(config)
-        self._streams: set[asyncio.Timeout] = set()
-        """The deadline of each streamed answer: none before the server is told to stop."""
-        self._streams_end: float | None = None
+        self._waits: set[asyncio.Timeout] = set()
+        """The timeout of each streamed answer and each start: without a deadline before the server is told to stop."""
+        self._deadline: float | None = None
 
     async def run(self) -> None:
         """Serve until ``stop`` is called; then stop the services."""
@@ -106,21 +126,32 @@ class ServiceServer:
         if self._server.should_exit:
             return
         self._server.should_exit = True
-        self._streams_end = asyncio.get_running_loop().time() + STREAM_SECONDS
-        for stream in self._streams:
-            stream.reschedule(self._streams_end)
+        self._deadline = asyncio.get_running_loop().time() + STREAM_SECONDS
+        for timeout in self._waits:
+            timeout.reschedule(self._deadline)
 
-    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
-        service = self._by_port[scope["server"][1]]
+    async def wake(self, service: ServiceSocket) -> Service | None:
+        """Return the service, started; None if the server was told to stop before it could start."""
+        async with self._until_deadline():
+            return await service.wake()
+        return None
+
+    async def _dispatch(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._guards[scope["server"][1]](scope, receive, send)
+
+    async def _serve(self, service: ServiceSocket, scope: Scope, receive: Receive, send: Send) -> None:
+        started, reason = None, "the server is stopping"
         try:
-            started = await service.wake()
+            started = await self.wake(service)
         except Exception as error:
             log.error("service cannot start", service=service.name, exc_info=error)
-            answer = service.write_error(503, None, f"the {service.name} service cannot start: {error}")
+            reason = str(error)
+        if started is None:
+            answer = service.write_error(503, None, f"the {service.name} service cannot start: {reason}")
             await answer(scope, receive, send)
             return
         await started.app(scope, self._until_stop(receive), send)
-        if self._streams_end is not None:
+        if self._deadline is not None:
             # Complete the answer of a stream that was ended; all others are complete, which uvicorn says with an error.
             with suppress(RuntimeError):
                 await send({"type": "http.response.body", "body": b""})
@@ -136,16 +167,24 @@ class ServiceServer:
                 complete = not message.get("more_body", False)
                 return message
             # Only a streamed answer waits for more than the request: it watches for the client to leave.
-            with suppress(TimeoutError):
-                async with asyncio.timeout_at(self._streams_end) as stream:
-                    self._streams.add(stream)
-                    try:
-                        await receive()
-                    finally:
-                        self._streams.discard(stream)
+            async with self._until_deadline():
+                await receive()
             return {"type": "http.disconnect"}
 
         return received
+
+    @asynccontextmanager
+    async def _until_deadline(self) -> AsyncIterator[None]:
+        """Leave the block, without an error, soon after the server was told to stop."""
+        try:
+            async with asyncio.timeout_at(self._deadline) as timeout:
+                self._waits.add(timeout)
+                yield
+        except TimeoutError:
+            if not timeout.expired():
+                raise
+        finally:
+            self._waits.discard(timeout)
 
 
 class _Server(uvicorn.Server):

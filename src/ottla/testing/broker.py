@@ -183,7 +183,7 @@ class KafkaBroker:
     async def _start_registry(self) -> "TestRegistry":
         from ottla.testing.registry import TestRegistry  # noqa: PLC0415 - as above
 
-        return self._registry or TestRegistry(self.bootstrap_servers)
+        return self._registry or TestRegistry(self.bootstrap_servers, self._config)
 
     async def _reset(self) -> None:
         if self._registry is not None:

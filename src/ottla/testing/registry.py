@@ -1,9 +1,11 @@
 """A schema registry beside the broker of a test, in the same thread."""
 
 import socket
+from collections.abc import Mapping
 
 from ottla.registry.service import Registry, write_error
 from ottla.runtime.supervisor import Supervisor
+from ottla.services.access import access_rules
 from ottla.services.http import HttpLimits
 from ottla.services.server import ServiceServer, ServiceSocket
 
@@ -13,14 +15,16 @@ class TestRegistry:
 
     __test__ = False
 
-    def __init__(self, bootstrap: str) -> None:
+    def __init__(self, bootstrap: str, config: Mapping[str, str] | None = None) -> None:
+        """``config`` has the broker's settings, of which those for origins and host names apply."""
+        access = access_rules(config or {})
         listening = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{listening.getsockname()[1]}"
         self._service = ServiceSocket(
             "registry", listening, lambda: Registry({"bootstrap.servers": bootstrap}), write_error
         )
         # Clients keep their connections; a test does not wait for them to leave.
-        self._server = ServiceServer([self._service], HttpLimits(stop_seconds=1))
+        self._server = ServiceServer([self._service], HttpLimits(stop_seconds=1), access)
         self._supervisor = Supervisor()
         self._running = self._supervisor.spawn(self._server.run(), "test registry")
 

@@ -1,5 +1,8 @@
 """The schema registry of the fixture ``kafka``."""
 
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
+
 import pytest
 
 from ottla.client.sync import Consumer, Producer
@@ -35,3 +38,13 @@ def test_a_reset_forgets_all_schemas_and_the_address_stays() -> None:
         with pytest.raises(RegistryClientError, match="Schema 1 not found"):
             RegistryClient(url).schema(1)
         assert RegistryClient(url).register("b", '"string"') == 1
+
+
+def test_pages_of_other_origins_are_rejected_unless_the_configuration_allows_them() -> None:
+    with KafkaBroker(config={"ottla.services.allowed.origins": "http://localhost:3000"}) as kafka:
+        url = f"{kafka.schema_registry_url}/subjects"
+        with urlopen(Request(url, headers={"Origin": "http://localhost:3000"}), timeout=30) as answer:
+            assert answer.read() == b"[]"
+        with pytest.raises(HTTPError, match="403") as rejected:
+            urlopen(Request(url, headers={"Origin": "http://localhost:3001"}), timeout=30)
+        rejected.value.close()

@@ -8,6 +8,9 @@ ottla.batch.decompression.max.bytes | int | 33554432 | medium | read-only | 1024
 ottla.cluster.id | string | "" | medium | read-only | any | active
     The id that a new data directory gets. Without it a single node chooses one, nodes that name each other in
     controller.quorum.voters derive one from that list, and all others ask a controller.
+ottla.connect.allowed.directories | list | "" | high | read-only | any | active
+    The directories in which connectors may open files: file sources, file sinks and SQLite databases. Empty: any file
+    that the process can open.
 ottla.connection.frame.timeout.ms | int | 30000 | medium | read-only | 1.. | active
     A request that has begun to arrive must be complete within this time, or its connection is closed.
 ottla.flush | string | auto | high | read-only | one auto always never | active
@@ -22,6 +25,15 @@ ottla.max.queued.bytes | int | 8388608 | medium | read-only | 65536.. | active
 ottla.min.insync.replicas.auto | boolean | true | medium | cluster-wide | any | active
     Whether a new topic with three or more replicas gets min.insync.replicas=2 if no minimum is configured. Setting the
     cluster's min.insync.replicas to 1 at run time sets this to false.
+ottla.services.allowed.hosts | list | "" | medium | read-only | any | active
+    Host names that the HTTP services accept in addition to IP addresses, localhost, this machine's names and the
+    advertised ones; * is a wildcard. If empty, a listener that is not on a loopback address accepts any name.
+ottla.services.allowed.origins | list | "" | medium | read-only | any | active
+    Origins whose pages may call the HTTP services from a browser (CORS), such as http://localhost:3000; * is a
+    wildcard. Other cross-origin requests are rejected.
+ottla.services.host | string | "" | high | read-only | any | active
+    The address on which the schema registry, Connect, SQL and the console listen. Empty: that of the broker's first
+    listener.
 ottla.stop.timeout.ms | int | 900 | medium | read-only | 0.. | active
     How long a clean stop waits for requests in flight.
 allow.everyone.if.no.acl.found | boolean | false | medium | read-only | any | planned
