@@ -206,12 +206,14 @@ def trim(
 @connection_options
 def delete(names: Sequence[str], *, yes: bool, connection: Connection) -> int:
     """Delete topics with all their records, also all that match a PATTERN with * and ?. Shows first what would go, and
-    asks.
+    asks. Patterns skip the topics in which the schema registry, Connect and SQL keep their state.
     """
     from ottla.cli.failures import say_outcomes
 
     if any(map(_is_pattern, names)):
         names = run_client(_matching(connection, names))
+        if not names:
+            raise Failure("nothing was deleted: only state topics of services match", "name a topic to delete it.")
     preview = []
     if not yes:
         for topic, offsets, _ in run_client(_describe(connection, names)):
@@ -250,8 +252,11 @@ def _is_pattern(name: str) -> bool:
 
 
 async def _matching(connection: Connection, names: Sequence[str]) -> list[str]:
-    """Return the names, with patterns replaced by the matching topics. Internal topics never match."""
+    """Return the names, with patterns replaced by the matching topics. Internal topics never match, and the state
+    topics of services are skipped with a message."""
     from fnmatch import filter as matching
+
+    from ottla.services.state_topics import is_state_topic
 
     known = [topic.name for topic in await _list(connection, internal=False)]
     names_found: dict[str, None] = {}
@@ -260,7 +265,10 @@ async def _matching(connection: Connection, names: Sequence[str]) -> list[str]:
         if not matches:
             raise Failure(f"no topic matches {name!r}", "`ottla topic list` shows what there is.")
         names_found |= dict.fromkeys(matches)
-    return list(names_found)
+    skipped = [name for name in names_found if is_state_topic(name) and name not in names]
+    if skipped:
+        say(f"skipped {', '.join(skipped)}: the state of a service is deleted only by its exact name")
+    return [name for name in names_found if name not in skipped]
 
 
 async def _list(connection: Connection, *, internal: bool) -> "list[TopicMetadata]":
