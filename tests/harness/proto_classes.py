@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tempfile
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +20,7 @@ message Order {
 }"""
 
 
-def compiled(files: dict[str, str]) -> FileDescriptorSet:
+def compiled(files: Mapping[str, str], *flags: str) -> FileDescriptorSet:
     """Return what protoc makes of files, given by name."""
     with tempfile.TemporaryDirectory() as folder:
         for name, text in files.items():
@@ -27,7 +28,7 @@ def compiled(files: dict[str, str]) -> FileDescriptorSet:
             target.parent.mkdir(parents=True, exist_ok=True)
             target.write_text(text, encoding="utf-8")
         google, out = Path(protoc.__file__).parent / "_proto", Path(folder, "out")
-        if protoc.main(["protoc", f"-I{folder}", f"-I{google}", f"--descriptor_set_out={out}", *files]):
+        if protoc.main(["protoc", f"-I{folder}", f"-I{google}", f"--descriptor_set_out={out}", *flags, *files]):
             raise ValueError("protoc does not take it")
         return FileDescriptorSet.FromString(out.read_bytes())
 

@@ -9,14 +9,12 @@ from collections.abc import Mapping, Sequence
 from typing import Final, Literal, NamedTuple
 from uuid import UUID
 
-from ottla.formats.proto.wire import SCALAR_TYPES
-
 Part = Literal["key", "value"]
 _FRAME: Final = struct.Struct(">bI")
 HEADERS: Final[Mapping[Part, str]] = {"key": "__key_schema_id", "value": "__value_schema_id"}
 _GUID: Final = b"\1"
 _GUID_SIZE: Final = 17
-_INDEX: Final = SCALAR_TYPES["sint32"]
+_VARINT_BYTES_MAX: Final = 10
 INDEXES_MAX: Final = 64
 """Messages are not nested deeper than this."""
 
@@ -67,19 +65,39 @@ def write_indexes(indexes: Sequence[int]) -> bytes:
     """Return the position of a message in its file: how many numbers, then the numbers, or a zero for the first."""
     if tuple(indexes) == (0,):
         return b"\0"
-    return b"".join(_INDEX.write(number) for number in (len(indexes), *indexes))
+    return b"".join(_write_zigzag(number) for number in (len(indexes), *indexes))
 
 
 def read_indexes(data: bytes) -> tuple[tuple[int, ...], bytes]:
     """Return the position of a message, and what stands behind it. Raises ``ValueError``."""
     try:
-        count, at = _INDEX.read(data, 0)
+        count, at = _read_zigzag(data, 0)
         if not 0 <= count <= INDEXES_MAX:
             raise ValueError(f"no message of a Protobuf schema stands before the value: it begins with {data[:8]!r}")
         indexes = []
         for _ in range(count):
-            number, at = _INDEX.read(data, at)
+            number, at = _read_zigzag(data, at)
             indexes.append(number)
     except IndexError:
         raise ValueError("the value ends before it names its message of the Protobuf schema") from None
     return tuple(indexes) or (0,), data[at:]
+
+
+def _write_zigzag(number: int) -> bytes:
+    """Return a number that is not negative as a zigzag varint."""
+    rest, written = number << 1, bytearray()
+    while rest > 127:
+        written.append(rest & 127 | 128)
+        rest >>= 7
+    return bytes([*written, rest])
+
+
+def _read_zigzag(data: bytes, start: int) -> tuple[int, int]:
+    """Return a zigzag varint and the position after it. Raises ``ValueError`` and ``IndexError``."""
+    number = 0
+    for size in range(_VARINT_BYTES_MAX):
+        byte = data[start + size]
+        number |= (byte & 127) << 7 * size
+        if byte < 128:
+            return number >> 1 ^ -(number & 1), start + size + 1
+    raise ValueError(f"a message index has more than {_VARINT_BYTES_MAX} bytes")

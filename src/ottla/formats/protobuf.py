@@ -9,11 +9,12 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Unpack
 
 from ottla.formats.framing import write_indexes
-from ottla.formats.proto.codec import Codecs
+from ottla.formats.proto.codec import MessageCodec
 from ottla.formats.proto.descriptor_reader import load_proto
-from ottla.formats.proto.known import known_names
-from ottla.formats.proto.names import Names, message_at, message_indexes
-from ottla.formats.proto.schema import ProtoError
+from ottla.formats.proto.indexes import depends_on_form, message_at, message_indexes
+from ottla.formats.proto.known import is_built_in
+from ottla.formats.proto.names import Names
+from ottla.formats.proto.schema import ProtoError, ProtoFile
 from ottla.formats.python_values import plain
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 from ottla.formats.schema_files import schema_text
@@ -58,7 +59,7 @@ def is_generated(kind: Any) -> bool:
 def protobuf_reader(schema: RegisteredSchema, indexes: tuple[int, ...]) -> Callable[[bytes], Any]:
     """Return what makes plain values of bytes: messages at a position in a schema. Raises ``ProtoError``."""
     names = _names(schema.text, schema.references)
-    return Codecs(names).message(message_at(names.file, indexes)).decode
+    return MessageCodec(names, message_at(names.file, indexes)).decode
 
 
 def declared_proto(text: str, references: Mapping[str, str], message: str | None, *, json: bool = False) -> Declared:
@@ -70,10 +71,9 @@ def declared_proto(text: str, references: Mapping[str, str], message: str | None
     name = message or message_at(file, (0,))
     if message is not None and "." not in message and file.package:
         name = f"{file.package}.{message}"
-    write = Codecs(names, json=json).message(name).encode
-    indexes = write_indexes(message_indexes(file, name))
+    write = MessageCodec(names, name, json=json).encode
     encode = write if json else lambda value: write(plain(value))
-    return Declared(kind="PROTOBUF", text=text, record=name, encode=encode, indexes=indexes)
+    return Declared(kind="PROTOBUF", text=text, record=name, encode=encode, indexes=_indexes(file, name))
 
 
 def _names(text: str, references: Mapping[str, str]) -> Names:
@@ -85,6 +85,7 @@ def _of_class(kind: Any) -> Declared:
     """Return the schema of a generated class, in the form in which Confluent's clients for Python register it: so both
     have the same id."""
     descriptor = kind.DESCRIPTOR
+    text = _in_base64(descriptor.file)
     files: dict[str, Any] = {}
     for one in _imported(descriptor.file):
         files.setdefault(one.name, one)
@@ -96,7 +97,7 @@ def _of_class(kind: Any) -> Declared:
 
     return Declared(
         kind="PROTOBUF",
-        text=_in_base64(descriptor.file),
+        text=text,
         record=descriptor.full_name,
         encode=encode,
         files={name: _in_base64(one) for name, one in files.items()},
@@ -104,7 +105,7 @@ def _of_class(kind: Any) -> Declared:
             "" if one is descriptor.file else one.name: [used.name for used in one.dependencies]
             for one in (*files.values(), descriptor.file)
         },
-        indexes=write_indexes(_position(descriptor)),
+        indexes=_indexes(load_proto(text), descriptor.full_name),
     )
 
 
@@ -120,18 +121,21 @@ def _message_of(kind: Any, value: Any) -> Any:
         raise ValueError(f"the value does not fit {kind.__name__}: {error}") from None
 
 
-def _position(descriptor: Any) -> list[int]:
-    """Return where a message is in its file, as the descriptor counts: the entries of maps are messages, too."""
-    above = descriptor.containing_type
-    if above is None:
-        return [list(descriptor.file.message_types_by_name).index(descriptor.name)]
-    return [*_position(above), [one.name for one in above.nested_types].index(descriptor.name)]
+def _indexes(file: ProtoFile, name: str) -> bytes | Callable[[RegisteredSchema], bytes]:
+    """Return the indexes of a message, or the function that finds them in the registry's form of the schema.
+
+    That form may be normalized although the serializer did not ask for it (a setting of the subject), and the reverse
+    (an equivalent version was there before).
+    """
+    if depends_on_form(file, name):
+        return lambda registered: write_indexes(message_indexes(load_proto(registered.text), name))
+    return write_indexes(message_indexes(file, name))
 
 
 def _imported(file: Any) -> Iterator[Any]:
     """Yield the files that a file imports, without those that every registry knows; what is used comes first."""
     for one in file.dependencies:
-        if one.name not in known_names():
+        if not is_built_in(one.name):
             yield from _imported(one)
             yield one
 

@@ -53,8 +53,8 @@ class Declared(Struct, frozen=True, kw_only=True):
     """Schemas that it refers to by name, and that are registered under that name; what is used first comes first."""
     needs: Mapping[str, Sequence[str]] = {}
     """The names that each of ``files`` refers to itself, and those of the schema under an empty name."""
-    indexes: bytes = b""
-    """Of a Protobuf schema: which message it is."""
+    indexes: bytes | Callable[[RegisteredSchema], bytes] = b""
+    """Of a Protobuf schema: which message it is; a function if that depends on the form that the registry has."""
 
 
 class SchemaSerializer:
@@ -107,11 +107,13 @@ class SchemaSerializer:
             declared, number = self._read(latest), latest.id
         else:
             number = self._number(declared, subject)
-        encode = declared.encode
+        encode, indexes = declared.encode, declared.indexes
+        if callable(indexes):
+            indexes = indexes(self._registry.schema(number))
         if not self.adds_headers:
-            prefix = frame(number, declared.indexes)
+            prefix = frame(number, indexes)
             return lambda value: None if value is None else prefix + encode(value)
-        header = HEADERS[part], header_value(self._guid(number), declared.indexes)
+        header = HEADERS[part], header_value(self._guid(number), indexes)
 
         def write(value: Any, headers: list[tuple[str, bytes | None]]) -> bytes | None:
             if value is None:

@@ -11,11 +11,12 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from ottla.formats.proto.checks import check_proto
-from ottla.formats.proto.codec import Codecs
+from ottla.formats.proto.codec import MessageCodec
 from ottla.formats.proto.descriptor_reader import load_proto, read_descriptor
 from ottla.formats.proto.descriptor_writer import write_descriptor
+from ottla.formats.proto.indexes import message_at, message_indexes
 from ottla.formats.proto.known import known_file, known_names
-from ottla.formats.proto.names import Names, message_at, message_indexes
+from ottla.formats.proto.names import Names
 from ottla.formats.proto.normal import normalize_proto, without_extensions
 from ottla.formats.proto.parser import parse_proto
 from ottla.formats.proto.printer import print_proto
@@ -252,7 +253,7 @@ def test_a_descriptor_in_base64_is_a_schema_too(protobuf: Any) -> None:
     assert message_indexes(file, "shop.Order.Line") == (0, 1)
     assert 'tags: [\n        "PII",\n        "X"\n      ]' in print_proto(file)
     value = {"id": 1, "lines": {"a": {"price": 2.5}}, "state": "PAID"}
-    codec, other = (Codecs(Names(one)).message("shop.Order") for one in (file, parse_proto(SAVED)))
+    codec, other = (MessageCodec(Names(one), "shop.Order") for one in (file, parse_proto(SAVED)))
     assert codec.decode(other.encode(value)) == value
 
 
@@ -322,7 +323,7 @@ def test_values_have_the_bytes_of_googles_runtime(protobuf: Any, file: ProtoFile
     name = f"{file.package}.Order" if file.package else "Order"
     kind = import_module("google.protobuf.message_factory").GetMessageClass(pool.FindMessageTypeByName(name))
     message = _Values(data.draw).fill(kind())
-    codec = Codecs(Names(file)).message(name)
+    codec = MessageCodec(Names(file), name)
     value = codec.decode(message.SerializeToString())
     assert kind.FromString(codec.encode(value)) == message
     assert codec.decode(codec.encode(value)) == value
@@ -337,7 +338,7 @@ def test_numbers_at_their_limits_have_the_bytes_of_googles_runtime(protobuf: Any
     pool = import_module("google.protobuf.descriptor_pool").DescriptorPool()
     pool.AddSerializedFile(write_descriptor(file, "it.proto"))
     kind = import_module("google.protobuf.message_factory").GetMessageClass(pool.FindMessageTypeByName("A"))
-    codec = Codecs(Names(file)).message("A")
+    codec = MessageCodec(Names(file), "A")
     for number, name in enumerate(names, 1):
         half = 1 << int(name[-2:]) - 1
         low, high = (-half, half - 1) if name.startswith(signed) else (0, 2 * half - 1)
@@ -354,14 +355,14 @@ def test_numbers_at_their_limits_have_the_bytes_of_googles_runtime(protobuf: Any
     "data", [b"\x08", b"\x0a\x05ab", b"\x0a\x01\xff", b"\x0b\x08\x01", b"\x0f", b"\x08" + b"\xff" * 12]
 )
 def test_bytes_that_are_no_message_are_refused(data: bytes) -> None:
-    codec = Codecs(Names(parse_proto('syntax = "proto3"; message A { string a = 1; }'))).message("A")
+    codec = MessageCodec(Names(parse_proto('syntax = "proto3"; message A { string a = 1; }')), "A")
     with pytest.raises(ProtoError):
         codec.decode(data)
 
 
 def test_a_value_that_does_not_fit_is_refused_with_its_place() -> None:
     text = 'syntax = "proto3"; message A { repeated B b = 1; message B { int32 n = 1; } }'
-    codec = Codecs(Names(parse_proto(text))).message("A")
+    codec = MessageCodec(Names(parse_proto(text)), "A")
     for value, reason in (
         ({"b": [{"n": "x"}]}, "b: n: 'x' is no whole number, which int32 needs"),
         ({"b": [{"m": 1}]}, "b: A.B has no field 'm'"),

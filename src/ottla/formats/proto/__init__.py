@@ -1,1 +1,1 @@
-"""Protobuf schemas and values without a compiler and without Google's runtime (decision 0025)."""
+"""Protobuf schemas without a compiler, and their values through the `protobuf` library (decision 0025)."""

@@ -1,6 +1,8 @@
 """Faults that protoc would find in a `.proto` file: names and numbers that are used twice, types that do not exist."""
 
+from bisect import bisect_right
 from collections.abc import Iterable
+from itertools import accumulate
 from typing import Any, Final
 
 from ottla.formats.proto.names import Names
@@ -13,6 +15,8 @@ from ottla.formats.proto.schema import (
     ProtoError,
     ProtoFile,
     Range,
+    Reserved,
+    Word,
     is_true,
     option,
 )
@@ -28,7 +32,7 @@ def check_proto(names: Names) -> None:
     _check_unique([name for part in (file.messages, file.enums, file.services) for name in _names(part)], "the file")
     for enum in file.enums:
         _check_enum(enum, file)
-    for message in file.messages:
+    for message in file.inner:
         _check_message(message, file.package, names)
     for extend in file.extends:
         names.find(extend.type, file.package)
@@ -50,7 +54,7 @@ def _check_message(message: Message, scope: str, names: Names) -> None:
     fields = list(message.every_field)
     _check_unique(_names(message.inner) + _names(message.enums), f"message {name}")
     _check_unique(_names(fields) + _names(message.oneofs), f"message {name}")
-    reserved = [one for group in message.reserved for one in group]
+    reserved = _Reservations(message.reserved)
     taken: dict[int, str] = {}
     for field in fields:
         place, number = f"message {name}, field {field.name!r}", field.number
@@ -61,7 +65,7 @@ def _check_message(message: Message, scope: str, names: Names) -> None:
         if number in taken:
             raise ProtoError(f"{place}: {taken[number]!r} has number {number}, too")
         taken[number] = field.name
-        if field.name in reserved or any(isinstance(one, Range) and _holds(one, number) for one in reserved):
+        if reserved.covers(field):
             raise ProtoError(f"{place}: its name or number {number} is reserved")
         if file.is_proto3 and (
             field.label == "required" or option(field.options, "default") is not None or field.group
@@ -74,6 +78,21 @@ def _check_message(message: Message, scope: str, names: Names) -> None:
         _check_message(inner, scope, names)
     for extend in message.extends:
         names.find(extend.type, scope)
+
+
+class _Reservations:
+    """The reserved names and numbers of a message. Ranges may overlap."""
+
+    def __init__(self, reserved: Reserved) -> None:
+        parts = [part for group in reserved for part in group]
+        ranges = sorted((part.first, part.last) for part in parts if isinstance(part, Range))
+        self._names = {part.text if isinstance(part, Word) else part for part in parts}
+        self._firsts = [first for first, _ in ranges]
+        self._highest_so_far = list(accumulate((last for _, last in ranges), max))
+
+    def covers(self, field: Field) -> bool:
+        index = bisect_right(self._firsts, field.number)
+        return field.name in self._names or (index > 0 and field.number <= self._highest_so_far[index - 1])
 
 
 def _check_type(field: Field, scope: str, names: Names) -> None:

@@ -2,44 +2,60 @@
 
 import re
 from base64 import b64decode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ottla.formats.proto.codec import Codecs
-from ottla.formats.proto.descriptor_writer import FILE, descriptor_codecs, map_entry_name, plain_codecs
-from ottla.formats.proto.options import Options
+from ottla.formats.proto.names import Names
+from ottla.formats.proto.options import Options, options_for, standard_options
 from ottla.formats.proto.parser import parse_proto
+from ottla.formats.proto.printer import print_proto
 from ottla.formats.proto.schema import (
     Enum,
     EnumValue,
     Extend,
+    ExtensionRanges,
     Field,
     Files,
     Message,
     OneOf,
     Option,
+    ProtoError,
     ProtoFile,
     Range,
+    Reserved,
     Rpc,
     Service,
     Word,
+    json_name,
+    map_entry_name,
 )
+from ottla.formats.proto.tokens import unescape
 
-BASE64: Final = re.compile(r"[A-Za-z0-9+/\s]{8,}=*\s*")
+_BASE64: Final = re.compile(r"\s*+(?:[A-Za-z0-9+/]++\s*+)++=*+\s*+")
 _GROUP: Final = "TYPE_GROUP"
+_VISIBILITIES: Final = {"VISIBILITY_EXPORT": "export", "VISIBILITY_LOCAL": "local"}
+Tree = Mapping[str, Any]
+"""A message of `descriptor.proto` as the codec reads it."""
+
+
+def is_descriptor(text: str) -> bool:
+    """Return True if a schema is in base64. No `.proto` file is: each statement has a semicolon or a brace."""
+    return _BASE64.fullmatch(text) is not None
 
 
 def load_proto(text: str, files: Files | None = None) -> ProtoFile:
     """Return what a text declares: a `.proto` file, or a descriptor in base64, as some clients register it. Raises
     ``ProtoError``."""
-    if BASE64.fullmatch(text):
-        try:
-            return read_descriptor(b64decode(text), files, maps=False)[1]
-        except ValueError:
-            pass  # Of the two, the fault of the text says more.
-    return parse_proto(text)
+    if not is_descriptor(text):
+        return parse_proto(text)
+    try:
+        data = b64decode(text)
+        standard_options().codec.decode(data)
+    except ValueError:
+        return parse_proto(text)  # It is only words, and the parser says where they go wrong.
+    return read_descriptor(data, files, maps=False)[1]
 
 
 def read_descriptor(data: bytes, files: Files | None = None, *, maps: bool = True) -> tuple[str, ProtoFile]:
@@ -48,110 +64,142 @@ def read_descriptor(data: bytes, files: Files | None = None, *, maps: bool = Tru
     A descriptor declares a message for the entries of each map. Without ``maps`` these messages stay, and those beside
     them keep their positions. ``files`` are the imported ones, which may declare options.
     """
-    codecs = plain_codecs()
-    name, file = _read(data, codecs, maps=maps)
-    extended = descriptor_codecs(file, files or {})
-    return (name, file) if extended is codecs else _read(data, extended, maps=maps)
+    name, file = _read(data, standard_options(), maps=maps)
+    options = options_for(Names(file, files))
+    return (name, file) if options is standard_options() else _read(data, options, maps=maps)
 
 
-def _read(data: bytes, codecs: Codecs, *, maps: bool) -> tuple[str, ProtoFile]:
-    tree = codecs.message(FILE).decode(data)
-    return tree.get("name", ""), _Reading(Options(codecs.names), maps=maps).file(tree)
+def _read(data: bytes, options: Options, *, maps: bool) -> tuple[str, ProtoFile]:
+    tree = options.codec.decode(data)
+    try:
+        file = _Reading(tree, options, maps=maps).file(tree)
+        # The registry stores the text, so it has to be one that the parser reads, within the parser's limits.
+        parse_proto(print_proto(file))
+    except KeyError as error:
+        raise ProtoError(f"the descriptor is not valid: a declaration has no {error}") from None
+    except (IndexError, TypeError, AttributeError, ValueError) as error:
+        raise ProtoError(f"the descriptor is not valid: {error}") from None
+    return tree.get("name", ""), file
 
 
 class _Reading:
-    def __init__(self, options: Options, *, maps: bool) -> None:
+    def __init__(self, tree: Tree, options: Options, *, maps: bool) -> None:
         self._options = options
         self._maps = maps
-        self._proto3 = False
+        self._is_edition = tree.get("syntax") == "editions"
+        self._syntax = str(tree["edition"]).removeprefix("EDITION_") if self._is_edition else tree.get("syntax", "")
 
-    def file(self, tree: Mapping[str, Any]) -> ProtoFile:
-        syntax = tree.get("syntax", "")
-        if syntax == "editions":
-            syntax = tree["edition"].removeprefix("EDITION_")
-        self._proto3 = syntax == "proto3"
-        public = {tree["dependency"][number] for number in tree["public_dependency"]}
+    def file(self, tree: Tree) -> ProtoFile:
+        dependencies = tree["dependency"]
+        public = {dependencies[index] for index in tree["public_dependency"]}
+        inline = self._inline_types(tree["message_type"], tree["extension"])
         return ProtoFile(
-            syntax=syntax,
+            syntax=self._syntax,
             package=tree.get("package", ""),
-            imports=tuple(one for one in tree["dependency"] if one not in public),
-            public_imports=tuple(one for one in tree["dependency"] if one in public),
+            imports=(*(path for path in dependencies if path not in public), *tree["option_dependency"]),
+            public_imports=tuple(path for path in dependencies if path in public),
+            weak_imports=frozenset(dependencies[index] for index in tree["weak_dependency"]),
+            option_imports=frozenset(tree["option_dependency"]),
             options=self._set("File", tree),
-            messages=tuple(map(self._message, tree["message_type"])),
+            messages=tuple(self._message(nested) for nested in tree["message_type"] if nested["name"] not in inline),
             enums=tuple(map(self._enum, tree["enum_type"])),
-            extends=self._extends(tree["extension"]),
+            extends=self._extends(tree["extension"], inline),
             services=tuple(map(self._service, tree["service"])),
         )
 
-    def _set(self, kind: str, tree: Mapping[str, Any]) -> tuple[Option, ...]:
-        return self._options.listed(f"google.protobuf.{kind}Options", tree.get("options", {}))
+    def _set(self, kind: str, tree: Tree) -> tuple[Option, ...]:
+        return self._options.listed(kind, tree.get("options", {}))
 
-    def _message(self, tree: Mapping[str, Any]) -> Message:
-        nested = {one["name"]: one for one in tree["nested_type"]}
-        entries = {name for name, one in nested.items() if self._maps and one.get("options", {}).get("map_entry")}
-        groups = {_short(one["type_name"]) for one in tree["field"] if one["type"] == _GROUP}
-        single, members = [], [[] for _ in tree["oneof_decl"]]  # type: ignore[var-annotated]
-        for one in tree["field"]:
-            field = self._field(one, {name: nested[name] for name in (entries | groups)})
-            if "oneof_index" in one and not one.get("proto3_optional"):
-                members[one["oneof_index"]].append(field)
-            else:
-                single.append(field)
+    def _inline_types(self, messages: Sequence[Tree], fields: Sequence[Tree]) -> dict[str, Tree]:
+        """Return the messages, by name, that the text declares together with their field: groups and map entries."""
+        groups = [_short(field["type_name"]) for field in fields if field.get("type") == _GROUP]
+        names = set(groups)
+        if len(names) < len(groups):
+            raise ProtoError("two groups have the same message")
+        return {
+            message["name"]: message
+            for message in messages
+            if message["name"] in names or (self._maps and message.get("options", {}).get("map_entry"))
+        }
+
+    def _message(self, tree: Tree) -> Message:
+        inline = self._inline_types(tree["nested_type"], [*tree["field"], *tree["extension"]])
+        single: list[Field] = []
+        members: list[list[Field]] = [[] for _ in tree["oneof_decl"]]
+        for field in tree["field"]:
+            in_oneof = "oneof_index" in field and not field.get("proto3_optional")
+            (members[field["oneof_index"]] if in_oneof else single).append(self._field(field, inline))
         oneofs = (
-            OneOf(name=one["name"], fields=tuple(fields), options=self._set("Oneof", one))
-            for one, fields in zip(tree["oneof_decl"], members, strict=True)
+            OneOf(name=oneof["name"], fields=tuple(fields), options=self._set("Oneof", oneof))
+            for oneof, fields in zip(tree["oneof_decl"], members, strict=True)
             if fields
         )
         return Message(
             name=tree["name"],
             fields=tuple(single),
             oneofs=tuple(oneofs),
-            messages=tuple(self._message(one) for name, one in nested.items() if name not in entries | groups),
+            messages=tuple(self._message(nested) for nested in tree["nested_type"] if nested["name"] not in inline),
             enums=tuple(map(self._enum, tree["enum_type"])),
-            extends=self._extends(tree["extension"]),
+            extends=self._extends(tree["extension"], inline),
             options=self._set("Message", tree),
-            reserved=_reserved(tree, last=-1),
-            extensions=tuple((Range(one["start"], one["end"] - 1),) for one in tree["extension_range"]),
+            reserved=self._reserved(tree, last=-1),
+            extensions=tuple(
+                ExtensionRanges((Range(numbers["start"], numbers["end"] - 1),), self._set("ExtensionRange", numbers))
+                for numbers in tree["extension_range"]
+            ),
+            visibility=_VISIBILITIES.get(tree.get("visibility", ""), ""),
         )
 
-    def _field(self, tree: Mapping[str, Any], nested: Mapping[str, Any]) -> Field:
-        label = tree["label"].removeprefix("LABEL_").lower()
-        if label == "optional" and ((self._proto3 and not tree.get("proto3_optional")) or "oneof_index" in tree):
-            label = "optional" if tree.get("proto3_optional") else ""
+    def _field(self, tree: Tree, inline: Mapping[str, Tree]) -> Field:
         kind = tree.get("type_name") or tree["type"].removeprefix("TYPE_").lower()
         options = self._set("Field", tree)
         if "default_value" in tree:
-            text = tree["default_value"]
-            options += (Option("default", text if kind in ("string", "bytes") else Word(text)),)
+            options += (Option("default", _default(tree["default_value"], kind)),)
         if "json_name" in tree and not (self._maps and tree["json_name"] == json_name(tree["name"])):
             options += (Option("json_name", tree["json_name"]),)
-        own = nested.get(_short(kind)) if "type_name" in tree else None
-        made = Field(name=tree["name"], number=tree["number"], type=kind, label=label, options=options)
+        field = Field(name=tree["name"], number=tree["number"], type=kind, label=self._label(tree), options=options)
+        own = inline.get(_short(kind)) if "type_name" in tree else None
         if own is None:
-            return made
-        if tree["type"] == _GROUP:
-            return replace(made, type=own["name"], group=self._message(own))
-        if own["name"] != map_entry_name(made.name):
-            return made
-        key, value = (self._field(one, {}) for one in own["field"])
-        return replace(made, label="", key_type=key.type, type=value.type)
+            return field
+        if tree.get("type") == _GROUP:
+            return replace(field, type=own["name"], group=self._message(own))
+        if own["name"] != map_entry_name(field.name):
+            return field
+        key, value = (self._field(part, {}) for part in own["field"])
+        return replace(field, label="", key_type=key.type, type=value.type)
 
-    def _extends(self, fields: Sequence[Mapping[str, Any]]) -> tuple[Extend, ...]:
+    def _label(self, tree: Tree) -> str:
+        label: str = tree.get("label", "LABEL_OPTIONAL").removeprefix("LABEL_").lower()
+        if label != "optional" or tree.get("proto3_optional"):
+            return label
+        return "" if self._is_edition or self._syntax == "proto3" or "oneof_index" in tree else label
+
+    def _extends(self, fields: Sequence[Tree], inline: Mapping[str, Tree]) -> tuple[Extend, ...]:
         targets: dict[str, list[Field]] = {}
-        for one in fields:
-            targets.setdefault(one["extendee"], []).append(self._field(one, {}))
+        for field in fields:
+            targets.setdefault(field["extendee"], []).append(self._field(field, inline))
         return tuple(Extend(type=name, fields=tuple(added)) for name, added in targets.items())
 
-    def _enum(self, tree: Mapping[str, Any]) -> Enum:
+    def _enum(self, tree: Tree) -> Enum:
         values = (
-            EnumValue(name=one["name"], number=one["number"], options=self._set("EnumValue", one))
-            for one in tree["value"]
+            EnumValue(name=value["name"], number=value["number"], options=self._set("EnumValue", value))
+            for value in tree["value"]
         )
         return Enum(
-            name=tree["name"], values=tuple(values), options=self._set("Enum", tree), reserved=_reserved(tree, last=0)
+            name=tree["name"],
+            values=tuple(values),
+            options=self._set("Enum", tree),
+            reserved=self._reserved(tree, last=0),
+            visibility=_VISIBILITIES.get(tree.get("visibility", ""), ""),
         )
 
-    def _service(self, tree: Mapping[str, Any]) -> Service:
+    def _reserved(self, tree: Tree, *, last: int) -> Reserved:
+        """Return reserved numbers and names. ``last`` is added to the end of each range: a message's is exclusive."""
+        ranges = (Range(numbers["start"], numbers["end"] + last) for numbers in tree["reserved_range"])
+        names = (Word(name) if self._is_edition else name for name in tree["reserved_name"])
+        return tuple((part,) for part in (*ranges, *names))
+
+    def _service(self, tree: Tree) -> Service:
         rpcs = (
             Rpc(
                 name=one["name"],
@@ -166,16 +214,12 @@ class _Reading:
         return Service(name=tree["name"], rpcs=tuple(rpcs), options=self._set("Service", tree))
 
 
-def json_name(name: str) -> str:
-    """Return the name that a field has in JSON if it names no other."""
-    first, *rest = name.split("_")
-    return first + "".join(part[:1].upper() + part[1:] for part in rest)
-
-
-def _reserved(tree: Mapping[str, Any], *, last: int) -> tuple[tuple[Range | str, ...], ...]:
-    """Return reserved numbers and names. ``last`` is added to the end of ranges, which those of messages exclude."""
-    ranges: Iterable[Range | str] = (Range(one["start"], one["end"] + last) for one in tree["reserved_range"])
-    return tuple((one,) for one in (*ranges, *tree["reserved_name"]))
+def _default(text: str | bytes, kind: str) -> str | Word:
+    if isinstance(text, bytes):
+        text = text.decode("utf-8", "surrogateescape")
+    if kind == "bytes":
+        return unescape(text).decode("utf-8", "surrogateescape")
+    return text if kind == "string" else Word(text)
 
 
 def _short(name: str) -> str:

@@ -3,14 +3,14 @@
 The bytes are written with the codec for values, by the declarations in `google/protobuf/descriptor.proto`.
 """
 
-from collections.abc import Iterable
-from functools import cache
-from typing import Any, Final
+from collections.abc import Iterable, Sequence
+from typing import Any
 
-from ottla.formats.proto.codec import Codecs
 from ottla.formats.proto.names import Names
-from ottla.formats.proto.options import Options
+from ottla.formats.proto.options import Options, options_for, scalar_of
 from ottla.formats.proto.schema import (
+    ENUM_MAX,
+    NUMBER_MAX,
     SCALARS,
     Enum,
     Extend,
@@ -18,45 +18,29 @@ from ottla.formats.proto.schema import (
     Files,
     Message,
     Option,
+    ProtoError,
     ProtoFile,
     Range,
+    Reserved,
     Service,
     Word,
+    is_true,
+    map_entry_name,
     option,
+    qualified,
 )
-
-FILE: Final = "google.protobuf.FileDescriptorProto"
-SOURCE: Final = "google/protobuf/descriptor.proto"
-ITSELF: Final = "the file itself"
-"""The name under which it is imported to find the options that it declares."""
+from ottla.formats.proto.tokens import escape_bytes
 
 
 def write_descriptor(file: ProtoFile, name: str, files: Files | None = None) -> bytes:
-    """Return a file as the bytes of a `FileDescriptorProto`. Raises ``ProtoError`` for a type that does not exist.
+    """Return a file as the bytes of a `FileDescriptorProto`. Raises ``ProtoError`` for a type that does not exist, and
+    for an option with a value of the wrong type.
 
     Imports that are not among ``files`` are left out, and so are the options that they declare.
     """
     names = Names(file, files)
-    codecs = descriptor_codecs(file, names.files)
-    return codecs.message(FILE).encode(_Writing(names, Options(codecs.names)).file(name))
-
-
-@cache
-def plain_codecs() -> Codecs:
-    """Return the codecs of descriptors without any options but Protobuf's own."""
-    return Codecs(Names(ProtoFile(imports=(SOURCE,))))
-
-
-def descriptor_codecs(file: ProtoFile, files: Files) -> Codecs:
-    """Return the codecs of descriptors, with the options that a file and its imports declare."""
-    if next(Names(file, files).extends(), None) is None:
-        return plain_codecs()
-    return Codecs(Names(ProtoFile(imports=(SOURCE, ITSELF)), {**files, ITSELF: file}))
-
-
-def map_entry_name(field: str) -> str:
-    """Return the name of the message for the entries of a map, as protoc makes it."""
-    return "".join(part[:1].upper() + part[1:] for part in field.split("_")) + "Entry"
+    options = options_for(names)
+    return options.codec.encode(_Writing(names, options).file(name))
 
 
 class _Writing:
@@ -67,61 +51,68 @@ class _Writing:
         self._options = options
 
     def file(self, name: str) -> dict[str, Any]:
-        file, names = self._names.file, self._names
-        imports = [one for one in (*file.imports, *file.public_imports) if one in names.files]
+        file, scope = self._names.file, self._names.file.package
+        imports = [path for path in dict.fromkeys((*file.imports, *file.public_imports)) if path in self._names.files]
+        dependencies = [path for path in imports if path not in file.option_imports]
+        public = set(file.public_imports)
         found = {
             "name": name,
             "package": file.package or None,
-            "dependency": imports,
-            "public_dependency": [imports.index(one) for one in file.public_imports if one in names.files],
-            "message_type": [self._message(one, file.package) for one in file.messages],
-            "enum_type": [self._enum(one) for one in file.enums],
-            "service": [self._service(one, file.package) for one in file.services],
-            "extension": self._extensions(file.extends, file.package),
-            "options": self._set("File", file.options),
+            "dependency": dependencies,
+            "public_dependency": [index for index, path in enumerate(dependencies) if path in public],
+            "weak_dependency": [index for index, path in enumerate(dependencies) if path in file.weak_imports],
+            "option_dependency": [path for path in imports if path in file.option_imports],
+            "message_type": [self._message(message, scope) for message in file.inner],
+            "enum_type": [self._enum(enum, scope) for enum in file.enums],
+            "service": [self._service(service, scope) for service in file.services],
+            "extension": self._extensions(file.extends, scope),
+            "options": self._set("File", file.options, scope),
         }
         if file.is_edition:
             return found | {"syntax": "editions", "edition": f"EDITION_{file.syntax}"}
         return found | ({"syntax": "proto3"} if file.is_proto3 else {})
 
-    def _set(self, kind: str, options: tuple[Option, ...]) -> dict[str, Any] | None:
-        return self._options.message(f"google.protobuf.{kind}Options", options) or None
+    def _set(self, kind: str, options: Sequence[Option], scope: str) -> dict[str, Any] | None:
+        return self._options.message(kind, options, scope) or None
 
-    def _message(self, message: Message, scope: str) -> dict[str, Any]:
-        scope = f"{scope}.{message.name}" if scope else message.name
-        proto3 = self._names.file.is_proto3
+    def _message(self, message: Message, outer: str) -> dict[str, Any]:
+        scope = qualified(outer, message.name)
         fields = [self._field(field, scope) for field in message.fields]
-        oneofs = [{"name": one.name, "options": self._set("Oneof", one.options)} for one in message.oneofs]
-        for number, oneof in enumerate(message.oneofs):
-            fields += [self._field(field, scope) | {"oneof_index": number} for field in oneof.fields]
-        for field, described in zip(message.fields, fields, strict=False):
-            if proto3 and field.label == "optional":
-                described |= {"oneof_index": len(oneofs), "proto3_optional": True}
-                oneofs.append({"name": f"_{field.name}"})
-        ranges = [one for group in message.reserved for one in group]
+        oneofs = [{"name": oneof.name, "options": self._set("Oneof", oneof.options, scope)} for oneof in message.oneofs]
+        for index, oneof in enumerate(message.oneofs):
+            fields += [self._field(field, scope) | {"oneof_index": index} for field in oneof.fields]
+        taken = {field.name for field in message.every_field} | {oneof.name for oneof in message.oneofs}
+        for described in fields:
+            if described["proto3_optional"]:
+                described["oneof_index"] = len(oneofs)
+                oneofs.append({"name": _synthetic_oneof(described["name"], taken)})
+        ranges = []
+        for statement in message.extensions:
+            options = self._set("ExtensionRange", statement.options, scope)
+            ranges += [_exclusive(numbers, message) | {"options": options} for numbers in statement.ranges]
         return {
             "name": message.name,
             "field": fields,
             # The entries of maps come last: messages keep the positions that they have in the text.
             "nested_type": [
-                *(self._message(one, scope) for one in message.inner),
+                *(self._message(nested, scope) for nested in message.inner),
                 *(self._entry(field, scope) for field in message.fields if field.is_map),
             ],
-            "enum_type": [self._enum(one) for one in message.enums],
-            "extension_range": [
-                {"start": one.first, "end": one.last + 1} for group in message.extensions for one in group
-            ],
+            "enum_type": [self._enum(enum, scope) for enum in message.enums],
+            "extension_range": ranges,
             "extension": self._extensions(message.extends, scope),
             "oneof_decl": oneofs,
-            "reserved_range": [{"start": one.first, "end": one.last + 1} for one in ranges if isinstance(one, Range)],
-            "reserved_name": [one for one in ranges if isinstance(one, str)],
-            "options": self._set("Message", message.options),
+            "reserved_range": [_exclusive(numbers, message) for numbers in _reserved_ranges(message.reserved)],
+            "reserved_name": _reserved_names(message.reserved),
+            "options": self._set("Message", message.options, outer),
+            "visibility": _visibility(message),
         }
 
     def _entry(self, field: Field, scope: str) -> dict[str, Any]:
-        key = Field(name="key", number=1, type=field.key_type)
-        value = Field(name="value", number=2, type=field.type)
-        fields = [self._field(one, scope) for one in (key, value)]
+        features = tuple(setting for setting in field.options if setting.name.partition(".")[0] == "features")
+        key = Field(name="key", number=1, type=field.key_type, options=features)
+        value = Field(name="value", number=2, type=field.type, options=features)
+        fields = [self._field(key, scope), self._field(value, scope)]
         return {"name": map_entry_name(field.name), "field": fields, "options": {"map_entry": True}}
 
     def _field(self, field: Field, scope: str) -> dict[str, Any]:
@@ -130,11 +121,10 @@ class _Writing:
             "number": field.number,
             "label": f"LABEL_{(field.label or 'optional').upper()}",
             "json_name": option(field.options, "json_name"),
-            "options": self._set("Field", field.options),
+            "default_value": _default(field, scope),
+            "options": self._set("Field", field.options, scope),
+            "proto3_optional": (self._names.file.is_proto3 and field.label == "optional") or None,
         }
-        default = option(field.options, "default")
-        if default is not None:
-            described["default_value"] = default.text if isinstance(default, Word) else default
         if field.is_map:
             entry = f".{scope}.{map_entry_name(field.name)}"
             return described | {"label": "LABEL_REPEATED", "type": "TYPE_MESSAGE", "type_name": entry}
@@ -151,17 +141,19 @@ class _Writing:
             for field in extend.fields
         ]
 
-    def _enum(self, enum: Enum) -> dict[str, Any]:
-        ranges = [one for group in enum.reserved for one in group]
+    def _enum(self, enum: Enum, scope: str) -> dict[str, Any]:
         return {
             "name": enum.name,
             "value": [
-                {"name": one.name, "number": one.number, "options": self._set("EnumValue", one.options)}
-                for one in enum.values
+                {"name": value.name, "number": value.number, "options": self._set("EnumValue", value.options, scope)}
+                for value in enum.values
             ],
-            "reserved_range": [{"start": one.first, "end": one.last} for one in ranges if isinstance(one, Range)],
-            "reserved_name": [one for one in ranges if isinstance(one, str)],
-            "options": self._set("Enum", enum.options),
+            "reserved_range": [
+                {"start": numbers.first, "end": numbers.last} for numbers in _reserved_ranges(enum.reserved)
+            ],
+            "reserved_name": _reserved_names(enum.reserved),
+            "options": self._set("Enum", enum.options, scope),
+            "visibility": _visibility(enum),
         }
 
     def _service(self, service: Service, scope: str) -> dict[str, Any]:
@@ -172,8 +164,51 @@ class _Writing:
                 "output_type": f".{self._names.find(one.response, scope).name}",
                 "client_streaming": one.request_stream or None,
                 "server_streaming": one.response_stream or None,
-                "options": self._set("Method", one.options),
+                "options": self._set("Method", one.options, scope),
             }
             for one in service.rpcs
         ]
-        return {"name": service.name, "method": methods, "options": self._set("Service", service.options)}
+        return {"name": service.name, "method": methods, "options": self._set("Service", service.options, scope)}
+
+
+def _default(field: Field, scope: str) -> str | bytes | None:
+    """Return the default of a field as a descriptor spells it: numbers in decimal, bytes with escapes."""
+    default = option(field.options, "default")
+    if default is None or field.type not in SCALARS:
+        return default.text if isinstance(default, Word) else default
+    try:
+        value = scalar_of(default, field.type)
+    except ProtoError as error:
+        raise ProtoError(f"the default of {qualified(scope, field.name)}: {error}") from None
+    if isinstance(value, bytes):
+        return escape_bytes(default) if field.type == "bytes" else value
+    return str(value).lower().removesuffix(".0")
+
+
+def _synthetic_oneof(field: str, taken: set[str]) -> str:
+    """Return the name of the oneof that protoc makes for an optional field of proto3, and add it to ``taken``."""
+    name = field if field.startswith("_") else f"_{field}"
+    while name in taken:
+        name = f"X{name}"
+    taken.add(name)
+    return name
+
+
+def _exclusive(numbers: Range, message: Message) -> dict[str, Any]:
+    """Return a range of field numbers, whose end a descriptor excludes. In a message set, ``max`` is higher."""
+    if numbers.last == NUMBER_MAX and is_true(message.options, "message_set_wire_format"):
+        return {"start": numbers.first, "end": ENUM_MAX}
+    return {"start": numbers.first, "end": numbers.last + 1}
+
+
+def _reserved_ranges(reserved: Reserved) -> list[Range]:
+    return [part for group in reserved for part in group if isinstance(part, Range)]
+
+
+def _reserved_names(reserved: Reserved) -> list[str]:
+    names = (part for group in reserved for part in group if not isinstance(part, Range))
+    return [name.text if isinstance(name, Word) else name for name in names]
+
+
+def _visibility(declared: Message | Enum) -> str | None:
+    return f"VISIBILITY_{declared.visibility.upper()}" if declared.visibility else None

@@ -11,12 +11,21 @@ from ottla.formats.proto.parser import parse_proto
 from ottla.formats.proto.schema import ProtoFile
 
 FOLDER: Final = Path(__file__).with_name("known")
+COMPILER_FILES: Final = frozenset(
+    f"google/protobuf/{name}.proto" for name in ("cpp_features", "go_features", "java_features", "compiler/plugin")
+)
+"""protoc comes with these, but Confluent's registry may not."""
 
 
 @cache
 def known_names() -> frozenset[str]:
     """Return the names under which the files are imported."""
     return frozenset(path.relative_to(FOLDER).as_posix() for path in FOLDER.rglob("*.proto"))
+
+
+def is_built_in(name: str) -> bool:
+    """Return True if every registry knows a file, so that a serializer need not register it."""
+    return name in known_names() and name not in COMPILER_FILES
 
 
 @cache

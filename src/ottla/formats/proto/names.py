@@ -1,11 +1,15 @@
 """Finds the messages and enums that the names in a `.proto` file stand for, in it and in what it imports."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import TypeVar
 
 from msgspec import Struct
 
 from ottla.formats.proto.known import file_declaring, known_file
-from ottla.formats.proto.schema import Enum, Extend, Field, Files, Message, ProtoError, ProtoFile
+from ottla.formats.proto.schema import Enum, Field, Files, Message, ProtoError, ProtoFile, qualified
+
+T = TypeVar("T")
 
 
 class Declared(Struct, frozen=True, eq=False):
@@ -24,6 +28,18 @@ class Declared(Struct, frozen=True, eq=False):
         return self.name.removeprefix(f"{self.file.package}.") if self.file.package else self.name
 
 
+class Extension(Struct, frozen=True, eq=False):
+    """A field that is added to a message, and where it is declared."""
+
+    name: str
+    """The full name, without a dot in front."""
+    field: Field
+    scope: str
+    origin: str
+    target: str
+    """The full name of the extended message; empty if that is not defined."""
+
+
 class Names:
     """The types that a file can name. Imports that are neither among ``files`` nor known are left out."""
 
@@ -34,9 +50,7 @@ class Names:
         self.missing: list[str] = []
         self._types: dict[str, Declared] = {}
         given = files or {}
-        self._import(file, given, {""})
-        for name, one in given.items():
-            self._add_file(name, one, given, {""})
+        self._import([*file.imports, *file.public_imports, *given], given)
         for origin, one in (*self.files.items(), ("", file)):
             for declared in declared_types(one, origin):
                 self._types[declared.name] = declared
@@ -58,49 +72,73 @@ class Names:
 
     def get(self, name: str, scope: str) -> Declared | None:
         """Return the type that a name stands for, or None."""
-        if name.startswith("."):
-            return self._types.get(name[1:])
-        while scope:
-            if found := self._types.get(f"{scope}.{name}"):
-                return found
-            scope = scope.rpartition(".")[0]
-        return self._types.get(name)
+        return _look_up(self._types, name, scope)
 
-    def extends(self) -> Iterator[tuple[Extend, str, ProtoFile]]:
-        """Yield the extensions that all files declare, each with the scope of the names in it and its file."""
-        for file in (*self.files.values(), self.file):
-            yield from ((extend, file.package, file) for extend in file.extends)
-            for declared in declared_types(file, ""):
-                if isinstance(declared.type, Message):
-                    yield from ((extend, declared.name, file) for extend in declared.type.extends)
+    def extension(self, name: str, scope: str) -> Extension | None:
+        """Return the extension that a name stands for, or None."""
+        return _look_up(self._extensions, name, scope)
+
+    def extensions_of(self, message: str) -> Sequence[Extension]:
+        """Return the extensions of the message with a full name, in the order of ``files``."""
+        return self._extensions_by_target.get(message, ())
+
+    @property
+    def has_extensions(self) -> bool:
+        return bool(self._extensions)
 
     def map_entry(self, field: Field, scope: str) -> Message | None:
         """Return the message of a map that is declared as in a descriptor: as a list of messages of key and value."""
         found = None if field.is_map else self.get(field.type, scope)
         if found is None or not isinstance(found.type, Message) or not found.type.is_map_entry:
             return None
-        return found.type
+        return found.type if len(found.type.fields) == 2 else None
 
-    def _import(self, file: ProtoFile, given: Files, begun: set[str]) -> None:
-        for name in (*file.imports, *file.public_imports):
-            found = given.get(name) or known_file(name)
-            if found is None:
-                self.missing.append(name)
-            else:
-                self._add_file(name, found, given, begun)
+    def _import(self, names: Sequence[str], given: Files) -> None:
+        """Add files depth first. A chain of imports may be longer than Python's stack is deep."""
+        seen = {""}
+        stack: list[tuple[str, ProtoFile | None]] = [(name, None) for name in reversed(names)]
+        while stack:
+            name, finished = stack.pop()
+            if finished is not None:
+                self.files[name] = finished
+            elif name not in seen:
+                seen.add(name)
+                file = given.get(name) or known_file(name)
+                if file is None:
+                    self.missing.append(name)
+                else:
+                    stack.append((name, file))
+                    stack += [(imported, None) for imported in reversed((*file.imports, *file.public_imports))]
 
-    def _add_file(self, name: str, file: ProtoFile, given: Files, begun: set[str]) -> None:
-        if name in begun:
-            return
-        begun.add(name)
-        self._import(file, given, begun)
-        self.files.setdefault(name, file)
+    @cached_property
+    def _extensions(self) -> Mapping[str, Extension]:
+        extensions = {}
+        for origin, file in (*self.files.items(), ("", self.file)):
+            scopes = [(file.package, file.extends)]
+            scopes += [
+                (declared.name, declared.type.extends)
+                for declared in declared_types(file, origin)
+                if isinstance(declared.type, Message)
+            ]
+            for scope, extend in ((scope, extend) for scope, extends in scopes for extend in extends):
+                target = self.get(extend.type, scope)
+                for field in extend.fields:
+                    name = qualified(scope, field.name)
+                    extensions[name] = Extension(name, field, scope, origin, "" if target is None else target.name)
+        return extensions
+
+    @cached_property
+    def _extensions_by_target(self) -> Mapping[str, Sequence[Extension]]:
+        targets: dict[str, list[Extension]] = {}
+        for extension in self._extensions.values():
+            targets.setdefault(extension.target, []).append(extension)
+        return targets
 
 
 def declared_types(file: ProtoFile, origin: str) -> Iterator[Declared]:
     """Yield all messages and enums of a file, the nested ones too."""
     prefix = f"{file.package}." if file.package else ""
-    waiting: list[tuple[str, Message]] = [(prefix + one.name, one) for one in reversed(file.messages)]
+    waiting: list[tuple[str, Message]] = [(prefix + one.name, one) for one in file.inner][::-1]
     yield from (Declared(prefix + one.name, one, file, origin) for one in file.enums)
     while waiting:
         name, message = waiting.pop()
@@ -109,30 +147,12 @@ def declared_types(file: ProtoFile, origin: str) -> Iterator[Declared]:
         waiting += reversed([(f"{name}.{one.name}", one) for one in message.inner])
 
 
-def message_indexes(file: ProtoFile, name: str) -> tuple[int, ...]:
-    """Return the position of a message among those of the file, then of a nested one among those of its message.
-    Raises ``ProtoError``."""
-    parts = name.removeprefix(f"{file.package}.").split(".") if file.package else name.split(".")
-    messages, indexes = file.messages, []
-    for part in parts:
-        index = next((number for number, one in enumerate(messages) if one.name == part), None)
-        if index is None:
-            raise ProtoError(f"the schema has no message {name!r}; there are {', '.join(_message_names(file))}")
-        indexes.append(index)
-        messages = messages[index].messages
-    return tuple(indexes)
-
-
-def message_at(file: ProtoFile, indexes: tuple[int, ...]) -> str:
-    """Return the full name of the message at some indexes. Raises ``ProtoError``."""
-    messages, names = file.messages, [file.package] if file.package else []
-    for index in indexes:
-        if not 0 <= index < len(messages):
-            raise ProtoError(f"the schema has no message at {list(indexes)}")
-        names.append(messages[index].name)
-        messages = messages[index].messages
-    return ".".join(names)
-
-
-def _message_names(file: ProtoFile) -> list[str]:
-    return [one.name for one in declared_types(file, "") if isinstance(one.type, Message)]
+def _look_up(symbols: Mapping[str, T], name: str, scope: str) -> T | None:
+    """Return the symbol that a name stands for, searching from the innermost scope outwards."""
+    if name.startswith("."):
+        return symbols.get(name[1:])
+    while scope:
+        if (found := symbols.get(f"{scope}.{name}")) is not None:
+            return found
+        scope = scope.rpartition(".")[0]
+    return symbols.get(name)

@@ -5,25 +5,29 @@ whether a map is declared as in a descriptor, have the same normal form. Message
 message stands in front of its values.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from ottla.formats.proto.names import Names
 from ottla.formats.proto.schema import (
     SCALARS,
     Enum,
     Extend,
+    ExtensionRanges,
     Field,
     Message,
     OneOf,
     Option,
     ProtoFile,
     Range,
+    Reserved,
     Service,
     Word,
+    option_path,
 )
+from ottla.formats.proto.tokens import integer_of
 
 
 def normalize_proto(names: Names) -> ProtoFile:
@@ -79,11 +83,7 @@ def _plain_enum(enum: Enum) -> Enum:
 class _Normal:
     def __init__(self, names: Names) -> None:
         self._names = names
-        self._extensions: dict[str, bool] = {}
-        """The full names of the options that files declare, and whether each may be given several times."""
-        for extend, scope, _ in names.extends():
-            prefix = f"{scope}." if scope else ""
-            self._extensions |= {prefix + field.name: field.label == "repeated" for field in extend.fields}
+        self._is_edition = names.file.is_edition
 
     def file(self) -> ProtoFile:
         file = self._names.file
@@ -93,6 +93,8 @@ class _Normal:
             package=scope,
             imports=tuple(sorted(set(file.imports))),
             public_imports=tuple(sorted(set(file.public_imports))),
+            weak_imports=file.weak_imports,
+            option_imports=file.option_imports,
             options=self._options(file.options, scope),
             messages=self._messages(file.messages, scope),
             enums=tuple(self._enum(one, scope) for one in file.enums),
@@ -106,7 +108,10 @@ class _Normal:
     def _message(self, message: Message, scope: str) -> Message:
         scope = f"{scope}.{message.name}" if scope else message.name
         oneofs = [self._oneof(one, scope) for one in message.oneofs if one.fields]
-        ranges = sorted((one.first, one.last) for group in message.extensions for one in group)
+        extensions: list[ExtensionRanges] = []
+        for statement in message.extensions:
+            options = self._options(statement.options, scope)
+            extensions += [ExtensionRanges((numbers,), options) for numbers in statement.ranges]
         return Message(
             name=message.name,
             fields=self._fields(message.fields, scope),
@@ -115,8 +120,9 @@ class _Normal:
             enums=tuple(self._enum(one, scope) for one in message.enums),
             extends=self._extends(message.extends, scope),
             options=self._options(message.options, scope),
-            reserved=_reserved(message.reserved),
-            extensions=tuple((Range(first, last),) for first, last in ranges),
+            reserved=self._reserved(message.reserved),
+            extensions=tuple(sorted(extensions, key=lambda statement: astuple(statement.ranges[0]))),
+            visibility=message.visibility,
         )
 
     def _oneof(self, oneof: OneOf, scope: str) -> OneOf:
@@ -129,6 +135,8 @@ class _Normal:
 
     def _field(self, field: Field, scope: str) -> Field:
         field = replace(field, options=self._options(field.options, scope))
+        if self._is_edition and field.label == "optional":
+            field = replace(field, label="")
         if field.group is not None:
             return replace(field, group=self._message(field.group, scope))
         entry = self._names.map_entry(field, scope)
@@ -148,12 +156,26 @@ class _Normal:
 
     def _enum(self, enum: Enum, scope: str) -> Enum:
         values = (replace(one, options=self._options(one.options, scope)) for one in enum.values)
+        # An open enum has to begin with zero, also if it has negative values.
         return Enum(
             name=enum.name,
-            values=tuple(sorted(values, key=lambda one: (one.number, one.name))),
+            values=tuple(sorted(values, key=lambda value: (value.number != 0, value.number, value.name))),
             options=self._options(enum.options, scope),
-            reserved=_reserved(enum.reserved),
+            reserved=self._reserved(enum.reserved),
+            visibility=enum.visibility,
         )
+
+    def _reserved(self, reserved: Reserved) -> Reserved:
+        """Return a group for each number or range, in order, and behind them one for each name."""
+        parts = [part for group in reserved for part in group]
+        ranges = sorted(
+            (part for part in parts if isinstance(part, Range)), key=lambda part: (part.first, str(part.last))
+        )
+        names = sorted(part.text if isinstance(part, Word) else part for part in parts if not isinstance(part, Range))
+        spelled = (
+            Word(name) if self._is_edition and name.isascii() and name.isidentifier() else name for name in names
+        )
+        return (*((numbers,) for numbers in ranges), *((name,) for name in spelled))
 
     def _service(self, service: Service, scope: str) -> Service:
         rpcs = (
@@ -170,66 +192,66 @@ class _Normal:
     # Options
 
     def _options(self, options: Sequence[Option], scope: str) -> tuple[Option, ...]:
-        """Sort options by name. The parts of one that a file declares become one message."""
+        """Sort options by name. The parts of a custom option become one message, and features are given one by one."""
+        values: dict[str, list[Any]] = {}
+        for option in (self._option(part, scope) for given in options for part in _features_apart(given)):
+            values.setdefault(option.name, []).append(option.value)
         found: list[Option] = []
-        for one in sorted((self._option(one, scope) for one in options), key=lambda one: one.name.strip("()")):
-            if found and found[-1].name == one.name and self._extensions.get(one.name[1:-1]) is False:
-                found[-1] = Option(one.name, _merged(found[-1].value, one.value))
+        for name in sorted(values, key=lambda name: name.strip("()")):
+            extension = self._names.extension(name[1:-1], "") if name.startswith("(") else None
+            if extension is not None and extension.field.label != "repeated":
+                found.append(Option(name, _merged(values[name])))
             else:
-                found.append(one)
+                found += [Option(name, value) for value in values[name]]
         return tuple(found)
 
     def _option(self, option: Option, scope: str) -> Option:
         value = _normal_value(option.value)
-        if not option.name.startswith("("):
+        first, *rest = option_path(option.name)
+        extension = self._names.extension(first[1:-1], scope) if first.startswith("[") else None
+        if extension is None and not first.startswith("[."):
             return Option(option.name, value)
-        name, _, rest = option.name[1:].partition(")")
-        full = self._extension(name, scope)
-        if full is None:
-            return Option(option.name, value)
-        for part in reversed(rest.split(".")[1:]):
-            value = {part: value}
-        return Option(f"({full})", value)
+        for part in reversed(rest):
+            value = {self._key(part, scope): value}
+        return Option(f"({first[2:-1] if extension is None else extension.name})", value)
 
-    def _extension(self, name: str, scope: str) -> str | None:
-        if name.startswith("."):
-            return name[1:]
-        while scope:
-            if f"{scope}.{name}" in self._extensions:
-                return f"{scope}.{name}"
-            scope = scope.rpartition(".")[0]
-        return name if name in self._extensions else None
+    def _key(self, part: str, scope: str) -> str:
+        extension = self._names.extension(part[1:-1], scope) if part.startswith("[") else None
+        return part if extension is None else f"[{extension.name}]"
+
+
+def _features_apart(option: Option) -> Iterator[Option]:
+    """Yield ``features = { name: X }``, as a descriptor has it, as ``features.name = X``; any other option as it is."""
+    is_literal = option.name.partition(".")[0] == "features" and isinstance(option.value, dict) and option.value
+    # Only a literal can give an enum's value by its number.
+    if not is_literal or any(isinstance(value, Word) and value.text.isdigit() for value in option.value.values()):
+        yield option
+        return
+    for key, value in option.value.items():
+        part = f"({key[1:-1]})" if key.startswith("[") else key
+        yield from _features_apart(Option(f"{option.name}.{part}", value))
 
 
 def _normal_value(value: Any, *, inner: bool = False) -> Any:
     if isinstance(value, Word):
-        return _number(value)
+        number = None if value.text == "-0" else integer_of(value.text)
+        return value if number is None else Word(str(number))
     if isinstance(value, list):
-        values = [_normal_value(one, inner=True) for one in value]
+        values = [_normal_value(item, inner=True) for item in value]
         return values[0] if inner and len(values) == 1 else values
     if isinstance(value, dict):
         return {name: _normal_value(value[name], inner=True) for name in sorted(value) if value[name] != []}
     return value
 
 
-def _number(word: Word) -> Word:
-    try:
-        return Word(str(int(word.text, 0)))
-    except ValueError:
-        return word
-
-
-def _merged(known: Any, value: Any) -> Any:
-    if isinstance(known, dict) and isinstance(value, dict):
-        both = known | {name: _merged(known[name], one) if name in known else one for name, one in value.items()}
-        return {name: both[name] for name in sorted(both)}
-    every = [*(known if isinstance(known, list) else [known]), *(value if isinstance(value, list) else [value])]
-    return [one for number, one in enumerate(every) if one not in every[:number]]
-
-
-def _reserved(groups: Sequence[Sequence[Range | str]]) -> tuple[tuple[Range | str, ...], ...]:
-    """Return a group for each number or range, in order, and behind them one for each name."""
-    every = [one for group in groups for one in group]
-    numbers = sorted((one for one in every if isinstance(one, Range)), key=lambda one: (one.first, str(one.last)))
-    names = sorted(one for one in every if isinstance(one, str))
-    return (*((one,) for one in numbers), *((one,) for one in names))
+def _merged(values: Sequence[Any]) -> Any:
+    """Return one value for an option, or a field within it, that is given in parts."""
+    if len(values) == 1:
+        return values[0]
+    if not all(isinstance(value, dict) for value in values):
+        return [item for value in values for item in (value if isinstance(value, list) else [value])]
+    fields: dict[str, list[Any]] = {}
+    for value in values:
+        for name, part in value.items():
+            fields.setdefault(name, []).append(part)
+    return {name: _merged(fields[name]) for name in sorted(fields)}

@@ -7,12 +7,15 @@ by ``checks``.
 from collections.abc import Callable
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from ottla.formats.proto.schema import (
     ENUM_MAX,
     NUMBER_MAX,
     Enum,
     EnumValue,
     Extend,
+    ExtensionRanges,
     Field,
     Message,
     OneOf,
@@ -29,7 +32,15 @@ LABELS: Final = frozenset(("optional", "required", "repeated"))
 SYNTAXES: Final = ("proto2", "proto3")
 EDITIONS: Final = ("2023", "2024")
 DEPTH_MAX: Final = 64
-"""How deep messages, and the values of options, may be nested. protoc has the same limit for messages."""
+"""How deep messages, and the values of options, may be nested. protoc allows 32 levels of messages."""
+SCOPE_MAX: Final = 1024
+"""The most characters in the full name of a package or a message, which every name within it repeats."""
+PACKAGE_PARTS_MAX: Final = 101
+"""protoc's limit. A name is looked up once for each part."""
+COPIED_MAX: Final = 100_000
+"""A descriptor repeats the options of an ``extensions`` statement for each of its ranges: the most characters of these
+copies in a file."""
+VISIBILITIES: Final = ("export", "local")
 
 
 def parse_proto(text: str) -> ProtoFile:
@@ -41,11 +52,16 @@ class _Parser:
     def __init__(self, tokens: Tokens) -> None:
         self._tokens = tokens
         self._depth = 0
+        self._scope_length = 0
+        self._copied_length = 0
+        self._has_visibility = False
 
     def file(self) -> ProtoFile:
         tokens = self._tokens
         syntax = self._syntax()
+        self._has_visibility = syntax.isdigit() and syntax >= "2024"
         found: dict[str, list[Any]] = {}
+        imports: list[tuple[str, str]] = []
         package = ""
         statements: dict[str, tuple[str, Callable[[], Any]]] = {
             "option": ("options", self._option),
@@ -58,20 +74,28 @@ class _Parser:
             if tokens.take(";"):
                 continue
             if tokens.take("package"):
-                package = tokens.full_name()
-                tokens.expect(";")
+                package = self._package()
             elif tokens.take("import"):
-                kind = "public_imports" if tokens.take("public") else "imports"
-                if tokens.take("weak") or tokens.take("option"):
-                    kind = "imports"
-                found.setdefault(kind, []).append(tokens.string())
+                modifier = tokens.advance() if tokens.text in ("public", "weak", "option") else ""
+                imports.append((modifier, tokens.string()))
                 tokens.expect(";")
+            elif self._has_visibility and tokens.text in VISIBILITIES:
+                kind, declared = self._with_visibility()
+                found.setdefault(kind, []).append(declared)
             elif tokens.text in statements:
                 kind, read = statements[tokens.advance()]
                 found.setdefault(kind, []).append(read())
             else:
                 raise tokens.expected("message, enum, import, option, package, extend or service")
-        return ProtoFile(syntax=syntax, package=package, **{kind: tuple(parts) for kind, parts in found.items()})
+        file = ProtoFile(
+            syntax=syntax,
+            package=package,
+            imports=tuple(name for modifier, name in imports if modifier != "public"),
+            public_imports=tuple(name for modifier, name in imports if modifier == "public"),
+            weak_imports=frozenset(name for modifier, name in imports if modifier == "weak"),
+            option_imports=frozenset(name for modifier, name in imports if modifier == "option"),
+        )
+        return replace(file, **{kind: tuple(parts) for kind, parts in found.items()})
 
     def _syntax(self) -> str:
         tokens = self._tokens
@@ -80,11 +104,29 @@ class _Parser:
             return ""
         tokens.advance()
         tokens.expect("=")
-        if tokens.kind != "string" or tokens.text[1:-1] not in known:
-            raise tokens.expected(" or ".join(f'"{one}"' for one in known))
-        syntax = tokens.string()
+        unknown = tokens.expected(" or ".join(f'"{name}"' for name in known))
+        if tokens.kind != "string" or (syntax := tokens.string()) not in known:
+            raise unknown
         tokens.expect(";")
         return syntax
+
+    def _package(self) -> str:
+        tokens = self._tokens
+        package = tokens.full_name()
+        if len(package) > SCOPE_MAX or package.count(".") >= PACKAGE_PARTS_MAX:
+            raise tokens.error(f"a package has at most {SCOPE_MAX} characters and {PACKAGE_PARTS_MAX} parts")
+        tokens.expect(";")
+        return package
+
+    def _with_visibility(self) -> tuple[str, Message | Enum]:
+        """Read a message or an enum after ``export`` or ``local``. Return the name of its list, and itself."""
+        tokens = self._tokens
+        visibility = tokens.advance()
+        if tokens.take("message"):
+            return "messages", replace(self._message(), visibility=visibility)
+        if tokens.take("enum"):
+            return "enums", replace(self._enum(), visibility=visibility)
+        raise tokens.expected("message or enum")
 
     # Messages
 
@@ -105,16 +147,23 @@ class _Parser:
             "extensions": ("extensions", self._extensions),
         }
         self._enter()
+        self._scope_length += len(name) + 1
+        if self._scope_length > SCOPE_MAX:
+            raise tokens.error(f"the full name of a message has at most {SCOPE_MAX} characters")
         while not tokens.take("}"):
             if tokens.take(";"):
                 continue
             if tokens.text in statements and tokens.kind == "name":
                 kind, read = statements[tokens.advance()]
                 found.setdefault(kind, []).append(read())
+            elif self._has_visibility and tokens.text in VISIBILITIES and tokens.peek() in ("message", "enum"):
+                kind, declared = self._with_visibility()
+                found.setdefault(kind, []).append(declared)
             else:
                 found.setdefault("fields", []).append(self._field())
+        self._scope_length -= len(name) + 1
         self._depth -= 1
-        return Message(name=name, **{kind: tuple(parts) for kind, parts in found.items()})
+        return replace(Message(name=name), **{kind: tuple(parts) for kind, parts in found.items()})
 
     def _field(self) -> Field:
         tokens = self._tokens
@@ -131,9 +180,7 @@ class _Parser:
                 kind = tokens.full_name()
                 tokens.expect(">")
             else:
-                kind = "map"
-                while tokens.take("."):
-                    kind += f".{tokens.name()}"
+                kind = f"map{tokens.full_name()}" if tokens.text == "." else "map"
         else:
             kind = tokens.full_name()
         name = tokens.name()
@@ -179,18 +226,23 @@ class _Parser:
                 fields.append(self._field())
         return Extend(type=kind, fields=tuple(fields))
 
-    def _extensions(self) -> tuple[Range, ...]:
+    def _extensions(self) -> ExtensionRanges:
+        tokens = self._tokens
         ranges = self._ranges(NUMBER_MAX)
-        self._inline_options()
-        self._tokens.expect(";")
-        return ranges
+        start = tokens.offset
+        options = self._inline_options()
+        self._copied_length += (len(ranges) - 1) * (tokens.offset - start)
+        if self._copied_length > COPIED_MAX:
+            raise tokens.error(f"options that extension ranges share amount to more than {COPIED_MAX} characters")
+        tokens.expect(";")
+        return ExtensionRanges(ranges, options)
 
-    def _reserved(self, highest: int) -> tuple[Range | str, ...]:
+    def _reserved(self, highest: int) -> tuple[Range | str | Word, ...]:
         tokens = self._tokens
         if tokens.kind in ("string", "name"):
-            names = [tokens.string() if tokens.kind == "string" else tokens.name()]
-            while tokens.take(","):
-                names.append(tokens.string() if tokens.kind == "string" else tokens.name())
+            names: list[str | Word] = []
+            while not names or tokens.take(","):
+                names.append(tokens.string() if tokens.kind == "string" else Word(tokens.name()))
             tokens.expect(";")
             return tuple(names)
         ranges = self._ranges(highest)
@@ -229,7 +281,7 @@ class _Parser:
                 value = EnumValue(name=constant, number=tokens.integer(), options=self._inline_options())
                 found["values"].append(value)
                 tokens.expect(";")
-        return Enum(name=name, **{kind: tuple(parts) for kind, parts in found.items()})
+        return replace(Enum(name=name, values=()), **{kind: tuple(parts) for kind, parts in found.items()})
 
     def _service(self) -> Service:
         tokens = self._tokens
@@ -272,12 +324,8 @@ class _Parser:
     def _message_of_rpc(self) -> tuple[str, bool]:
         tokens = self._tokens
         tokens.expect("(")
-        stream = False
+        stream = tokens.peek() != ")" and tokens.take("stream")
         name = tokens.full_name()
-        if name == "stream" and tokens.text != ")":
-            stream, name = True, tokens.full_name()
-        elif name.startswith("stream.") and tokens.text != ")":
-            raise tokens.expected("')'")
         tokens.expect(")")
         return name, stream
 
@@ -303,6 +351,8 @@ class _Parser:
         parts = [self._part()]
         while tokens.take("."):
             parts.append(self._part())
+        if len(parts) > DEPTH_MAX:
+            raise tokens.error(f"the name of an option has at most {DEPTH_MAX} parts")
         tokens.expect("=")
         return Option(".".join(parts), self._value())
 
@@ -318,45 +368,58 @@ class _Parser:
         tokens = self._tokens
         if tokens.kind == "string":
             return tokens.string()
-        if tokens.text == "{":
-            return self._mapping("}")
-        if tokens.take("["):
-            values: list[Any] = []
-            while not tokens.take("]"):
-                values.append(self._value())
-                if tokens.text != "]":
-                    tokens.expect(",")
-            return values
+        if tokens.text in ("{", "<"):
+            return self._mapping()
+        if tokens.text == "[":
+            return self._list()
         sign = "-" if tokens.take("-") else ""
         if tokens.kind not in ("name", "number"):
             raise tokens.expected("a value")
         return Word(sign + tokens.advance())
 
-    def _mapping(self, end: str) -> dict[str, Any]:
+    def _list(self) -> list[Any]:
+        tokens = self._tokens
+        self._enter("[")
+        values = []
+        while not tokens.take("]"):
+            values.append(self._value())
+            if tokens.text != "]":
+                tokens.expect(",")
+        self._depth -= 1
+        return values
+
+    def _mapping(self) -> dict[str, Any]:
         """Read a message in the text format. A name that occurs several times has a list of values."""
         tokens = self._tokens
-        self._enter("<" if end == ">" else "{")
+        end = ">" if tokens.text == "<" else "}"
+        self._enter(tokens.text)
         found: dict[str, Any] = {}
         while not tokens.take(end):
-            if tokens.take("["):
-                name = tokens.full_name()
-                if tokens.take("/"):
-                    name += f"/{tokens.full_name()}"
-                name = f"[{name}]"
-                tokens.expect("]")
-            else:
-                name = tokens.name()
-            if not tokens.take(":") and tokens.text not in ("{", "<"):
+            name = self._key()
+            if not tokens.take(":") and tokens.text not in ("{", "<", "["):
                 raise tokens.expected("':'")
-            value = self._mapping(">") if tokens.text == "<" else self._value()
-            if name in found:
-                known = found[name] if isinstance(found[name], list) else [found[name]]
-                value = [*known, *(value if isinstance(value, list) else [value])]
-            found[name] = value
+            value = self._value()
+            if name not in found:
+                found[name] = value
+            else:
+                if not isinstance(found[name], list):
+                    found[name] = [found[name]]
+                found[name] += value if isinstance(value, list) else [value]
             if not tokens.take(","):
                 tokens.take(";")
         self._depth -= 1
         return found
+
+    def _key(self) -> str:
+        """Read the name of a field, or in brackets that of an extension or the type URL of an ``Any``."""
+        tokens = self._tokens
+        if not tokens.take("["):
+            return tokens.name()
+        parts = [tokens.full_name()]
+        while tokens.take("/"):
+            parts.append(tokens.full_name())
+        tokens.expect("]")
+        return f"[{'/'.join(parts)}]"
 
     def _enter(self, begin: str = "{") -> None:
         self._tokens.expect(begin)

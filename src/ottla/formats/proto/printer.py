@@ -4,9 +4,11 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from ottla.formats.proto.schema import (
+    ENUM_MAX,
     NUMBER_MAX,
     Enum,
     Extend,
+    ExtensionRanges,
     Field,
     Message,
     OneOf,
@@ -31,7 +33,7 @@ def print_proto(file: ProtoFile) -> str:
     if file.package:
         lines.append(f"package {file.package};")
     parts = (
-        [f'import "{name}";' for name in file.imports] + [f'import public "{name}";' for name in file.public_imports],
+        _imports(file),
         _options(file.options),
         _types(file.messages, file.enums),
         [line for extend in file.extends for line in _extend(extend)],
@@ -42,19 +44,32 @@ def print_proto(file: ProtoFile) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
+def _imports(file: ProtoFile) -> Lines:
+    """Return the imports. protoc wants those for options last."""
+    ordinary = [name for name in file.imports if name not in file.option_imports]
+    imports = [("weak " if name in file.weak_imports else "", name) for name in ordinary]
+    imports += [("public ", name) for name in file.public_imports]
+    imports += [("option ", name) for name in file.imports if name in file.option_imports]
+    return [f'import {modifier}"{escape(name)}";' for modifier, name in imports]
+
+
+def _head(keyword: str, declared: Message | Enum) -> str:
+    return f"{declared.visibility} {keyword} {declared.name}".lstrip()
+
+
 def _types(messages: Sequence[Message], enums: Sequence[Enum]) -> Lines:
-    lines = [line for message in messages for line in _block(f"message {message.name}", _parts(message))]
+    lines = [line for message in messages for line in _block(_head("message", message), _parts(message))]
     return lines + [line for enum in enums for line in _enum(enum)]
 
 
 def _parts(message: Message) -> list[Lines]:
     return [
-        [_reserved(group) for group in message.reserved],
+        [_reserved(group, NUMBER_MAX) for group in message.reserved],
         _options(message.options),
         [line for field in message.fields if field.group is None for line in _field(field)],
         [line for oneof in message.oneofs for line in _oneof(oneof)],
         [line for field in message.fields if field.group is not None for line in _field(field)],
-        [f"extensions {', '.join(map(_range, ranges))};" for ranges in message.extensions],
+        [line for statement in message.extensions for line in _extensions(statement)],
         [line for extend in message.extends for line in _extend(extend)],
         _types(message.messages, message.enums),
     ]
@@ -74,13 +89,19 @@ def _field(field: Field) -> Lines:
     return f"{label}{kind} {field.name} = {field.number}{options};".split("\n")
 
 
+def _extensions(statement: ExtensionRanges) -> Lines:
+    ranges = ", ".join(_range(numbers, NUMBER_MAX) for numbers in statement.ranges)
+    return f"extensions {ranges}{_inline(statement.options)};".split("\n")
+
+
 def _extend(extend: Extend) -> Lines:
     return _block(f"extend {extend.type}", [[line for field in extend.fields for line in _field(field)]])
 
 
 def _enum(enum: Enum) -> Lines:
     values = [line for one in enum.values for line in f"{one.name} = {one.number}{_inline(one.options)};".split("\n")]
-    return _block(f"enum {enum.name}", [[*map(_reserved, enum.reserved), *_options(enum.options), *values]])
+    reserved = [_reserved(group, ENUM_MAX) for group in enum.reserved]
+    return _block(_head("enum", enum), [[*reserved, *_options(enum.options), *values]])
 
 
 def _service(service: Service) -> Lines:
@@ -133,12 +154,12 @@ def _block(head: str, parts: Sequence[Lines]) -> Lines:
     return [f"{head} {{", *inner[1:], "}"] if inner else [f"{head} {{}}"]
 
 
-def _reserved(group: Sequence[Range | str]) -> str:
-    parts = (_range(one) if isinstance(one, Range) else f'"{one}"' for one in group)
+def _reserved(group: Sequence[Range | str | Word], highest: int) -> str:
+    parts = (_range(part, highest) if isinstance(part, Range) else _value(part) for part in group)
     return f"reserved {', '.join(parts)};"
 
 
-def _range(one: Range) -> str:
-    if one.first == one.last:
-        return str(one.first)
-    return f"{one.first} to {'max' if one.last >= NUMBER_MAX else one.last}"
+def _range(numbers: Range, highest: int) -> str:
+    if numbers.first == numbers.last:
+        return str(numbers.first)
+    return f"{numbers.first} to {'max' if numbers.last >= highest else numbers.last}"

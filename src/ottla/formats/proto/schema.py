@@ -3,6 +3,7 @@
 Types are named as in the text; ``names`` finds what they stand for.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
@@ -13,6 +14,7 @@ SCALARS: Final = frozenset((*NUMBERS, "fixed32", "fixed64", "sfixed32", "sfixed6
 NUMBER_MAX: Final = 536_870_911
 """The highest number of a field."""
 ENUM_MAX: Final = 2**31 - 1
+_OPTION_PART: Final = re.compile(r"\(([^)]*)\)|([^.()]+)")
 
 
 class ProtoError(ValueError):
@@ -38,6 +40,17 @@ class Range(Struct, frozen=True):
 
     first: int
     last: int
+
+
+Reserved = tuple[tuple[Range | str | Word, ...], ...]
+"""Ranges and names, in one group for each statement. A name is quoted, or in an edition an identifier (``Word``)."""
+
+
+class ExtensionRanges(Struct, frozen=True):
+    """An ``extensions`` statement: the numbers that other files may give to fields of a message."""
+
+    ranges: tuple[Range, ...]
+    options: tuple[Option, ...] = ()
 
 
 class Field(Struct, frozen=True, kw_only=True):
@@ -75,12 +88,14 @@ class EnumValue(Struct, frozen=True, kw_only=True):
 
 
 class Enum(Struct, frozen=True, kw_only=True):
-    """An enum. ``reserved`` has ranges and names, in one group for each statement."""
+    """An enum."""
 
     name: str
     values: tuple[EnumValue, ...]
     options: tuple[Option, ...] = ()
-    reserved: tuple[tuple[Range | str, ...], ...] = ()
+    reserved: Reserved = ()
+    visibility: str = ""
+    """``export``, ``local``, or nothing if the text has neither."""
 
 
 class Extend(Struct, frozen=True, kw_only=True):
@@ -100,8 +115,10 @@ class Message(Struct, frozen=True, kw_only=True):
     enums: tuple[Enum, ...] = ()
     extends: tuple[Extend, ...] = ()
     options: tuple[Option, ...] = ()
-    reserved: tuple[tuple[Range | str, ...], ...] = ()
-    extensions: tuple[tuple[Range, ...], ...] = ()
+    reserved: Reserved = ()
+    extensions: tuple[ExtensionRanges, ...] = ()
+    visibility: str = ""
+    """``export``, ``local``, or nothing if the text has neither."""
 
     @property
     def every_field(self) -> Iterator[Field]:
@@ -115,6 +132,7 @@ class Message(Struct, frozen=True, kw_only=True):
         """The messages that are declared within this one, those of groups included."""
         yield from self.messages
         yield from (field.group for field in self.every_field if field.group is not None)
+        yield from _groups(self.extends)
 
     @property
     def is_map_entry(self) -> bool:
@@ -148,12 +166,23 @@ class ProtoFile(Struct, frozen=True, kw_only=True):
     """``proto2``, ``proto3``, an edition such as ``2023``, or nothing if the text names none: that is ``proto2``."""
     package: str = ""
     imports: tuple[str, ...] = ()
+    """All but the public ones."""
     public_imports: tuple[str, ...] = ()
+    weak_imports: frozenset[str] = frozenset()
+    """Those of ``imports`` that are ``import weak``."""
+    option_imports: frozenset[str] = frozenset()
+    """Those of ``imports`` that are ``import option``."""
     options: tuple[Option, ...] = ()
     messages: tuple[Message, ...] = ()
     enums: tuple[Enum, ...] = ()
     extends: tuple[Extend, ...] = ()
     services: tuple[Service, ...] = ()
+
+    @property
+    def inner(self) -> Iterator[Message]:
+        """The top-level messages, those of groups included."""
+        yield from self.messages
+        yield from _groups(self.extends)
 
     @property
     def is_proto3(self) -> bool:
@@ -172,6 +201,31 @@ def option(options: tuple[Option, ...], name: str) -> Any:
 def is_true(options: tuple[Option, ...], name: str) -> bool:
     """Return True if an option is set to ``true``."""
     return bool(option(options, name) == Word("true"))
+
+
+def option_path(name: str) -> list[str]:
+    """Return the parts of an option's name as a message literal spells them: ``(a.b).c`` is ``[a.b]`` and ``c``."""
+    return [f"[{extension}]" if extension else field for extension, field in _OPTION_PART.findall(name)]
+
+
+def json_name(name: str) -> str:
+    """Return the default name of a field in JSON: ``unit_price`` is ``unitPrice``."""
+    first, *others = name.split("_")
+    return first + "".join(part[:1].upper() + part[1:] for part in others)
+
+
+def map_entry_name(field: str) -> str:
+    """Return the name of the message for the entries of a map, as protoc makes it."""
+    return json_name(f"_{field}") + "Entry"
+
+
+def qualified(scope: str, name: str) -> str:
+    """Return the full name of something that is declared in a package or a message."""
+    return f"{scope}.{name}" if scope else name
+
+
+def _groups(extends: tuple[Extend, ...]) -> Iterator[Message]:
+    return (field.group for extend in extends for field in extend.fields if field.group is not None)
 
 
 Files = Mapping[str, ProtoFile]

@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
+from ottla.formats.decimals import decimal_text, from_unscaled_bytes, to_decimal, to_unscaled, unscaled_bytes
 from ottla.formats.proto.schema import ProtoError
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -44,7 +45,10 @@ def _from_time(value: Any) -> Any:
 
 def _duration(message: Mapping[str, Any]) -> timedelta:
     micros = message["nanos"] // 1000 if message["nanos"] >= 0 else -(-message["nanos"] // 1000)
-    return timedelta(seconds=message["seconds"], microseconds=micros)
+    try:
+        return timedelta(seconds=message["seconds"], microseconds=micros)
+    except OverflowError:
+        raise ProtoError(f"a duration of {message['seconds']} seconds is out of range") from None
 
 
 def _from_duration(value: Any) -> Any:
@@ -78,7 +82,7 @@ def _from_json(value: Any) -> dict[str, Any]:
             return {"null_value": 0}
         case bool():
             return {"bool_value": value}
-        case int() | float():
+        case int() | float() | Decimal():
             return {"number_value": value}
         case str():
             return {"string_value": value}
@@ -90,19 +94,35 @@ def _from_json(value: Any) -> dict[str, Any]:
 
 
 def _decimal(message: Mapping[str, Any]) -> Decimal:
-    number = int.from_bytes(message["value"], "big", signed=True)
-    return Decimal(number).scaleb(-message["scale"])
+    try:
+        return from_unscaled_bytes(message["value"], message["scale"])
+    except ValueError as error:
+        raise ProtoError(f"confluent.type.Decimal: {error}") from None
 
 
 def _from_decimal(value: Any) -> Any:
-    if not isinstance(value, Decimal):
+    if isinstance(value, Mapping):
         return value
-    sign, digits, exponent = value.as_tuple()
-    if not isinstance(exponent, int):
-        raise ProtoError(f"{value} is no decimal number")
-    number = int("".join(map(str, digits))) * 10 ** max(exponent, 0) * (-1 if sign else 1)
-    size = number.bit_length() // 8 + 1
-    return {"value": number.to_bytes(size, "big", signed=True), "precision": len(digits), "scale": max(-exponent, 0)}
+    number = _exact(value)
+    _, digits, exponent = number.as_tuple()
+    scale = max(-int(exponent), 0)
+    return {"value": unscaled_bytes(to_unscaled(number, scale)), "precision": len(digits), "scale": scale}
+
+
+def _from_decimal_text(value: Any) -> Any:
+    """Return a ``google.type.Decimal``, whose one field has the number as text. It is read as that message."""
+    message = value if isinstance(value, Mapping) else {"value": _exact(value)}
+    number = message.get("value")
+    if number is None or isinstance(number, str):
+        return message
+    return {**message, "value": decimal_text(_exact(number))}
+
+
+def _exact(value: Any) -> Decimal:
+    try:
+        return to_decimal(value)
+    except ValueError as error:
+        raise ProtoError(str(error)) from None
 
 
 _WRAPPER: Final = Special(lambda message: message["value"], lambda value: {"value": value})
@@ -113,6 +133,7 @@ SPECIAL: Final[Mapping[str, Special]] = {
     "google.protobuf.Struct": Special(lambda message: message["fields"], lambda value: {"fields": value}),
     "google.protobuf.ListValue": Special(lambda message: message["values"], lambda value: {"values": value}),
     "confluent.type.Decimal": Special(_decimal, _from_decimal),
+    "google.type.Decimal": Special(lambda message: message, _from_decimal_text),
     **{
         f"google.protobuf.{name}Value": _WRAPPER
         for name in ("Double", "Float", "Int64", "UInt64", "Int32", "UInt32", "Bool", "String", "Bytes")

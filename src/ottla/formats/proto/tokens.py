@@ -1,7 +1,8 @@
 """The words of a `.proto` text, with the place of each."""
 
 import re
-from typing import Any, Final
+from copy import copy
+from typing import Final
 
 from ottla.formats.proto.schema import ProtoError
 
@@ -9,14 +10,28 @@ _TOKEN: Final = re.compile(
     r"""(?P<space>[\s\ufeff]+|//[^\n]*|/\*.*?\*/)
     |(?P<name>[A-Za-z_][A-Za-z0-9_]*)
     |(?P<number>0[xX][0-9a-fA-F]+|(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?[fF]?)
-    |(?P<string>"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')
+    |(?P<string>"(?:[^"\\\n]++|\\.)*+"|'(?:[^'\\\n]++|\\.)*+')
     |(?P<sign>[{}\[\]()<>;,=.:/+-])""",
     re.VERBOSE | re.DOTALL,
 )
 _ESCAPE: Final = re.compile(
-    r"\\(?:([0-7]{1,3})|[xX]([0-9a-fA-F]{1,2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.))", re.DOTALL
+    r"""\\(?:(?P<octal>[0-7]{1,3})|[xX](?P<hex>[0-9a-fA-F]{1,2})
+    |u(?P<high>[dD][89abAB][0-9a-fA-F]{2})\\u(?P<low>[dD][c-fC-F][0-9a-fA-F]{2})
+    |(?P<point>u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8})|(?P<letter>.))""",
+    re.VERBOSE | re.DOTALL,
 )
 _LETTERS: Final = {"a": 7, "b": 8, "f": 12, "n": 10, "r": 13, "t": 9, "v": 11}
+_ESCAPED: Final = {
+    0: "\\000",
+    **{code: f"\\{letter}" for letter, code in _LETTERS.items()},
+    **{ord(sign): f"\\{sign}" for sign in "\\'\""},
+    **{0xDC00 + byte: f"\\{byte:03o}" for byte in range(128, 256)},
+}
+_ESCAPED_BYTES: Final = {
+    **{byte: f"\\{byte:03o}" for byte in (*range(32), *range(127, 256))},
+    **{ord(sign): _ESCAPED[ord(sign)] for sign in "\n\r\t\\'\""},
+}
+_INTEGER: Final = re.compile(r"-?(?:0[xX]0*+[0-9a-fA-F]{0,16}(?<![xX])|(?P<octal>0++[0-7]{0,22})|[1-9][0-9]{0,19})")
 
 
 class Tokens:
@@ -46,6 +61,17 @@ class Tokens:
             if found.lastgroup != "space":
                 self.kind, self.text = found.lastgroup or "", found.group()
                 return taken
+
+    @property
+    def offset(self) -> int:
+        """Where the next word begins in the text."""
+        return self._start
+
+    def peek(self) -> str:
+        """Return the word after the next one, without taking either."""
+        ahead = copy(self)
+        ahead.advance()
+        return ahead.text
 
     def take(self, text: str) -> bool:
         """Go on if the next word is ``text``. Return True if it was."""
@@ -77,26 +103,28 @@ class Tokens:
         """Take one or more strings, which stand for one. Bytes that are no UTF-8 become surrogates."""
         if self.kind != "string":
             raise self.expected("a string")
-        data = b""
+        parts = []
         while self.kind == "string":
-            data += unescape(self.advance()[1:-1])
-        return data.decode("utf-8", "surrogateescape")
+            try:
+                parts.append(unescape(self.text[1:-1]))
+            except ValueError:
+                raise self.error("the string has a character that is not valid Unicode") from None
+            self.advance()
+        return b"".join(parts).decode("utf-8", "surrogateescape")
 
     def integer(self) -> int:
         """Take a whole number, which may have a sign."""
         negative = self.take("-")
         if self.kind != "number":
             raise self.expected("a number")
-        text = self.text.lower()
-        try:
-            value = int(text, 8) if text.isdigit() and text.startswith("0") else int(text, 0)
-        except ValueError:
-            raise self.expected("a whole number") from None
+        value = integer_of(self.text)
+        if value is None:
+            raise self.expected("a whole number")
         self.advance()
         return -value if negative else value
 
     def expected(self, what: str) -> ProtoError:
-        return self.error(f"{what} is expected, not {repr(self.text) if self.kind else 'the end of the text'}")
+        return self.error(f"{what} is expected, not {repr(self.text[:60]) if self.kind else 'the end of the text'}")
 
     def error(self, reason: str) -> ProtoError:
         """Return an error that names the place of the next word."""
@@ -105,26 +133,40 @@ class Tokens:
         return ProtoError(f"line {line}, column {column}: {reason}")
 
 
+def integer_of(text: str) -> int | None:
+    """Return the value of a decimal, octal or hexadecimal literal of about 64 bits, or None for any other text."""
+    found = _INTEGER.fullmatch(text)
+    return None if found is None else int(text, 8 if found["octal"] else 0)
+
+
 def unescape(text: str) -> bytes:
-    """Return the bytes that the inside of a string stands for."""
-
-    def replace(found: "re.Match[str]") -> str:
-        octal, byte, short, long, letter = found.groups()
-        if octal or byte:
-            return _byte(int(octal, 8) if octal else int(byte, 16))
-        if short or long:
-            return chr(int(short or long, 16))
-        return _byte(_LETTERS[letter]) if letter in _LETTERS else str(letter)
-
-    return _ESCAPE.sub(replace, text).encode("utf-8", "surrogateescape")
+    """Return the bytes that the inside of a string stands for. Raises ``ValueError`` for an invalid code point."""
+    return _ESCAPE.sub(_unescaped, text).encode("utf-8", "surrogateescape")
 
 
 def escape(text: str) -> str:
     """Return a text as the inside of a string, as Confluent's registry writes it."""
-    names: dict[int, Any] = {code: f"\\{letter}" for letter, code in _LETTERS.items()}
-    names |= {ord(sign): f"\\{sign}" for sign in "\\'\""}
-    names |= {0xDC00 + byte: f"\\{byte:03o}" for byte in range(128, 256)}
-    return text.translate(names)
+    return text.translate(_ESCAPED)
+
+
+def escape_bytes(text: str) -> str:
+    """Return the bytes of a string in the form in which a descriptor has the default of a ``bytes`` field."""
+    return text.encode("utf-8", "surrogateescape").decode("latin-1").translate(_ESCAPED_BYTES)
+
+
+def _unescaped(found: re.Match[str]) -> str:
+    match found.lastgroup:
+        case "octal":
+            return _byte(int(found["octal"], 8))
+        case "hex":
+            return _byte(int(found["hex"], 16))
+        case "low":
+            return bytes.fromhex(found["high"] + found["low"]).decode("utf-16-be")
+        case "point":
+            # protoc encodes a lone surrogate like any other code point.
+            character = chr(min(int(found["point"][1:], 16), 0x110000))
+            return "".join(map(_byte, character.encode("utf-8", "surrogatepass")))
+    return _byte(_LETTERS[found["letter"]]) if found["letter"] in _LETTERS else found["letter"]
 
 
 def _byte(code: int) -> str:
