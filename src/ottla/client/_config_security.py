@@ -83,8 +83,7 @@ def security_options(config: Mapping[str, Any]) -> dict[str, Any]:
         raise ConfigError(f"security.protocol={protocol}: there are {', '.join(PROTOCOLS[:-1])} and {PROTOCOLS[-1]}")
     options: dict[str, Any] = {}
     if protocol.endswith("SSL"):
-        _check(config, _TLS_LIMITS)
-        options["tls"] = _tls(config)
+        options["tls"] = tls_settings(config)
     if protocol.startswith("SASL"):
         _check(config, _SASL_LIMITS)
         options["sasl"] = _sasl(config)
@@ -108,7 +107,9 @@ def _check(config: Mapping[str, Any], limits: Mapping[str, Read]) -> None:
                 raise ConfigError(f"{name}={config[name]!r}: {error}") from None
 
 
-def _tls(config: Mapping[str, Any]) -> Tls:
+def tls_settings(config: Mapping[str, Any]) -> Tls:
+    """Return the ``ssl.*`` settings, without opening their files. Raises ``ConfigError``."""
+    _check(config, _TLS_LIMITS)
     for name in ("ssl.truststore.type", "ssl.keystore.type"):
         if plain(config.get(name, "PEM")) != "pem":
             location = name.replace(".type", ".location")
@@ -214,7 +215,7 @@ def _client_credentials(config: Mapping[str, Any], jaas: Mapping[str, str], url:
     scope = config.get("sasl.oauthbearer.scope") or jaas.get("scope") or jaas.get("oauth.scope") or ""
     tls = Tls(ca_file=_authorities(config.get("https.ca.location")), ca_data=config.get("https.ca.pem"))
     tls.check()
-    return ClientCredentials(url, found[0], found[1], scope=str(scope), tls=tls)
+    return ClientCredentials(url, found[0], found[1], scope=str(scope), tls=tls.context)
 
 
 def _called_back(callback: Callable[[str], Any], settings: str) -> Callable[[], Any]:

@@ -1,13 +1,20 @@
-"""Gets tokens for SASL/OAUTHBEARER from an identity provider, with a client's id and secret (RFC 6749, section 4.4)."""
+"""Gets tokens from an identity provider with a client's id and secret (RFC 6749, section 4.4), for SASL/OAUTHBEARER
+and for schema registries."""
 
 import asyncio
+import threading
+from collections.abc import Callable
 from time import monotonic
 from typing import TYPE_CHECKING, Final
+from urllib.parse import urlencode
+
+import msgspec
 
 from ottla.client._errors import AuthenticationError, ConfigError, ErrorCode
+from ottla.runtime.http_client import Endpoint, HttpClient, TransportError, basic_auth, is_transient, parse_endpoint
 
 if TYPE_CHECKING:
-    from ottla.client._tls import Tls
+    from ssl import SSLContext
 
 _RENEW_AT: Final = 0.8
 """The fraction of a token's lifetime after which a new one is requested."""
@@ -18,48 +25,54 @@ _TIMEOUT_SECONDS: Final = 8.0
 class ClientCredentials:
     """Requests tokens from ``url``. Pass an instance to ``OAuthBearer`` as ``token``."""
 
-    def __init__(self, url: str, client_id: str, client_secret: str, *, scope: str = "", tls: "Tls") -> None:
-        """``tls`` selects the trusted authorities. Raises ``ConfigError`` for an address that is not HTTP."""
+    def __init__(
+        self, url: str, client_id: str, client_secret: str, *, scope: str = "", tls: "Callable[[], SSLContext]"
+    ) -> None:
+        """``tls`` makes the context for an https URL. Raises ``ConfigError`` for an address that is not HTTP."""
         if not url.startswith(("https://", "http://")):
             raise ConfigError(f"the token endpoint {url!r} is not an address with https://")
-        self._url, self._client, self._scope, self._tls = url, (client_id, client_secret), scope, tls
-        self._lock = asyncio.Lock()
+        try:
+            endpoint = Endpoint(parse_endpoint(url).url, basic_auth(client_id, client_secret))
+        except ValueError as error:
+            raise ConfigError(f"the token endpoint {error}") from None
+        self._http = HttpClient(endpoint, connect_seconds=_TIMEOUT_SECONDS, read_seconds=_TIMEOUT_SECONDS, tls=tls)
+        self._form = urlencode({"grant_type": "client_credentials"} | ({"scope": scope} if scope else {})).encode()
+        self._lock = threading.Lock()
+        self._waiting = asyncio.Lock()
+        """Keeps the connections of a client from taking a thread each."""
         self._token, self._renew_at = "", 0.0
 
     async def __call__(self) -> str:
+        """Return ``token()`` without blocking the event loop."""
+        async with self._waiting:
+            return self._token if monotonic() < self._renew_at else await asyncio.to_thread(self.token)
+
+    def token(self) -> str:
         """Return a token that is still valid for a while. Raises ``AuthenticationError`` and ``ConnectionError``."""
-        async with self._lock:
+        with self._lock:
             if monotonic() >= self._renew_at:
-                asked_at = monotonic()
-                self._token, lifetime = await asyncio.to_thread(self._ask)
-                self._renew_at = asked_at + lifetime * _RENEW_AT
+                requested_at = monotonic()
+                self._token, lifetime = self._request()
+                self._renew_at = requested_at + lifetime * _RENEW_AT
             return self._token
 
-    def _ask(self) -> tuple[str, float]:
+    def _request(self) -> tuple[str, float]:
         """Request a token. Return it with the number of seconds for which it is valid."""
-        import json  # noqa: PLC0415 - for clients with such tokens
-        from base64 import b64encode  # noqa: PLC0415
-        from urllib.error import HTTPError  # noqa: PLC0415
-        from urllib.parse import urlencode  # noqa: PLC0415
-        from urllib.request import Request, urlopen  # noqa: PLC0415
-
-        form = {"grant_type": "client_credentials"} | ({"scope": self._scope} if self._scope else {})
-        credentials = b64encode(":".join(self._client).encode()).decode()
-        headers = {"Authorization": f"Basic {credentials}", "Accept": "application/json"}
-        request = Request(self._url, urlencode(form).encode(), headers)  # noqa: S310 - the scheme was checked
-        context = self._tls.context() if self._url.startswith("https:") else None
+        failed = f"{self._http.url} gives no token"
+        headers = {"Accept": "application/json", "Content-Type": "application/x-www-form-urlencoded"}
         try:
-            with urlopen(request, timeout=_TIMEOUT_SECONDS, context=context) as response:  # noqa: S310 - as above
-                answer = json.load(response)
+            response = self._http.request("POST", body=self._form, headers=headers)
+        except TransportError as error:
+            raise (_refused if error.permanent else ConnectionError)(f"{failed}: {error}") from None
+        if not response.ok:
+            message = f"{failed}: {response.status_text} {response.body[:500].decode(errors='replace')}".rstrip()
+            # An outage of the provider says nothing about the credentials.
+            raise (ConnectionError if is_transient(response.status) else _refused)(message)
+        try:
+            answer = msgspec.json.decode(response.body)
             return str(answer["access_token"]), float(answer.get("expires_in", 0))
-        except HTTPError as error:
-            with error:
-                said = error.read(500).decode(errors="replace")
-            raise _refused(f"{self._url} gives no token: {error.code} {error.reason} {said}".rstrip()) from None
         except (ValueError, TypeError, KeyError):
-            raise _refused(f"{self._url} gives no token: its answer is not JSON with an access_token") from None
-        except OSError as error:
-            raise ConnectionError(f"{self._url} gives no token: {getattr(error, 'reason', error)}") from None
+            raise _refused(f"{failed}: its answer is not JSON with an access_token") from None
 
 
 def _refused(message: str) -> AuthenticationError:

@@ -6,7 +6,6 @@ sent again only if that cannot do anything twice.
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Final
 
 from starlette.requests import Request
@@ -16,6 +15,7 @@ from ottla.registry.api import Handler
 from ottla.registry.election import Election
 from ottla.registry.errors import RegistryError
 from ottla.registry.group_protocol import Identity
+from ottla.runtime.http_client import Endpoint, HttpClient, TransportError
 
 PRIMARY_SECONDS: Final = 25.0
 """How long a write waits for a primary. One that was killed is given up by the group after 10 seconds."""
@@ -73,39 +73,23 @@ class Forwarding:
         headers = {name: request.headers[name] for name in PASSED_ON if name in request.headers}
         query = request.scope["query_string"].decode()
         target = request.scope["path"] + (f"?{query}" if query else "")
-        sending = _Sending(primary, request.method, target, body, headers | {FORWARDED: "true"})
+        # Instances reach each other directly, whatever proxy the environment names.
+        client = HttpClient(
+            Endpoint(primary.url), connect_seconds=ANSWER_SECONDS, read_seconds=ANSWER_SECONDS, proxy=lambda _: None
+        )
         try:
-            response = await asyncio.to_thread(sending.send)
-        except ConnectionRefusedError:
-            await self._election.remove_gone()
-            return None
-        except (OSError, HTTPException) as error:
+            response = await asyncio.to_thread(
+                client.request, request.method, target, body, headers | {FORWARDED: "true"}
+            )
+        except TransportError as error:
+            if error.refused:
+                await self._election.remove_gone()
             # Registering or setting something twice is the same as once; a second deletion would be refused.
-            if sending.begun and request.method == "DELETE":
+            elif error.sent and request.method == "DELETE":
                 raise RegistryError(
                     500, 50003, f"{primary.url} was lost while it deleted; look whether it did: {error}"
                 ) from None
             return None
-        return None if f'"error_code":{NO_PRIMARY}'.encode() in response.body else response
-
-
-class _Sending:
-    """One request to the primary, sent in a thread."""
-
-    def __init__(self, primary: Identity, method: str, target: str, body: bytes, headers: dict[str, str]) -> None:
-        self.begun = False
-        """Whether the primary may have carried it out."""
-        self._primary = primary
-        self._request = method, target, body, headers
-
-    def send(self) -> Response:
-        kind = HTTPSConnection if self._primary.scheme == "https" else HTTPConnection
-        connection = kind(self._primary.host, self._primary.port, timeout=ANSWER_SECONDS)
-        try:
-            connection.connect()
-            self.begun = True
-            connection.request(*self._request)
-            answer = connection.getresponse()
-            return Response(answer.read(), answer.status, media_type=answer.getheader("content-type"))
-        finally:
-            connection.close()
+        if f'"error_code":{NO_PRIMARY}'.encode() in response.body:
+            return None
+        return Response(response.body, response.status, media_type=response.headers.get("content-type"))

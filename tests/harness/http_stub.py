@@ -1,0 +1,96 @@
+"""An HTTP server in a thread, which records requests and answers as a test says."""
+
+from __future__ import annotations
+
+import json
+import ssl
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from email.message import Message
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+
+from ottla.runtime.http_client import Endpoint, HttpClient
+
+
+@dataclass(frozen=True)
+class Request:
+    method: str
+    target: str
+    headers: Message
+    body: bytes
+
+
+@dataclass(frozen=True)
+class Reply:
+    """``body`` is sent as JSON unless it is bytes. Status 0 closes the connection without a response."""
+
+    status: int
+    body: object = b""
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+
+Respond = Callable[[Request], Reply]
+
+
+@dataclass
+class Stub:
+    """``script`` answers the next requests, one reply each; ``default`` answers the rest."""
+
+    default: Reply | Respond
+    url: str = ""
+    script: list[Reply] = field(default_factory=list)
+    requests: list[Request] = field(default_factory=list)
+
+    def reply_to(self, request: Request) -> Reply:
+        self.requests.append(request)
+        if self.script:
+            return self.script.pop(0)
+        return self.default(request) if callable(self.default) else self.default
+
+
+@contextmanager
+def http_stub(default: Reply | Respond, tls: ssl.SSLContext | None = None) -> Iterator[Stub]:
+    """Serve on a free port of 127.0.0.1."""
+    stub = Stub(default)
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            reply = stub.reply_to(Request(self.command, self.path, self.headers, body))
+            if reply.status:
+                content = reply.body if isinstance(reply.body, bytes) else json.dumps(reply.body).encode()
+                self.send_response(reply.status)
+                for name, value in {"Content-Length": str(len(content)), **reply.headers}.items():
+                    self.send_header(name, value)
+                self.end_headers()
+                self.wfile.write(content)
+
+        do_POST = do_PUT = do_DELETE = do_GET  # noqa: N815 - the names are those of http.server
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        if tls is not None:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        stub.url = f"{'http' if tls is None else 'https'}://127.0.0.1:{server.server_port}"
+        thread = Thread(target=server.serve_forever, args=(0.005,))
+        thread.start()
+        try:
+            yield stub
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+def forwarding_to(url: str) -> Respond:
+    """Answer as a gateway in front of another server does."""
+    client = HttpClient(Endpoint(url), connect_seconds=30, read_seconds=30)
+
+    def forward(request: Request) -> Reply:
+        response = client.request(request.method, request.target, request.body, {"Content-Type": "application/json"})
+        return Reply(response.status, response.body)
+
+    return forward
