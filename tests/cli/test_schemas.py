@@ -107,7 +107,7 @@ def test_wrong_use(schema: Ottla, tmp_path: Path) -> None:
     schema("schema", "get", "s", "--id", "1", code=2)
     unreachable = schema("schema", "list", "--registry", "http://127.0.0.1:1", code=3).stderr
     assert b"fix: start one with `ottla registry start`" in unreachable
-    assert b"no address of a schema registry" in schema("schema", "list", "--registry", "ftp://x", code=2).stderr
+    assert b"'ftp://x' is not a valid URL" in schema("schema", "list", "--registry", "ftp://x", code=2).stderr
 
 
 @pytest.mark.parametrize("form", ["table", "wide", "json", "ndjson", "yaml", "help"])

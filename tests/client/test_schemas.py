@@ -25,10 +25,10 @@ class FailingRegistry(MemoryRegistry):
 
     failures: list[RegistryClientError]
 
-    def schema(self, number: int | UUID) -> RegisteredSchema:
+    def schema(self, number: int | UUID, subject: str | None = None) -> RegisteredSchema:
         if self.failures:
             raise self.failures.pop()
-        return super().schema(number)
+        return super().schema(number, subject)
 
 
 class SlowRegistry(MemoryRegistry):
@@ -37,10 +37,10 @@ class SlowRegistry(MemoryRegistry):
     asked: threading.Event
     go_on: threading.Event
 
-    def schema(self, number: int | UUID) -> RegisteredSchema:
+    def schema(self, number: int | UUID, subject: str | None = None) -> RegisteredSchema:
         self.asked.set()
         assert self.go_on.wait(60)
-        return super().schema(number)
+        return super().schema(number, subject)
 
 
 def test_the_event_loop_runs_while_a_schema_is_fetched(

@@ -42,7 +42,7 @@ class MemoryRegistry:
             raise RegistryClientError(f"{subject} has no such schema", 404, 40403)
         return RegisteredVersion(number, self.subjects[subject].index(number) + 1)
 
-    def schema(self, number: int | UUID) -> RegisteredSchema:
+    def schema(self, number: int | UUID, subject: str | None = None) -> RegisteredSchema:
         return self._schemas[(number if isinstance(number, int) else number.int) - 1]
 
     def latest(self, subject: str) -> RegisteredSchema:

@@ -20,13 +20,21 @@ HELP_NAMES: Final = {"help_option_names": ["-h", "--help"], "max_content_width":
 
 def connection_options(command: CommandT) -> CommandT:
     """``-b``, ``--profile``, ``-X`` and ``--command-config``: the parameter ``connection`` of the command."""
+    return _connected(command, _CONNECTION)
 
+
+def settings_options(command: CommandT) -> CommandT:
+    """As ``connection_options`` without ``-b``, for a command that talks to no broker."""
+    return _connected(command, _CONNECTION[1:])
+
+
+def _connected(command: CommandT, options: Sequence[Callable[[Any], Any]]) -> CommandT:
     @functools.wraps(command)
     def connected(*args: Any, **kwargs: Any) -> Any:
-        given = {name: kwargs.pop(name) for name in ("bootstrap", "profile", "settings", "command_config")}
+        given = {name: kwargs.pop(name, None) for name in ("bootstrap", "profile", "settings", "command_config")}
         return command(*args, connection=connect(**given), **kwargs)
 
-    for option in reversed(_CONNECTION):
+    for option in reversed(options):
         connected = option(connected)
     return connected  # type: ignore[return-value]
 

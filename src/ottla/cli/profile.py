@@ -14,7 +14,7 @@ from ottla.cli.rows import ProfileRow
 
 T = TypeVar("T")
 
-SECRETS: Final = ("password", "secret", "token", "jaas", "key.pem", "keystore.key")
+SECRETS: Final = ("password", "secret", "token", "jaas", "key.pem", "keystore.key", "user.info")
 COLUMNS: Final = (
     Column("NAME", lambda row: ("* " if row.current else "  ") + row.name),
     Column("BOOTSTRAP", lambda row: row.bootstrap),

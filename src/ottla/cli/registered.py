@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from ottla.formats.texts import SchemaTexts
 
 DEFAULT_REGISTRY: Final = "http://127.0.0.1:8081"
+REGISTRY_DEFAULTS: Final = {"retries.wait.ms": "100"}
+"""A user at a terminal should learn within a second that no registry is running."""
 LATEST: Final = "latest"
 BYTES: Final = re.compile(r"%[kvs]\{(hex|base64)\}|%[KS]")
 """Fields of a template that are about the bytes of a record."""
@@ -44,7 +46,11 @@ def known_registry(named: str | None, config: Mapping[str, str]) -> str | None:
     if named is not None:
         return named
     local = config["bootstrap.servers"].replace("localhost", "127.0.0.1") == DEFAULT_BOOTSTRAP
-    return config.get("schema.registry.url") or (DEFAULT_REGISTRY if local else None)
+    return (
+        config.get("ksql.schema.registry.url")
+        or config.get("schema.registry.url")
+        or (DEFAULT_REGISTRY if local else None)
+    )
 
 
 def reader(registry: str | None, connection: Connection, form: str, *, wanted: bool | None) -> "Readable | None":
@@ -58,15 +64,16 @@ def reader(registry: str | None, connection: Connection, form: str, *, wanted: b
         if wanted:
             raise click.UsageError("--schema needs a registry: pass --registry URL")
         return None
-    return Readable(url, required=bool(wanted or registry))
+    return Readable(url, connection.config, required=bool(wanted or registry))
 
 
 class Readable:
     """Makes JSON of keys and values with a registered schema. Everything else stays as it is."""
 
-    def __init__(self, url: str, *, required: bool) -> None:
+    def __init__(self, url: str, config: Mapping[str, str], *, required: bool) -> None:
         """With ``required`` it is an error if the registry does not answer."""
         self._url = url
+        self._config = config if required else {"max.retries": "0", **config}
         self._required = required
         self._texts: SchemaTexts | None = None
         self._warned = False
@@ -81,9 +88,9 @@ class Readable:
         from ottla.formats.texts import SchemaTexts, schema_named
 
         if self._texts is None:
-            self._texts = SchemaTexts(registry_client(self._url))
-        numbers = {schema_named("value", record.value, record.headers) for record in batch}
-        numbers |= {schema_named("key", record.key, record.headers) for record in batch}
+            self._texts = SchemaTexts(registry_client(self._url, self._config))
+        numbers = {schema_named(batch.topic, "value", record.value, record.headers) for record in batch}
+        numbers |= {schema_named(batch.topic, "key", record.key, record.headers) for record in batch}
         try:
             await self._texts.fetch(numbers)
         except RegistryClientError as error:
@@ -102,7 +109,7 @@ class Readable:
         if data is None or self._texts is None:
             return data
         try:
-            text = self._texts.text(part, data, record.headers)
+            text = self._texts.text(record.topic, part, data, record.headers)
         except Exception:
             # Of any kind: these may be bytes of something else, which only look as if an id came first.
             return data
@@ -122,6 +129,7 @@ class SchemaOptions:
         message: str | None,
     ) -> None:
         self._url = known_registry(registry, connection.config) or DEFAULT_REGISTRY
+        self._config = connection.config
         self._message = message
         named: dict[Literal["key", "value"], str | None] = {"key": key_schema, "value": schema}
         self._given = {part: one for part, one in named.items() if one is not None}
@@ -152,7 +160,7 @@ class SchemaOptions:
         from ottla.formats.registry_client import RegistryClientError
         from ottla.formats.texts import TextSerializer
 
-        registry = registry_client(self._url)
+        registry = registry_client(self._url, self._config)
         try:
             return {
                 part: TextSerializer(registry, _schema_in(name), message=self._message).for_topic(topic, part)
@@ -164,14 +172,21 @@ class SchemaOptions:
             raise Failure(f"{' '.join(self._given.values())}: {error}") from None
 
 
-def registry_client(url: str) -> "RegistryClient":
-    """Return the client of a registry. Raises ``click.BadParameter``."""
+def registry_client(url: str, config: Mapping[str, str]) -> "RegistryClient":
+    """Return the client of the registry at ``url``, with the settings of a connection. Raises ``click.UsageError``."""
     from ottla.formats.registry_client import RegistryClient
+    from ottla.formats.registry_config import RegistryConfigError, configured_url, split_config
 
+    settings, _ = split_config(config)
+    if "@" in url and url != configured_url(settings):
+        # Credentials on the command line override those of the profile.
+        settings = {key: value for key, value in settings.items() if ".auth." not in key}
     try:
-        return RegistryClient(url)
+        return RegistryClient(url, REGISTRY_DEFAULTS | settings)
     except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--registry") from None
+        if isinstance(error, RegistryConfigError) and error.key == "url":
+            raise click.BadParameter(error.reason, param_hint="--registry") from None
+        raise click.UsageError(str(error)) from None
 
 
 def _schema_in(name: str) -> tuple[str, str] | None:

@@ -1,12 +1,15 @@
 """`ottla schema`: list, get, register, check, delete, config, mode."""
 
+import functools
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from ottla.cli.options import HELP_NAMES, Number, confirm, output_option, yes_option
+from ottla.cli.connection import Connection, connect
+from ottla.cli.options import HELP_NAMES, Number, confirm, output_option, settings_options, yes_option
 from ottla.cli.output import RED, Column, count_text, print_data, print_pairs, put, say, show_all, style
+from ottla.cli.registered import DEFAULT_REGISTRY, known_registry, registry_client
 from ottla.cli.rows import SchemaCheck, SchemaDescription, SchemaRow, SchemaSetting
 
 if TYPE_CHECKING:
@@ -30,16 +33,19 @@ SCHEMAS: Final = (
 
 
 def registry_option(command: Callable[..., Any]) -> Callable[..., Any]:
-    """``--registry``: the parameter ``registry`` of the command, an address."""
+    """``--registry`` and the options for its settings: the parameter ``registry`` of the command, a ``Registry``."""
+
+    @functools.wraps(command)
+    def with_registry(*args: Any, registry: str | None, connection: Connection, **kwargs: Any) -> Any:
+        return command(*args, registry=_registry(registry, connection), **kwargs)
+
     return click.option(
         "--registry",
         metavar="URL",
         envvar="SCHEMA_REGISTRY_URL",
-        default="http://127.0.0.1:8081",
-        show_default=True,
-        show_envvar=True,
-        help="The schema registry; several with commas between them. Confluent's do too.",
-    )(command)
+        help="The schema registry; several with commas between them. Confluent's do too.  [env: SCHEMA_REGISTRY_URL; "
+        f"default: schema.registry.url of the profile, else {DEFAULT_REGISTRY}]",
+    )(settings_options(with_registry))
 
 
 def complete_subject(ctx: click.Context, _parameter: click.Parameter, begun: str) -> "list[CompletionItem]":
@@ -47,7 +53,10 @@ def complete_subject(ctx: click.Context, _parameter: click.Parameter, begun: str
     from click.shell_completion import CompletionItem
 
     try:
-        return [CompletionItem(name) for name in _registry(ctx.params["registry"]).subjects() if name.startswith(begun)]
+        given = ctx.params
+        connection = connect(None, given["profile"], given["settings"] or (), given["command_config"])
+        subjects = _registry(given["registry"], connection).subjects()
+        return [CompletionItem(name) for name in subjects if name.startswith(begun)]
     except Exception:
         # The command itself reports the error when it runs. A message here would garble the prompt.
         return []
@@ -93,11 +102,11 @@ def command() -> None:
 @click.option("--deleted", is_flag=True, help="Deleted ones, too.")
 @registry_option
 @output_option(list[SchemaRow])
-def list_schemas(patterns: tuple[str, ...], *, every: bool, deleted: bool, registry: str, output: str) -> None:
+def list_schemas(patterns: tuple[str, ...], *, every: bool, deleted: bool, registry: "Registry", output: str) -> None:
     """List subjects with their latest schemas, all of them or those that match a PATTERN with * and ?."""
     from fnmatch import fnmatchcase
 
-    rows = _registry(registry).schemas(latest_only=not every, deleted=deleted)
+    rows = registry.schemas(latest_only=not every, deleted=deleted)
     chosen = [row for row in rows if not patterns or any(fnmatchcase(row.subject, one) for one in patterns)]
     show_all(output, chosen, SCHEMAS)
 
@@ -108,12 +117,11 @@ def list_schemas(patterns: tuple[str, ...], *, every: bool, deleted: bool, regis
 @click.option("--id", "number", type=Number(1), help="The schema with this id, instead of a subject's.")
 @registry_option
 @output_option(SchemaDescription)
-def get(subject: str | None, *, version: str | None, number: int | None, registry: str, output: str) -> None:
+def get(subject: str | None, *, version: str | None, number: int | None, registry: "Registry", output: str) -> None:
     """Print a schema: of a SUBJECT, or the one with an --id. Deleted ones are found by their number."""
     if (subject is None) == (number is None) or (version is not None and subject is None):
         raise click.UsageError("pass a SUBJECT, with --version if it is not the latest, or an --id")
-    asked = _registry(registry)
-    found = asked.by_id(number) if number is not None else asked.version(subject or "", version or "latest")
+    found = registry.by_id(number) if number is not None else registry.version(subject or "", version or "latest")
     if output not in ("table", "wide"):
         _print_one(output, found)
         return
@@ -140,12 +148,11 @@ def register(
     kind: str | None,
     references: tuple[str, ...],
     normalize: bool,
-    registry: str,
+    registry: "Registry",
     output: str,
 ) -> None:
     """Register the schema in FILE (- is stdin) under a SUBJECT. One that is there already keeps its version and id."""
-    asked = _registry(registry)
-    row = asked.register(subject, _schema_of(file, kind, references), normalize=normalize)
+    row = registry.register(subject, _schema_of(file, kind, references), normalize=normalize)
     _show_one(output, row, lambda one: f"{one.subject} version {one.version} has id {one.id}")
 
 
@@ -166,12 +173,11 @@ def check(
     references: tuple[str, ...],
     normalize: bool,
     version: str | None,
-    registry: str,
+    registry: "Registry",
     output: str,
 ) -> int:
     """Say whether the schema in FILE may follow those of a SUBJECT. Nothing is registered. Exit code 1: it may not."""
-    asked = _registry(registry)
-    found = asked.check(subject, _schema_of(file, kind, references), version, normalize=normalize)
+    found = registry.check(subject, _schema_of(file, kind, references), version, normalize=normalize)
     if output in ("table", "wide"):
         put("compatible\n" if found.compatible else style("not compatible", RED) + "\n")
         put("".join(f"  {one}\n" for one in found.messages))
@@ -186,16 +192,15 @@ def check(
 @click.option("--permanent", is_flag=True, help="For good: records with its id can no longer be read.")
 @yes_option
 @registry_option
-def delete(subject: str, *, version: str | None, permanent: bool, yes: bool, registry: str) -> None:
+def delete(subject: str, *, version: str | None, permanent: bool, yes: bool, registry: "Registry") -> None:
     """Delete a SUBJECT or one version. Schemas can still be found by their id, unless it is --permanent."""
-    asked = _registry(registry)
-    rows = asked.versions(subject, version, deleted=permanent)
+    rows = registry.versions(subject, version, deleted=permanent)
     confirm(
         f"Delete {subject}{' for good' if permanent else ''}?",
         [f"{subject} version {row.version}: id {row.id}{', deleted before' if row.deleted else ''}" for row in rows],
         yes=yes,
     )
-    asked.delete(subject, None if version is None else rows, permanent=permanent)
+    registry.delete(subject, None if version is None else rows, permanent=permanent)
     say(f"deleted {count_text(len(rows), 'version')} of {subject}")
 
 
@@ -207,7 +212,7 @@ def delete(subject: str, *, version: str | None, permanent: bool, yes: bool, reg
 @click.option("--unset", is_flag=True, help="Back to what holds for all subjects, or to BACKWARD for these.")
 @registry_option
 @output_option(SchemaSetting)
-def config(subject: str | None, *, value: str | None, unset: bool, registry: str, output: str) -> None:
+def config(subject: str | None, *, value: str | None, unset: bool, registry: "Registry", output: str) -> None:
     """Show or set which changes of schemas are compatible: for a SUBJECT, or for all without a level of their own."""
     _setting("config", subject, (value, unset), registry, output)
 
@@ -220,7 +225,7 @@ def config(subject: str | None, *, value: str | None, unset: bool, registry: str
 @click.option("--unset", is_flag=True, help="Back to what holds for all subjects, or to READWRITE for these.")
 @registry_option
 @output_option(SchemaSetting)
-def mode(subject: str | None, *, value: str | None, unset: bool, registry: str, output: str) -> None:
+def mode(subject: str | None, *, value: str | None, unset: bool, registry: "Registry", output: str) -> None:
     """Show or set whether schemas can be registered: for a SUBJECT, or for all that have no mode of their own.
 
     In the mode IMPORT, schemas are registered with the ids and versions that they had in another registry.
@@ -228,26 +233,27 @@ def mode(subject: str | None, *, value: str | None, unset: bool, registry: str, 
     _setting("mode", subject, (value, unset), registry, output)
 
 
-def _setting(name: str, subject: str | None, change: tuple[str | None, bool], registry: str, output: str) -> None:
+def _setting(
+    name: str, subject: str | None, change: tuple[str | None, bool], registry: "Registry", output: str
+) -> None:
     value, unset = change
     if value is not None and unset:
         raise click.UsageError("pass one of --set and --unset")
-    asked = _registry(registry)
     if value is not None:
-        asked.put_setting(name, subject, value.upper())
+        registry.put_setting(name, subject, value.upper())
     elif unset:
-        asked.delete_setting(name, subject)
+        registry.delete_setting(name, subject)
     _show_one(
         output,
-        asked.setting(name, subject),
+        registry.setting(name, subject),
         lambda one: one.value + (", as for all subjects" if one.inherited and subject is not None else ""),
     )
 
 
-def _registry(url: str) -> "Registry":
+def _registry(url: str | None, connection: Connection) -> "Registry":
     from ottla.cli.schema_calls import Registry
 
-    return Registry(url)
+    return Registry(registry_client(known_registry(url, connection.config) or DEFAULT_REGISTRY, connection.config))
 
 
 def _schema_of(file: Any, kind: str | None, references: Sequence[str]) -> dict[str, Any]:

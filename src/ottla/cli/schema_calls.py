@@ -26,6 +26,7 @@ FIXES: Final[Mapping[int, str]] = {
     42205: "`ottla schema mode` shows what may be done.",
     42206: "delete the schemas first that use this one.",
 }
+CREDENTIALS_FIX: Final = "set basic.auth.user.info=USER:PASSWORD or bearer.auth.token in the profile, or with -X."
 
 
 class RegistryFailure(Failure):
@@ -41,11 +42,8 @@ class NoRegistry(Failure):
 class Registry:
     """One registry."""
 
-    def __init__(self, url: str) -> None:
-        try:
-            self._client = RegistryClient(url)
-        except ValueError as error:
-            raise click.BadParameter(str(error), param_hint="--registry") from None
+    def __init__(self, client: RegistryClient) -> None:
+        self._client = client
 
     def subjects(self) -> list[str]:
         """Return the names of all subjects."""
@@ -218,5 +216,8 @@ def failure_of(error: Exception) -> Failure:
     if not isinstance(error, RegistryClientError):
         return RegistryFailure(f"the registry answered without {error}")
     if error.status:
-        return RegistryFailure(str(error).partition(": ")[2] or str(error), FIXES.get(error.code))
+        fix = CREDENTIALS_FIX if error.status == 401 else FIXES.get(error.code)
+        return RegistryFailure(str(error).partition(": ")[2] or str(error), fix)
+    if error.fatal:
+        return RegistryFailure(str(error))
     return NoRegistry(str(error), "start one with `ottla registry start`, or name another with --registry URL.")

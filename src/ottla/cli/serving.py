@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 DEFAULT_HOST: Final = "127.0.0.1"
 BACKLOG: Final = 128
 REGISTRY_URL: Final = "schema.registry.url"
+REGISTRY_USERS: Final = ("sql", "console")
+"""The services that read values themselves; the clients of the others do not know the registry's settings."""
 ALLOWED_DIRECTORIES: Final = "ottla.connect.allowed.directories"
 
 
@@ -113,8 +115,7 @@ def make_service(name: str, config: Mapping[str, str], listening: "socket.socket
     known = SERVICES[name]
     foreign = access.SETTINGS if name == "connect" else (*access.SETTINGS, ALLOWED_DIRECTORIES)
     config = {key: value for key, value in config.items() if key not in foreign}
-    if name not in ("sql", "console"):
-        # These two read values themselves; the clients of the others do not know this setting.
+    if name not in REGISTRY_USERS:
         config = {key: value for key, value in config.items() if key != REGISTRY_URL}
     host, port = listening.getsockname()[:2]
     if name == "connect":

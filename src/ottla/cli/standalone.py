@@ -9,7 +9,15 @@ from ottla.cli.connection import Connection, key_values
 from ottla.cli.options import HELP_NAMES, Failure, Number, connection_options
 from ottla.cli.output import say
 from ottla.cli.service_files import EVERYWHERE, own_name
-from ottla.cli.serving import DEFAULT_HOST, SERVICES, exposure_warning, listen_failure, open_socket, serve
+from ottla.cli.serving import (
+    DEFAULT_HOST,
+    REGISTRY_USERS,
+    SERVICES,
+    exposure_warning,
+    listen_failure,
+    open_socket,
+    serve,
+)
 
 ADVERTISED_HOST: Final = {"connect": "rest.advertised.host.name", "registry": "host.name"}
 """The setting in which a service has the name under which other instances reach it."""
@@ -64,6 +72,8 @@ def run_standalone(name: str, config: Mapping[str, str], host: str, port: int) -
 
     try:
         access = access_rules(config, (host, config.get(ADVERTISED_HOST.get(name, ""), host)))
+        if name in REGISTRY_USERS:
+            _check_registry_settings(config)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     log_to_stderr("warning")
@@ -79,3 +89,11 @@ def run_standalone(name: str, config: Mapping[str, str], host: str, port: int) -
     if (warning := exposure_warning(sockets, config, "--host ")) is not None:
         say(warning)
     loop.run(serve(config, sockets, access=access, at_once=(name,), announce=True))
+
+
+def _check_registry_settings(config: Mapping[str, str]) -> None:
+    """Raise ``ValueError`` for a setting of the schema registry's client that cannot be obeyed."""
+    from ottla.formats.registry_client import configured_registry
+    from ottla.formats.registry_config import split_config
+
+    configured_registry(split_config(config)[0])

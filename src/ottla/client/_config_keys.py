@@ -345,7 +345,13 @@ ADMIN: Final[dict[str, Key]] = {
     **_unused("retries"),
 }
 
-COMPANIONS: Final = ("schema.registry.", "basic.auth.", "bearer.auth.", "confluent.", "auto.register.schemas")
+REGISTRY_PREFIXES: Final = (
+    *("schema.registry.", "ksql.schema.registry.", "basic.auth.", "bearer.auth."),
+    *("max.retries", "retries.wait.ms", "retries.max.wait.ms", "http.connect.timeout.ms", "http.read.timeout.ms"),
+    *("proxy.host", "proxy.port"),
+)
+"""The settings of a schema registry's client, in a file that it shares with Kafka's clients."""
+COMPANIONS: Final = (*REGISTRY_PREFIXES, "confluent.", "auto.register.schemas")
 """The first parts of names that belong to clients of schema registries and to vendors' tools, which use the same
 files.
 """

@@ -7,6 +7,7 @@ when they are used. A batch with a single record gets columns only when those ar
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, partial
 from struct import Struct as Packer
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Protocol, overload, runtime_checkable
 
@@ -111,8 +112,8 @@ class SchemaUnavailableError(RetriableError):
 class HeaderDeserializer(Protocol):
     """A deserializer that looks at the headers of the record, too, as those for registered schemas do."""
 
-    def for_part(self, part: Literal["key", "value"]) -> Callable[[bytes, Sequence[Header]], Any]:
-        """Return the function for the keys or the values of records.
+    def for_part(self, part: Literal["key", "value"], topic: str) -> Callable[[bytes, Sequence[Header]], Any]:
+        """Return the function for the keys or the values of a topic's records.
 
         It must not block, because it runs in the event loop. Instead it may raise an exception with the attribute
         ``fetch``: a function that blocks. That is called in a thread, and then the record is read again.
@@ -132,10 +133,12 @@ def record_maker(key: Deserialize | None, value: Deserialize | None) -> Callable
         part = "key"
         try:
             if key is not None and raw_key is not None:
-                raw_key = key(raw_key) if key_of is None else key_of(raw_key, more[0] if more else ())
+                raw_key = key(raw_key) if key_of is None else key_of(topic)(raw_key, more[0] if more else ())
             part = "value"
             if value is not None and raw_value is not None:
-                raw_value = value(raw_value) if value_of is None else value_of(raw_value, more[0] if more else ())
+                raw_value = (
+                    value(raw_value) if value_of is None else value_of(topic)(raw_value, more[0] if more else ())
+                )
         except Exception as error:
             where: Any = {"topic": topic, "partition": partition, "offset": offset}
             fetch = getattr(error, "fetch", None)
@@ -154,8 +157,9 @@ def record_maker(key: Deserialize | None, value: Deserialize | None) -> Callable
     return make
 
 
-def _with_headers(given: Any, part: Literal["key", "value"]) -> Callable[..., Any] | None:
-    return given.for_part(part) if isinstance(given, HeaderDeserializer) else None
+def _with_headers(given: Any, part: Literal["key", "value"]) -> Callable[[str], Callable[..., Any]] | None:
+    """Return the function that makes a topic's deserializer, or None for a function of the bytes alone."""
+    return cache(partial(given.for_part, part)) if isinstance(given, HeaderDeserializer) else None
 
 
 class BytesColumn(Sequence[bytes | None]):

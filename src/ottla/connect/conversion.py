@@ -1,7 +1,7 @@
 """Between the records of a connector and those of Kafka, and what becomes of records that cannot be converted.
 
-With ``errors.tolerance=none`` such a record fails the connector, with ``all`` it is left out. A schema registry that
-does not answer fails the connector in any case: the fault is not the record's.
+With ``errors.tolerance=none`` such a record fails the connector, with ``all`` it is left out. An error that is not the
+record's fault, such as an outage of the schema registry, fails the connector in any case.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -15,12 +15,20 @@ from ottla.connect.data import SinkRecord, SourceRecord
 from ottla.connect.settings import converter_name, is_true
 from ottla.formats.registry_client import RegistryClientError
 from ottla.runtime.telemetry import get_logger
+from ottla.services.errors import is_bad_record
 
 log = get_logger(__name__)
 
-FAULTS: Final = (ValueError, TypeError, LookupError, EOFError, ArithmeticError, SchemaParseException)
-"""What converters raise for a value that does not fit."""
-UNKNOWN_SCHEMA: Final = 404
+FAULTS: Final = (
+    ValueError,
+    TypeError,
+    LookupError,
+    EOFError,
+    ArithmeticError,
+    SchemaParseException,
+    RegistryClientError,
+)
+"""What converters can raise for a bad record. Any other exception is a defect, which no tolerance hides."""
 REGISTERED: Final = b"\x00"
 """The first byte of a value that has the id of a registered schema in front."""
 
@@ -87,11 +95,9 @@ class Conversion:
     def _convert(self, side: str, place: str, data: bytes | None, convert: Callable[[], T]) -> T:
         try:
             return convert()
-        except RegistryClientError as error:
-            if error.status != UNKNOWN_SCHEMA:
-                raise
-            reason: Exception = error
         except FAULTS as error:
+            if not is_bad_record(error):
+                raise
             reason = error
         name = converter_name(self._config, f"{side}.converter")
         hint = ""

@@ -1,16 +1,16 @@
 """Between values and the bytes of records, by the names that Connect's configurations use."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Protocol
-from urllib.parse import quote, urlsplit, urlunsplit
 
 import msgspec
 
 from ottla.connect.avro_schemas import avro_schema
 from ottla.connect.data import ConfigError, Schema
 from ottla.connect.json_values import read_payload, writer, written_schema
-from ottla.connect.settings import converter_name, is_true
+from ottla.connect.settings import converter_name, is_true, registry_settings
 from ottla.formats.json_numbers import decode_json, encode_decimals, encode_json
+from ottla.formats.registry_client import RegistryClient, topic_subject
 
 
 class Converter(Protocol):
@@ -91,12 +91,9 @@ class JsonConverter:
 class AvroConverter:
     """Avro with the id of a schema that is registered."""
 
-    def __init__(self, registry_url: str, *, is_key: bool) -> None:
-        from ottla.formats.avro import AvroDeserializer  # noqa: PLC0415 - only with this converter
-        from ottla.formats.registry_client import RegistryClient  # noqa: PLC0415
-
-        self._registry = RegistryClient(registry_url)
-        self._read = AvroDeserializer(self._registry)
+    def __init__(self, registry: RegistryClient, *, is_key: bool) -> None:
+        self._registry = registry
+        self._readers: dict[str, Callable[[bytes], Any]] = {}
         self._suffix = "key" if is_key else "value"
         self._writers: dict[tuple[str, Schema], Any] = {}
 
@@ -110,14 +107,19 @@ class AvroConverter:
         write = self._writers.get((topic, schema))
         if write is None:
             text = msgspec.json.encode(avro_schema(schema)).decode()
-            write = AvroSerializer(self._registry, text, subject=f"{topic}-{self._suffix}")
+            write = AvroSerializer(self._registry, text, subject=topic_subject(topic, self._suffix))
             self._writers[topic, schema] = write
         written: bytes | None = write(value)
         return written
 
     def from_bytes(self, topic: str, data: bytes | None) -> Any:
-        del topic
-        return None if data is None else self._read(data)
+        if data is None:
+            return None
+        if topic not in self._readers:
+            from ottla.formats.avro import AvroDeserializer  # noqa: PLC0415 - only with this converter
+
+            self._readers[topic] = AvroDeserializer(self._registry, topic_subject(topic, self._suffix))
+        return self._readers[topic](data)
 
 
 def converter_of(config: Mapping[str, str], prefix: str) -> Converter:
@@ -132,29 +134,15 @@ def converter_of(config: Mapping[str, str], prefix: str) -> Converter:
             schemas = is_true(config, f"{prefix}.schemas.enable", default=True)
             return JsonConverter(schemas=schemas, decimals_as_numbers=numbers)
         case "AvroConverter":
-            return AvroConverter(_registry_url(config, prefix), is_key=prefix.startswith("key"))
+            return AvroConverter(_registry(config, prefix), is_key=prefix.startswith("key"))
         case name:
             raise ConfigError(prefix, f"there is no converter {name!r} here")
 
 
-def _registry_url(config: Mapping[str, str], prefix: str) -> str:
-    """Return the addresses of the schema registry, with the name and password of ``basic.auth.user.info`` in them."""
-    urls = [one.strip() for one in config.get(f"{prefix}.schema.registry.url", "").split(",") if one.strip()]
-    if not urls:
-        raise ConfigError(f"{prefix}.schema.registry.url", "the address of the schema registry is missing")
-    user = next(
-        (
-            config[key]
-            for key in (f"{prefix}.basic.auth.user.info", f"{prefix}.schema.registry.basic.auth.user.info")
-            if key in config
-        ),
-        None,
-    )
-    return ",".join(urls if user is None else (_with_user(url, user) for url in urls))
-
-
-def _with_user(url: str, user: str) -> str:
-    parts = urlsplit(url)
-    name, _, password = user.partition(":")
-    place = f"{quote(name, safe='')}:{quote(password, safe='')}@{parts.netloc.rpartition('@')[2]}"
-    return urlunsplit(parts._replace(netloc=place))
+def _registry(config: Mapping[str, str], prefix: str) -> RegistryClient:
+    """Return the client of a converter's schema registry. Raises ``ConfigError``."""
+    settings = registry_settings(config, prefix)
+    try:
+        return RegistryClient.from_config(settings)
+    except ValueError as error:  # A certificate or a key cannot be loaded.
+        raise ConfigError(prefix, str(error)) from None

@@ -1,5 +1,5 @@
-"""One connector from its start to its stop. A run that fails is told with its reason and the time, and followed by
-another one, after pauses that grow.
+"""One connector from its start to its stop. A run that fails is reported with its cause and the time, and restarted
+with backoff. If Kafka or the schema registry rejects its credentials, permissions or schema, it stays failed.
 """
 
 import asyncio
@@ -7,6 +7,7 @@ import traceback
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Final, Literal
+from urllib.parse import quote
 
 from ottla.connect.connectors import connector_of
 from ottla.connect.data import ConfigError
@@ -18,6 +19,7 @@ from ottla.connect.task_thread import CALL_SECONDS, TaskThread
 from ottla.runtime.futures import wait_for
 from ottla.runtime.supervisor import Supervisor
 from ottla.runtime.telemetry import get_logger
+from ottla.services.errors import Backoff, is_rejection
 
 log = get_logger(__name__)
 
@@ -53,7 +55,10 @@ class Runner:
         self._told = told
         self._call_seconds = call_seconds
         self._stopping = asyncio.Event()
-        self._pause = RESTART_SECONDS
+        self._backoff = Backoff(RESTART_SECONDS, RESTART_SECONDS_MAX)
+        self._restart_seconds: float | None = None
+        """The delay after the last failure; None if that failure is permanent."""
+        self._failure_reported = False
         self._running_since = 0.0
         self._task: asyncio.Task[None] | None = None
 
@@ -79,14 +84,16 @@ class Runner:
 
     async def _keep_running(self) -> None:
         while not self._stopping.is_set():
+            self._failure_reported = False
             try:
                 await self._run()
             except Exception as error:
-                # Told before; this covers what goes wrong around the run, while its clients start for example.
-                if self.state != "FAILED":
+                # A run reports its own failure; this covers those around it, while its clients start for example.
+                if not self._failure_reported:
                     self._fail(error)
-                await wait_for(self._stopping, self._pause)
-                self._pause = min(2 * self._pause, RESTART_SECONDS_MAX)
+                if self._restart_seconds is None:
+                    return
+                await wait_for(self._stopping, self._restart_seconds)
 
     async def _run(self) -> None:
         connector = connector_of(self.config)
@@ -112,15 +119,20 @@ class Runner:
 
     def _fail(self, error: Exception) -> None:
         if self.state == "RUNNING" and asyncio.get_running_loop().time() - self._running_since > RESTART_SECONDS_MAX:
-            self._pause = RESTART_SECONDS
+            self._backoff.reset()
+        self._failure_reported = True
+        self._restart_seconds = None if is_rejection(error) else self._backoff.next_seconds()
         now = datetime.now(UTC)
         kind = "" if isinstance(error, ConfigError) else f"{type(error).__name__}: "
         reason = without_secrets(f"{kind}{error}", self.config)
-        again = now + timedelta(seconds=self._pause)
-        self._tell("FAILED", f"{now:%Y-%m-%dT%H:%M:%SZ} {reason}\nThe connector starts again at {again:%H:%M:%SZ}.")
+        if self._restart_seconds is None:
+            outlook = f"Fix the cause, then restart the connector: POST /connectors/{quote(self.name, safe='')}/restart"
+        else:
+            outlook = f"The connector starts again at {now + timedelta(seconds=self._restart_seconds):%H:%M:%SZ}."
+        self._tell("FAILED", f"{now:%Y-%m-%dT%H:%M:%SZ} {reason}\n{outlook}")
         if isinstance(error, DEFECTS):
             reason = without_secrets("".join(traceback.format_exception(error)), self.config)
-        log.error("connector failed", connector=self.name, again_in=f"{self._pause:g} s", reason=reason)
+        log.error("connector failed", connector=self.name, reason=reason, outlook=outlook)
 
     def _tell(self, state: State, trace: str | None) -> None:
         self.state, self.trace = state, trace

@@ -10,6 +10,7 @@ from typing import Final
 
 from ottla.connect.data import ConfigError
 from ottla.connect.secrets import HIDDEN
+from ottla.formats.registry_config import RegistryConfigError, is_registry_setting, registry_config
 
 Rule = Callable[[str], str | None]
 
@@ -104,17 +105,14 @@ CONVERTERS: Final[Mapping[str, Mapping[str, Rule]]] = {
         "replace.null.with.default": anything,
     },
     "AvroConverter": {
-        "schema.registry.url": anything,
-        "basic.auth.credentials.source": only("url", "user_info"),
-        "basic.auth.user.info": anything,
-        "schema.registry.basic.auth.user.info": anything,
         "auto.register.schemas": only("true"),
         "use.latest.version": only("false"),
         "schemas.cache.config": anything,
         "connect.meta.data": only("true"),
     },
 }
-"""The converters there are, and the settings of each behind ``key.converter.`` or ``value.converter.``."""
+"""The converters there are, and the settings of each behind ``key.converter.`` or ``value.converter.``.
+AvroConverter also has those of the schema registry's client."""
 ANY_CONVERTER: Final = {"schemas.enable": boolean, "converter.type": anything, "plugin.version": anything}
 """Examples set these for every converter."""
 OPEN: Final = ("confluent.topic.", "confluent.license", "topic.creation.default.")
@@ -137,6 +135,18 @@ def converter_name(config: Mapping[str, str], prefix: str) -> str:
     return config.get(prefix, "JsonConverter").rpartition(".")[2]
 
 
+def registry_settings(config: Mapping[str, str], prefix: str) -> dict[str, str]:
+    """Return the settings of a converter's schema registry client, without the prefix. Raises ``ConfigError``."""
+    own = {key.removeprefix(f"{prefix}."): value for key, value in config.items() if key.startswith(f"{prefix}.")}
+    settings = {key: value for key, value in own.items() if is_registry_setting(key)}
+    try:
+        registry_config(settings)
+    except RegistryConfigError as error:
+        key = "schema.registry.url" if error.key == "url" else error.key
+        raise ConfigError(f"{prefix}.{key}", error.reason) from None
+    return settings
+
+
 def is_true(config: Mapping[str, str], key: str, *, default: bool = False) -> bool:
     return config.get(key, str(default)).strip().lower() == "true"
 
@@ -151,8 +161,10 @@ def _wrong(key: str, value: str, config: Mapping[str, str], known: Mapping[str, 
             name = converter_name(config, prefix)
             return None if name in CONVERTERS else f"there is no {value!r} here; there are {', '.join(CONVERTERS)}"
         if key.startswith(f"{prefix}."):
-            rules = {**ANY_CONVERTER, **CONVERTERS.get(converter_name(config, prefix), {})}
-            rule = rules.get(key.removeprefix(f"{prefix}."))
+            name, setting = converter_name(config, prefix), key.removeprefix(f"{prefix}.")
+            if name == "AvroConverter" and is_registry_setting(setting):
+                return None  # ``registry_settings`` checks these together.
+            rule = {**ANY_CONVERTER, **CONVERTERS.get(name, {})}.get(setting)
             return rule(value) if rule is not None else "this setting of the converter is not supported: leave it out"
     rule = known.get(key)
     if rule is not None:

@@ -128,7 +128,8 @@ class LiveView:
     async def _event(self, records: Sequence[ConsumerRecord], count: int) -> bytes:
         """Return the event that brings these records, of ``count`` that have arrived."""
         if self._registered is not None:
-            await self._registered.fetch_for(data for record in records for data in (record.key, record.value))
+            keys: list[tuple[Side, bytes | None]] = [("key", record.key) for record in records]
+            await self._registered.fetch_for(self._topic, [*keys, *(("value", record.value) for record in records)])
             for record in records:
                 self._note("key", record.key, self._registered)
                 self._note("value", record.value, self._registered)
@@ -138,7 +139,7 @@ class LiveView:
 
     def _note(self, side: Side, data: bytes | None, registered: "RegisteredValues") -> None:
         # Eight bytes are more likely a number, unless others of the topic have a schema.
-        if data is not None and len(data) != NUMBER_BYTES and registered.knows(data):
+        if data is not None and len(data) != NUMBER_BYTES and registered.knows(self._topic, side, data):
             self._with_schema.add(side)
 
     def _shown(self, record: ConsumerRecord) -> dict[str, Any]:
@@ -154,6 +155,11 @@ class LiveView:
     def _show(self, side: Side, data: bytes | None) -> Shown | None:
         registered = self._registered
         found = None
-        if registered is not None and data is not None and side in self._with_schema and registered.knows(data):
-            found = registered.show(data)
+        if (
+            registered is not None
+            and data is not None
+            and side in self._with_schema
+            and registered.knows(self._topic, side, data)
+        ):
+            found = registered.show(self._topic, side, data)
         return found or show(data)

@@ -7,6 +7,7 @@ not know, and everything while it does not answer, is shown as bytes.
 from collections.abc import Iterable
 
 from ottla.console.shown import Shown, show_text
+from ottla.formats.framing import Part
 from ottla.formats.registry_client import RegistryClient, RegistryClientError
 from ottla.formats.texts import SchemaTexts, schema_named
 from ottla.runtime.telemetry import get_logger
@@ -17,24 +18,24 @@ log = get_logger(__name__)
 class RegisteredValues:
     """Reads what was written with the schemas of one registry."""
 
-    def __init__(self, url: str) -> None:
-        self._texts = SchemaTexts(RegistryClient(url))
+    def __init__(self, registry: RegistryClient) -> None:
+        self._texts = SchemaTexts(registry)
 
-    async def fetch_for(self, values: Iterable[bytes | None]) -> None:
-        """Ask the registry for the schemas of values, as far as they are not here."""
+    async def fetch_for(self, topic: str, contents: Iterable[tuple[Part, bytes | None]]) -> None:
+        """Ask the registry for the schemas of a topic's keys and values, as far as they are not here."""
         try:
-            await self._texts.fetch(schema_named("value", value) for value in values)
+            await self._texts.fetch(schema_named(topic, part, data) for part, data in contents)
         except RegistryClientError as error:
             log.warning("values with a registered schema are shown as bytes", reason=error)
 
-    def knows(self, value: bytes | None) -> bool:
+    def knows(self, topic: str, part: Part, value: bytes | None) -> bool:
         """Return True if the schema of a value is here."""
-        return self._texts.knows(schema_named("value", value))
+        return self._texts.knows(schema_named(topic, part, value))
 
-    def show(self, value: bytes) -> Shown | None:
+    def show(self, topic: str, part: Part, value: bytes) -> Shown | None:
         """Return a value as JSON, or None if it cannot be read with its schema."""
         try:
-            text = self._texts.text("value", value)
+            text = self._texts.text(topic, part, value)
         except Exception as error:
             # Of any kind: these may be bytes of something else, which only look as if an id came first.
             log.debug("a value does not fit its schema", reason=error)

@@ -5,22 +5,26 @@ from typing import Any, Final
 
 from ottla.client import Admin
 from ottla.console.api import ConsoleApi, write_error
+from ottla.formats.registry_client import configured_registry
+from ottla.formats.registry_config import split_config
 from ottla.services.http import application
 
-URL: Final = "schema.registry.url"
+REGISTRY_DEFAULTS: Final = {"max.retries": 0}
+"""A live view shows bytes rather than wait, and asks again later."""
 
 
 class Console:
     """One console. With ``schema.registry.url`` it reads values whose schemas are registered there."""
 
     def __init__(self, config: Mapping[str, Any]) -> None:
-        clients = {name: value for name, value in config.items() if name != URL}
+        settings, clients = split_config(config)
+        registry = configured_registry(REGISTRY_DEFAULTS | settings)
         self._admin = Admin.from_config(clients)
         registered = None
-        if URL in config:
+        if registry is not None:
             from ottla.console.registered import RegisteredValues  # noqa: PLC0415 - Avro, only needed with a registry
 
-            registered = RegisteredValues(config[URL])
+            registered = RegisteredValues(registry)
         self.app = application(ConsoleApi(self._admin, clients, registered).routes(), write_error)
 
     async def start(self) -> None:

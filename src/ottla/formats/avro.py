@@ -39,14 +39,16 @@ class AvroSerializer(SchemaSerializer):
 class AvroDeserializer:
     """Reads values by the schema whose id stands before them, as dictionaries."""
 
-    def __init__(self, registry: RegistryClient) -> None:
+    def __init__(self, registry: RegistryClient, subject: str | None = None) -> None:
+        """Ids are resolved in the context of ``subject``."""
         self._registry = registry
+        self._subject = subject
         self._readers: dict[int, Callable[[bytes], Any]] = {}
 
     def __call__(self, data: bytes) -> Any:
         schema_id, payload = unframe(data)
         if schema_id not in self._readers:
-            registered = self._registry.schema(schema_id)
+            registered = self._registry.schema(schema_id, self._subject)
             if registered.type != "AVRO":
                 raise ValueError(f"schema {schema_id} is of type {registered.type}, not AVRO")
             self._readers[schema_id] = avro_reader(registered)

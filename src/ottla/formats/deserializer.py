@@ -7,7 +7,7 @@ from uuid import UUID
 from ottla.formats.framing import Framed, Part, framed, read_indexes, unframe
 from ottla.formats.json_numbers import decode_json, exceeds_double, json_decoder
 from ottla.formats.python_values import is_model, object_maker, read_model
-from ottla.formats.registry_client import RegisteredSchema, RegistryClient
+from ottla.formats.registry_client import RegisteredSchema, RegistryClient, SchemaKey, topic_subject
 
 Header = tuple[str, bytes | None]
 Read = Callable[[bytes], Any]
@@ -30,7 +30,8 @@ class SchemaReaders:
     def __init__(self, kind: Any = None, *, name_records: bool = False) -> None:
         self._name_records = name_records
         self._kind = kind
-        self._made: dict[tuple[int | UUID, tuple[int, ...]], Read] = {}
+        self._made: dict[tuple[int, tuple[int, ...]], tuple[Read, RegisteredSchema]] = {}
+        """By the identity of the schema, which is kept alive here: its id is unique only within a context."""
 
     def read(self, schema: RegisteredSchema, value: Framed) -> Any:
         """Return a value. Raises ``ValueError``, and what the format's library raises."""
@@ -41,13 +42,13 @@ class SchemaReaders:
                 message, payload = read_indexes(payload)
             else:
                 message, _ = read_indexes(value.indexes)
-        reader = self._made.get((value.schema, message))
-        if reader is None:
+        made = self._made.get((id(schema), message))
+        if made is None:
             if len(self._made) >= _MAX:
                 self._made.clear()
             reader = reader_of(schema, message, self._kind, name_records=self._name_records)
-            self._made[value.schema, message] = reader
-        return reader(payload)
+            made = self._made[id(schema), message] = reader, schema
+        return made[0](payload)
 
 
 class SchemaDeserializer:
@@ -55,12 +56,17 @@ class SchemaDeserializer:
     a dataclass, a pydantic model, or a class that `protoc` generated.
 
     The first value with a schema waits for the registry, whose address ``registry`` may be.
+
+    A schema id is unique only within a context of the registry. A consumer resolves it in the context where the subject
+    TOPIC-key or TOPIC-value has it. ``subject`` names another subject, or a context (``":.shop:"``); without a consumer
+    and without ``subject``, ids are those of the default context.
     """
 
-    def __init__(self, registry: RegistryClient | str, kind: Any = None) -> None:
+    def __init__(self, registry: RegistryClient | str, kind: Any = None, *, subject: str | None = None) -> None:
         self._registry = RegistryClient(registry) if isinstance(registry, str) else registry
-        self._schemas: dict[int | UUID, RegisteredSchema] = {}
-        self._failures: dict[int | UUID, Exception] = {}
+        self._subject = subject
+        self._schemas: dict[SchemaKey, RegisteredSchema] = {}
+        self._failures: dict[SchemaKey, Exception] = {}
         """Why schemas could not be had, until that has been said."""
         self._readers = SchemaReaders(kind)
 
@@ -68,30 +74,31 @@ class SchemaDeserializer:
         """Return the value that stands behind the id of its schema. Raises ``ValueError`` and
         ``RegistryClientError``."""
         value = Framed(*unframe(data))
-        if value.schema not in self._schemas:
-            self._schemas[value.schema] = self._registry.schema(value.schema)
-        return self._readers.read(self._schemas[value.schema], value)
+        key = value.schema, self._subject
+        if key not in self._schemas:
+            self._schemas[key] = self._registry.schema(*key)
+        return self._readers.read(self._schemas[key], value)
 
-    def for_part(self, part: Part) -> Callable[[bytes, Sequence[Header]], Any]:
-        """Return the function that reads the keys or the values of records, given with their headers. It never blocks:
-        it raises ``SchemaNeeded``."""
+    def for_part(self, part: Part, topic: str | None = None) -> Callable[[bytes, Sequence[Header]], Any]:
+        """Return the function that reads the keys or the values of a topic's records, given with their headers. It
+        never blocks: it raises ``SchemaNeeded``."""
+        subject = self._subject or (None if topic is None else topic_subject(topic, part))
 
         def read(data: bytes, headers: Sequence[Header]) -> Any:
             value = framed(part, data, headers)
-            schema = self._schemas.get(value.schema)
+            key = value.schema, subject
+            schema = self._schemas.get(key)
             if schema is None:
-                raise self._failures.pop(value.schema, None) or SchemaNeeded(
-                    value.schema, lambda: self._fetch(value.schema)
-                )
+                raise self._failures.pop(key, None) or SchemaNeeded(value.schema, lambda: self._fetch(key))
             return self._readers.read(schema, value)
 
         return read
 
-    def _fetch(self, number: int | UUID) -> None:
+    def _fetch(self, key: SchemaKey) -> None:
         try:
-            self._schemas[number] = self._registry.schema(number)
+            self._schemas[key] = self._registry.schema(*key)
         except Exception as error:
-            self._failures[number] = error
+            self._failures[key] = error
 
 
 def reader_of(

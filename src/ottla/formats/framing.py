@@ -11,6 +11,7 @@ from uuid import UUID
 
 Part = Literal["key", "value"]
 _FRAME: Final = struct.Struct(">bI")
+FRAME_BYTES: Final = _FRAME.size
 HEADERS: Final[Mapping[Part, str]] = {"key": "__key_schema_id", "value": "__value_schema_id"}
 _GUID: Final = b"\1"
 _GUID_SIZE: Final = 17

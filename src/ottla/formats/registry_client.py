@@ -3,56 +3,35 @@
 Blocking, because serialisers are: the first value of each schema waits for the registry, all others find it in memory.
 """
 
-import base64
-import json
-import threading
-from collections.abc import Mapping, Sequence
-from http.client import HTTPException
-from typing import Any, Final
-from urllib.error import HTTPError, URLError
-from urllib.parse import quote, unquote, urlsplit, urlunsplit
-from urllib.request import Request, urlopen
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, Self, TypeVar
+from urllib.parse import quote
 from uuid import UUID
 
-from msgspec import Struct
+import msgspec
+from msgspec import Struct, field
 from msgspec.structs import asdict
 
-TIMEOUT_SECONDS: Final = 10.0
-MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
-NOT_FOUND: Final = 404
-SERVER_ERROR: Final = 500
-SCHEMA_NOT_FOUND: Final = 40403
+from ottla.formats.registry_config import configured_url, registry_config, split_config
+from ottla.formats.registry_rest import RegistryClientError, RestService
 
+__all__ = [
+    "Reference",
+    "RegisteredSchema",
+    "RegisteredVersion",
+    "RegistryClient",
+    "RegistryClientError",
+    "SchemaKey",
+    "configured_registry",
+    "in_context_of",
+    "topic_subject",
+]
 
-class RegistryClientError(Exception):
-    """The registry rejected a request, or is unavailable.
-
-    ``status`` is the HTTP status, 0 without a response; ``code`` is the registry's ``error_code``. An error that is
-    neither ``retriable`` nor ``fatal`` means that the schema id of a record does not exist.
-    """
-
-    def __init__(self, message: str, status: int = 0, code: int = 0, *, fatal: bool = False) -> None:
-        super().__init__(message)
-        self.status = status
-        self.code = code
-        self._fatal = fatal
-
-    @property
-    def missing(self) -> bool:
-        """True if the registry itself says that the subject, version or schema does not exist. A plain 404 may come
-        from a gateway or a wrong path."""
-        return self.code // 100 == NOT_FOUND
-
-    @property
-    def retriable(self) -> bool:
-        """True if the same request may succeed later."""
-        transient = self.status in (0, NOT_FOUND, 408, 429) or self.status >= SERVER_ERROR
-        return transient and not self.missing and not self._fatal
-
-    @property
-    def fatal(self) -> bool:
-        """True if no retry helps and no record is at fault: wrong credentials, or an incompatible schema."""
-        return self._fatal or not (self.retriable or self.code == SCHEMA_NOT_FOUND)
+_CONTEXT: Final = ":."
+"""How a subject begins that names its context: ``:.shop:orders-value``."""
+SchemaKey = tuple[int | UUID, str | None]
+"""An id or a GUID, and the subject in whose context it is resolved."""
+T = TypeVar("T")
 
 
 class Reference(Struct, frozen=True):
@@ -82,25 +61,45 @@ class RegisteredVersion(Struct, frozen=True):
     version: int
 
 
-class _Address(Struct, frozen=True):
-    """Where a registry is, and what every request to it says."""
+class _Registration(Struct, frozen=True):
+    id: int
 
-    url: str
-    headers: Mapping[str, str]
+
+class _SchemaResponse(Struct, frozen=True):
+    text: str = field(name="schema")
+    type: str | None = field(name="schemaType", default=None)
+    references: tuple[Reference, ...] | None = None
+    subject: str | None = None
+    id: int | None = None
+    guid: str | None = None
 
 
 class RegistryClient:
-    """Asks one registry. ``url`` may hold a name and a password, and several addresses with commas between them: if the
-    registry does not answer at one, the client goes on with the next."""
+    """The client of one registry. Safe to share between threads.
 
-    def __init__(self, url: str) -> None:
-        urls = [one.strip() for one in url.split(",") if one.strip()]
-        self._addresses = [_address(one) for one in urls or [""]]
-        """The one that answered last comes first."""
-        self._lock = threading.Lock()
-        self._schemas: dict[int | UUID, RegisteredSchema] = {}
+    ``url`` may hold a user name and a password, and several comma-separated addresses to fail over between.
+    ``config`` has Confluent's settings for authentication, TLS, retries and timeouts; see ``from_config``.
+    """
+
+    def __init__(self, url: str | None, config: Mapping[str, Any] | None = None) -> None:
+        """Raises ``ConfigError``, a ``ValueError``, that names a setting that is invalid or not supported."""
+        settings = config or {}
+        if "bootstrap.servers" in settings:
+            settings, _ = split_config(settings)
+        self._rest = RestService(registry_config(settings, url))
+        self._schemas: dict[SchemaKey, RegisteredSchema] = {}
         self._versions: dict[tuple[Any, ...], RegisteredVersion] = {}
         self._ids: dict[tuple[Any, ...], int] = {}
+
+    @classmethod
+    def from_config(cls, config: Mapping[str, Any]) -> Self:
+        """Return a client for the settings of Confluent's Java or Python client: ``url`` or ``schema.registry.url``,
+        ``basic.auth.*``, ``bearer.auth.*``, ``ssl.*``, ``max.retries`` and so on. Raises ``ConfigError``.
+
+        A configuration with ``bootstrap.servers`` is shared with Kafka's clients: only the registry's settings are
+        taken from it, and its TLS settings are ``schema.registry.ssl.*``.
+        """
+        return cls(None, config)
 
     def register(
         self, subject: str, text: str, kind: str = "AVRO", *, references: Sequence[Reference] = (), normal: bool = False
@@ -110,102 +109,127 @@ class RegistryClient:
         With ``normal`` the order of keys does not make another schema.
         """
         key = (subject, kind, text, tuple(references), normal)
-        with self._lock:
-            if key not in self._ids:
-                path = f"/subjects/{quote(subject, safe='')}/versions{'?normalize=true' if normal else ''}"
-                self._ids[key] = self.ask("POST", path, _body(text, kind, references))["id"]
-            return self._ids[key]
+        if key not in self._ids:
+            self._ids[key] = self.register_again(subject, text, kind, references=references, normal=normal)
+        return self._ids[key]
+
+    def register_again(
+        self, subject: str, text: str, kind: str = "AVRO", *, references: Sequence[Reference] = (), normal: bool = False
+    ) -> int:
+        """Do as ``register`` does, without its cache: the subject may have been deleted in the meantime."""
+        path = f"{_subject_path(subject)}/versions{'?normalize=true' if normal else ''}"
+        return self._call(_Registration, "POST", path, _body(text, kind, references)).id
 
     def find(
         self, subject: str, text: str, kind: str = "AVRO", *, references: Sequence[Reference] = (), normal: bool = False
     ) -> RegisteredVersion:
         """Return what a subject calls a schema that is registered. Raises ``RegistryClientError``."""
         key = (subject, kind, text, tuple(references), normal)
-        with self._lock:
-            if key not in self._versions:
-                path = f"/subjects/{quote(subject, safe='')}{'?normalize=true' if normal else ''}"
-                answer = self.ask("POST", path, _body(text, kind, references))
-                self._versions[key] = RegisteredVersion(answer["id"], answer["version"])
-            return self._versions[key]
+        if key not in self._versions:
+            path = f"{_subject_path(subject)}{'?normalize=true' if normal else ''}"
+            self._versions[key] = self._call(RegisteredVersion, "POST", path, _body(text, kind, references))
+        return self._versions[key]
 
-    def schema(self, number: int | UUID) -> RegisteredSchema:
-        """Return the schema with an id or a GUID. Raises ``RegistryClientError``."""
-        found = self._schemas.get(number)
-        if found is not None:
-            return found
-        with self._lock:
-            if number not in self._schemas:
-                path = f"/schemas/ids/{number}" if isinstance(number, int) else f"/schemas/guids/{number}"
-                answer = self.ask("GET", path)
-                self._schemas[number] = self._registered(answer, number if isinstance(number, int) else 0)
-            return self._schemas[number]
+    def schema(self, number: int | UUID, subject: str | None = None) -> RegisteredSchema:
+        """Return the schema with an id or a GUID. Raises ``RegistryClientError``; a miss is not cached.
+
+        Ids are unique only within a context. The registry looks in the context that ``subject`` names
+        (``:.shop:orders-value``, or just ``:.shop:``), or else in the one where that subject has the id.
+        """
+        key = number, (subject if isinstance(number, int) else None)
+        if key not in self._schemas:
+            self._schemas[key] = self._fetch(*key)
+        return self._schemas[key]
 
     def latest(self, subject: str) -> RegisteredSchema:
         """Return the newest schema of a subject, as it is now. Raises ``RegistryClientError``."""
-        with self._lock:
-            answer = self.ask("GET", f"/subjects/{quote(subject, safe='')}/versions/latest")
-            return self._registered(answer, answer["id"])
-
-    def _registered(self, answer: Mapping[str, Any], number: int) -> RegisteredSchema:
-        kind = answer.get("schemaType", "AVRO")
-        return RegisteredSchema(number, kind, answer["schema"], self._referenced(answer), answer.get("guid"))
-
-    def _referenced(self, answer: Mapping[str, Any]) -> Mapping[str, str]:
-        texts: dict[str, str] = {}
-        for one in answer.get("references") or ():
-            found = self.ask(
-                "GET", f"/subjects/{quote(one['subject'], safe='')}/versions/{one['version']}?deleted=true"
-            )
-            for name, text in {**self._referenced(found), one["name"]: found["schema"]}.items():
-                texts.setdefault(name, text)
-        return texts
+        response = self._call(_SchemaResponse, "GET", f"{_subject_path(subject)}/versions/latest")
+        if response.id is None:
+            raise RegistryClientError(f"the schema registry returns the latest version of {subject} without an id")
+        return self._resolved(response, response.id, subject)
 
     def ask(self, method: str, path: str, body: Any = None) -> Any:
         """Send one request of the registry's API. Return the answer. Raises ``RegistryClientError``."""
-        data = None if body is None else json.dumps(body).encode()
-        failures = []
-        for address in tuple(self._addresses):
-            try:
-                return self._ask_at(address, method, path, data)
-            except RegistryClientError as error:
-                if 0 < error.status < SERVER_ERROR or len(self._addresses) == 1:
-                    raise
-                failures.append(error)
-                self._addresses.append(self._addresses.pop(0))
-        last = failures[-1]
-        raise RegistryClientError("; ".join(map(str, failures)), last.status, last.code)
+        return self._rest.request(method, path, body)
 
-    def _ask_at(self, address: _Address, method: str, path: str, data: bytes | None) -> Any:
-        request = Request(address.url + path, data, dict(address.headers), method=method)  # noqa: S310 - checked before
+    def _fetch(self, number: int | UUID, subject: str | None) -> RegisteredSchema:
+        parameters = [] if subject is None else [f"subject={quote(subject, safe='')}"]
+        if isinstance(number, UUID) or (subject is not None and not subject.startswith(_CONTEXT)):
+            # The registry chooses the context, so it has to name that of the references.
+            parameters.append("referenceFormat=qualified")
+        path = f"/schemas/{'guids' if isinstance(number, UUID) else 'ids'}/{number}"
+        path += f"?{'&'.join(parameters)}" if parameters else ""
+        response = _converted(self.ask("GET", path), _SchemaResponse, path)
+        return self._resolved(response, 0 if isinstance(number, UUID) else number, subject or "")
+
+    def _resolved(self, response: _SchemaResponse, number: int, subject: str) -> RegisteredSchema:
+        references = self._referenced_texts(response, response.subject or subject)
+        return RegisteredSchema(number, response.type or "AVRO", response.text, references, response.guid)
+
+    def _referenced_texts(self, root: _SchemaResponse, subject: str) -> dict[str, str]:
+        """Return all schemas that one refers to by name, dependencies first. Each version is fetched once."""
+        texts: dict[str, str] = {}
+        fetched: dict[tuple[str, int], str] = {}
+        # Depth first with a stack of its own: a chain of references may be longer than the recursion limit.
+        stack = [("", root.text, _references(root, subject))]
+        while stack:
+            reference = next(stack[-1][2], None)
+            if reference is None:
+                name, text, _ = stack.pop()
+                if stack:
+                    texts.setdefault(name, text)
+            elif (version := (reference.subject, reference.version)) in fetched:
+                texts.setdefault(reference.name, fetched[version])
+            else:
+                path = f"{_subject_path(reference.subject)}/versions/{reference.version}?deleted=true"
+                response = self._call(_SchemaResponse, "GET", path)
+                fetched[version] = response.text
+                stack.append((reference.name, response.text, _references(response, reference.subject)))
+        return texts
+
+    def _call(self, shape: type[T], method: str, path: str, body: Any = None) -> T:
+        """Send a request about a subject. Whatever the registry misses then, no record's schema id is to blame."""
         try:
-            with urlopen(request, timeout=TIMEOUT_SECONDS) as response:  # noqa: S310
-                return json.load(response)
-        except HTTPError as error:
-            text = error.read().decode("utf-8", "replace")
-            try:
-                told = json.loads(text)
-                message, code = told["message"], told.get("error_code", error.code)
-            except (ValueError, KeyError, TypeError):
-                message, code = text[:200] or error.reason, error.code
-            raise RegistryClientError(f"{method} {path}: {message}", error.code, code) from None
-        except (URLError, HTTPException, OSError, ValueError) as error:
-            reason = getattr(error, "reason", error)
-            raise RegistryClientError(f"the schema registry {address.url} cannot be asked: {reason}") from error
+            return _converted(self.ask(method, path, body), shape, path)
+        except RegistryClientError as error:
+            if error.missing:
+                raise RegistryClientError(str(error), error.status, error.code, fatal=True) from None
+            raise
+
+
+def configured_registry(config: Mapping[str, Any]) -> RegistryClient | None:
+    """Return the client for a registry's settings, or None if they have no URL. Raises ``ConfigError``."""
+    return None if configured_url(config) is None else RegistryClient.from_config(config)
+
+
+def topic_subject(topic: str, part: str) -> str:
+    """Return the subject of a topic's keys or values by Confluent's default strategy."""
+    return f"{topic}-{part}"
+
+
+def in_context_of(parent: str, subject: str) -> str:
+    """Return ``subject`` in the context of the subject ``parent``, unless it names a context itself."""
+    if subject.startswith(_CONTEXT) or not parent.startswith(_CONTEXT):
+        return subject
+    return parent[: parent.find(":", 1) + 1] + subject
+
+
+def _references(response: _SchemaResponse, parent: str) -> Iterator[Reference]:
+    for reference in response.references or ():
+        yield Reference(reference.name, in_context_of(parent, reference.subject), reference.version)
+
+
+def _converted(answer: Any, shape: type[T], path: str) -> T:
+    try:
+        return msgspec.convert(answer, shape, strict=False)
+    except msgspec.ValidationError as error:
+        raise RegistryClientError(f"the response to {path} is not that of a schema registry: {error}") from None
+
+
+def _subject_path(subject: str) -> str:
+    return f"/subjects/{quote(subject, safe='')}"
 
 
 def _body(text: str, kind: str, references: Sequence[Reference]) -> dict[str, Any]:
     body: dict[str, Any] = {"schema": text, "schemaType": kind}
     return body | ({"references": list(map(asdict, references))} if references else {})
-
-
-def _address(url: str) -> _Address:
-    parts = urlsplit(url if "://" in url else f"http://{url}")
-    if parts.scheme not in ("http", "https") or not parts.hostname:
-        raise ValueError(f"{url!r} is no address of a schema registry: http://HOST:PORT")
-    headers = {"Accept": MEDIA_TYPE, "Content-Type": MEDIA_TYPE}
-    if parts.username:
-        credentials = f"{unquote(parts.username)}:{unquote(parts.password or '')}".encode()
-        headers["Authorization"] = f"Basic {base64.b64encode(credentials).decode()}"
-    return _Address(
-        urlunsplit((parts.scheme, parts.netloc.rpartition("@")[2], parts.path.rstrip("/"), "", "")), headers
-    )

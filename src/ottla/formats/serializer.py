@@ -12,7 +12,13 @@ from uuid import UUID
 from msgspec import Struct
 
 from ottla.formats.framing import HEADERS, Part, frame, header_value
-from ottla.formats.registry_client import Reference, RegisteredSchema, RegistryClient, RegistryClientError
+from ottla.formats.registry_client import (
+    Reference,
+    RegisteredSchema,
+    RegistryClient,
+    RegistryClientError,
+    in_context_of,
+)
 
 SubjectName = Callable[[str, Part, str], str]
 """Makes the name of a subject of a topic, ``key`` or ``value``, and the full name of the record."""
@@ -109,11 +115,11 @@ class SchemaSerializer:
             number = self._number(declared, subject)
         encode, indexes = declared.encode, declared.indexes
         if callable(indexes):
-            indexes = indexes(self._registry.schema(number))
+            indexes = indexes(self._registry.schema(number, subject))
         if not self.adds_headers:
             prefix = frame(number, indexes)
             return lambda value: None if value is None else prefix + encode(value)
-        header = HEADERS[part], header_value(self._guid(number), indexes)
+        header = HEADERS[part], header_value(self._guid(number, subject), indexes)
 
         def write(value: Any, headers: list[tuple[str, bytes | None]]) -> bytes | None:
             if value is None:
@@ -131,19 +137,21 @@ class SchemaSerializer:
         register = self._options.get("register", True)
         for name, text in declared.files.items():
             used = [known[one] for one in declared.needs.get(name, ()) if one in known]
+            # The registry resolves a reference in the context of the schema that has it.
+            file_subject = in_context_of(subject, name)
             if register:
-                registry.register(name, text, declared.kind, references=used, normal=normal)
-            version = registry.find(name, text, declared.kind, references=used, normal=normal).version
+                registry.register(file_subject, text, declared.kind, references=used, normal=normal)
+            version = registry.find(file_subject, text, declared.kind, references=used, normal=normal).version
             known[name] = Reference(name, name, version)
         used = [known[one] for one in declared.needs.get("", ()) if one in known]
         if register:
             return registry.register(subject, declared.text, declared.kind, references=used, normal=normal)
         return registry.find(subject, declared.text, declared.kind, references=used, normal=normal).id
 
-    def _guid(self, number: int) -> UUID:
-        guid = self._registry.schema(number).guid
+    def _guid(self, number: int, subject: str) -> UUID:
+        guid = self._registry.schema(number, subject).guid
         if guid is None:
             raise RegistryClientError(
-                "this registry gives schemas no GUID, which id_in_header=True needs; those of version 8 do"
+                "this registry gives schemas no GUID, which id_in_header=True needs; those of version 8 do", fatal=True
             )
         return UUID(guid)

@@ -4,21 +4,25 @@ prints."""
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Unpack
-from uuid import UUID
 
 import msgspec
 
 from ottla.formats.deserializer import Header, SchemaReaders
 from ottla.formats.framing import Part, framed
 from ottla.formats.json_numbers import encode_json
-from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError
+from ottla.formats.registry_client import (
+    RegisteredSchema,
+    RegistryClient,
+    RegistryClientError,
+    SchemaKey,
+    topic_subject,
+)
 from ottla.formats.serializer import Declared, SchemaSerializer, SerializerOptions
 
 IDS_MAX: Final = 20
 """New ids that are looked up at once. Bytes that only look like ids could be any number of them."""
 RETRY_SECONDS: Final = 30.0
 """How long the registry is not asked again for an id that it does not have, or for anything if it did not answer."""
-NOT_FOUND: Final = 404
 
 
 class TextSerializer(SchemaSerializer):
@@ -64,19 +68,19 @@ class SchemaTexts:
 
     def __init__(self, registry: RegistryClient) -> None:
         self._registry = registry
-        self._schemas: dict[int | UUID, RegisteredSchema] = {}
+        self._schemas: dict[SchemaKey, RegisteredSchema] = {}
         self._readers = SchemaReaders(name_records=True)
-        self._missing: dict[int | UUID, float] = {}
+        self._missing: dict[SchemaKey, float] = {}
         """When to ask again for ids that the registry did not have."""
         self._next_try = 0.0
 
-    async def fetch(self, numbers: Iterable[int | UUID | None]) -> None:
+    async def fetch(self, keys: Iterable[SchemaKey | None]) -> None:
         """Ask the registry for schemas, as far as they are not here. Raises ``RegistryClientError`` if it does not
         answer, and then not again for some time."""
         now = asyncio.get_running_loop().time()
-        self._missing = {number: again for number, again in self._missing.items() if again > now}
-        wanted = [one for one in dict.fromkeys(numbers) if one is not None and not self.knows(one)]
-        wanted = [one for one in wanted if one not in self._missing][:IDS_MAX]
+        self._missing = {key: again for key, again in self._missing.items() if again > now}
+        wanted = [key for key in dict.fromkeys(keys) if key is not None and not self.knows(key)]
+        wanted = [key for key in wanted if key not in self._missing][:IDS_MAX]
         if not wanted or now < self._next_try:
             return
         try:
@@ -87,38 +91,40 @@ class SchemaTexts:
         self._schemas |= found
         self._missing |= dict.fromkeys(set(wanted) - found.keys(), now + RETRY_SECONDS)
 
-    def knows(self, number: int | UUID | None) -> bool:
+    def knows(self, key: SchemaKey | None) -> bool:
         """Return True if a schema is here."""
-        return number in self._schemas
+        return key in self._schemas
 
-    def text(self, part: Part, data: bytes, headers: Sequence[Header] = ()) -> bytes | None:
+    def text(self, topic: str, part: Part, data: bytes, headers: Sequence[Header] = ()) -> bytes | None:
         """Return a key or a value as JSON. Return None if its schema is not here. Raises an exception of any kind if it
         does not fit its schema."""
-        if not self.knows(schema_named(part, data, headers)):
+        key = schema_named(topic, part, data, headers)
+        if key is None or not self.knows(key):
             return None
         value = framed(part, data, headers)
-        schema = self._schemas[value.schema]
+        schema = self._schemas[key]
         if schema.type == "JSON":
             msgspec.json.decode(value.payload, type=msgspec.Raw)
             return value.payload
         return encode_json(self._readers.read(schema, value))
 
-    def _look_up(self, numbers: Iterable[int | UUID]) -> Mapping[int | UUID, RegisteredSchema]:
+    def _look_up(self, keys: Iterable[SchemaKey]) -> Mapping[SchemaKey, RegisteredSchema]:
         found = {}
-        for number in numbers:
+        for key in keys:
             try:
-                found[number] = self._registry.schema(number)
+                found[key] = self._registry.schema(*key)
             except RegistryClientError as error:
-                if error.status != NOT_FOUND:
+                if error.retriable or error.fatal:
                     raise
         return found
 
 
-def schema_named(part: Part, data: bytes | None, headers: Sequence[Header] = ()) -> int | UUID | None:
+def schema_named(topic: str, part: Part, data: bytes | None, headers: Sequence[Header] = ()) -> SchemaKey | None:
     """Return what names the schema of a key or a value, if that may be a schema's name."""
     if data is None or (data[:1] != b"\0" and not headers):
         return None
     try:
-        return framed(part, data, headers).schema or None
+        number = framed(part, data, headers).schema
     except ValueError:
         return None
+    return (number, topic_subject(topic, part)) if number else None

@@ -79,6 +79,17 @@ def is_retriable(error: BaseException) -> bool:
     return classify(error) is ErrorClass.RETRIABLE
 
 
+def is_rejection(error: BaseException) -> bool:
+    """Return True if Kafka or the schema registry has rejected the client's credentials, permissions or schema.
+
+    These are the fatal errors that stop even work which is restarted after any other failure, as a connector is.
+    """
+    return classify(error) is ErrorClass.FATAL and any(
+        isinstance(cause, RegistryClientError) or (isinstance(cause, KafkaError) and _is_denied(cause))
+        for cause in causes(error)
+    )
+
+
 def causes(error: BaseException) -> Iterator[BaseException]:
     """Yield an exception and its causes, outermost first. An exception group continues with its first member."""
     seen: set[int] = set()
@@ -136,7 +147,7 @@ def _class_of_kafka_error(error: KafkaError) -> ErrorClass:
     if isinstance(error, RecordTooLargeError | InvalidRecordError):
         return ErrorClass.BAD_RECORD
     # Checked before ``abortable``: the next transaction would lack the same ACL.
-    if isinstance(error, AuthenticationError | AuthorizationError) or _is_denied(error.code):
+    if _is_denied(error):
         return ErrorClass.FATAL
     # A producer is also fenced when its transaction times out; a new one resumes from the last commit.
     if error.retriable or error.abortable or isinstance(error, FencedError) or error.code in _RETRIABLE_CODES:
@@ -144,9 +155,13 @@ def _class_of_kafka_error(error: KafkaError) -> ErrorClass:
     return ErrorClass.FATAL
 
 
-def _is_denied(code: ErrorCode) -> bool:
-    """Return True for a missing ACL, and for a ``group.instance.id`` that another process has taken."""
-    return code.name.endswith("_AUTHORIZATION_FAILED") or code is ErrorCode.FENCED_INSTANCE_ID
+def _is_denied(error: KafkaError) -> bool:
+    """Return True for wrong credentials, a missing ACL, and a ``group.instance.id`` that another process has taken."""
+    return (
+        isinstance(error, AuthenticationError | AuthorizationError)
+        or error.code.name.endswith("_AUTHORIZATION_FAILED")
+        or error.code is ErrorCode.FENCED_INSTANCE_ID
+    )
 
 
 def _class_of_os_error(error: OSError) -> ErrorClass | None:

@@ -7,7 +7,8 @@ from urllib.parse import unquote
 
 HIDDEN: Final = "[hidden]"
 _SECRET_KEY: Final = re.compile(
-    r"passw(or)?d|passphrase|secret|token|credential(?!s\.source)|user\.info|jaas|private|(api|keystore)\.key",
+    r"passw(or)?d|passphrase|secret|token|credential(?!s\.source)|user\.info|jaas|private|(api|keystore)\.key"
+    r"|key\.pem",
     re.IGNORECASE,
 )
 _IN_URL: Final = re.compile(

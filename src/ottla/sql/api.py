@@ -232,6 +232,7 @@ class SqlApi:
             _check_settings(first.target, first)
             entities.checked_properties(first.properties or {})
             relation = self._engine.metastore.find(_unquoted(first.target))
+            await self._engine.register_schema(relation)
         except msgspec.DecodeError as error:
             raise HttpError(400, f'the first line is {{"target": "NAME"}}: {error}', BAD_REQUEST) from None
         except SqlError as error:

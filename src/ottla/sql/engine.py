@@ -7,6 +7,8 @@ from contextlib import AsyncExitStack
 from typing import Any, Final
 
 from ottla.client import Admin, ErrorCode, KafkaError, NewTopic, Producer, TopicMetadata
+from ottla.formats.registry_client import configured_registry
+from ottla.formats.registry_config import split_config
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicRecord
 from ottla.sql.catalog import ROWTIME, Relation
@@ -19,7 +21,7 @@ from ottla.sql.planner import plan
 from ottla.sql.pulling import PullQuery
 from ottla.sql.pushing import PushQuery
 from ottla.sql.reading import Context
-from ottla.sql.schemas import URL, SchemaMissing, Schemas
+from ottla.sql.schemas import REGISTRY_DEFAULTS, Schemas, avro_schema, subject_of
 from ottla.sql.syntax import CreateAs, CreateSource, Drop, Expression, Parsed, Select
 from ottla.sql.values import FAILURES, insertable
 from ottla.streams.topology import Topology
@@ -34,8 +36,8 @@ class Engine:
     """SQL for one cluster."""
 
     def __init__(self, config: Mapping[str, Any]) -> None:
-        self._config = {name: value for name, value in config.items() if not name.startswith("schema.registry.")}
-        self._schemas = Schemas(config.get(URL))
+        registry_settings, self._config = split_config(config)
+        self._schemas = Schemas(configured_registry(REGISTRY_DEFAULTS | registry_settings))
         self.metastore = Metastore()
         topic = MachineTopic(
             name=f"{PREFIX}_command_topic", config=(("cleanup.policy", "delete"), ("retention.ms", "-1"))
@@ -125,21 +127,25 @@ class Engine:
             if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 raise
             raise _topic_gone(relation) from None
+        await self.register_schema(relation)
         await self.write(relation, dict(zip(names, constants(values), strict=True)))
 
+    async def register_schema(self, relation: Relation) -> None:
+        """Register the schema of a relation's values, if they have one. Raises ``SqlError``.
+
+        Each request does this before it writes rows: a cached id may have been deleted permanently.
+        """
+        if relation.value_format == "AVRO":
+            await self._schemas.fetch((subject_of(relation.topic), avro_schema(relation.values)))
+
     async def write(self, relation: Relation, given: Mapping[str, Any]) -> None:
-        """Write one row; columns that are not given are null. Raises ``SqlError``."""
+        """Write one row, after ``register_schema``; columns that are not given are null. Raises ``SqlError``."""
         row = row_of(relation, given)
         key = None if relation.key is None else row[relation.key.name]
         if relation.kind == "TABLE" and key is None:
             assert relation.key is not None
             raise SqlError(f"table {relation.name} needs a value for its key {relation.key.name}")
-        serde = relation.value_serde(self._schemas)
-        try:
-            data = serde.serialize(row)
-        except SchemaMissing as missing:
-            await self._schemas.fetch(missing.wanted)
-            data = serde.serialize(row)
+        data = relation.value_serde(self._schemas).serialize(row)
         await self._producer.send(
             relation.topic,
             data,

@@ -12,14 +12,14 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from ottla.client import Admin, ErrorCode, KafkaError, NewTopic, OffsetAndMetadata, TopicPartition
+from ottla.client import Admin, ErrorCode, KafkaError, NewTopic, OffsetAndMetadata, RecordBatch, TopicPartition
 from ottla.runtime.futures import wait_for
 from ottla.runtime.supervisor import Supervisor
 from ottla.runtime.telemetry import get_logger
 from ottla.sql.catalog import Relation
 from ottla.sql.errors import SqlError
 from ottla.sql.joining import Copartition
-from ottla.sql.metastore import Query
+from ottla.sql.metastore import Query, reads
 from ottla.sql.planner import STORE, Planned, plan, write
 from ottla.sql.reading import Context
 from ottla.sql.schemas import SchemaMissing, Schemas, avro_schema, subject_of
@@ -55,6 +55,11 @@ class Cluster(Struct, frozen=True):
 class StateWorker(Worker):
     """A streams program whose state can be asked for."""
 
+    def __init__(self, app: App, schemas: Schemas, avro_topics: Collection[str]) -> None:
+        super().__init__(app)
+        self._schemas = schemas
+        self._avro_topics = avro_topics
+
     def partitions(self, store: str) -> set[int]:
         """Return the partitions of a store that are here, and read back to their end."""
         return {task.partition for task in self._ready(store)}
@@ -68,6 +73,11 @@ class StateWorker(Worker):
         """Yield the keys and values of a store, as far as they are here."""
         for task in self._ready(store):
             yield from task.stores[store].items()
+
+    async def _prepare(self, batches: Iterable[RecordBatch]) -> None:
+        for batch in batches:
+            if batch.topic in self._avro_topics:
+                await self._schemas.fetch_for(batch.topic, batch.values)
 
     def _ready(self, store: str) -> list[Task]:
         return [intake.task for intake in self._running.values() if store in intake.task.stores]
@@ -201,7 +211,9 @@ class RunningQuery:
         self._topology, self._settled, self._ready = app.topology, False, 0.0
         if planned.copartition is not None:
             await prepare_join(planned.copartition, self._cluster.admin)
-        self._planned, self._worker = planned, StateWorker(app)
+        sources = map(self._cluster.find, reads(self.query.statement.query))
+        avro_topics = {source.topic for source in sources if source.value_format == "AVRO"}
+        self._planned, self._worker = planned, StateWorker(app, self._cluster.schemas, avro_topics)
         sink = self.query.sink
         if sink.value_format == "AVRO":
             await self._cluster.schemas.fetch((subject_of(sink.topic), avro_schema(sink.values)))

@@ -4,12 +4,15 @@ Tables that a query reads are read from their beginning, so that a join finds wh
 present is shown only to a client that asked for the beginning.
 """
 
+import asyncio
+import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from typing import Any, Final
 
-from ottla.client import Consumer, TopicPartition
+from ottla.client import Consumer, RecordBatch, TopicPartition
 from ottla.runtime.slicing import time_sliced
+from ottla.services.errors import Backoff, is_retriable
 from ottla.sql.errors import SqlError
 from ottla.sql.expressions import Row
 from ottla.sql.metastore import reads
@@ -28,6 +31,8 @@ KEYS_MAX: Final = 1_000_000
 POLL_SECONDS: Final = 1.0
 STEP_RECORDS: Final = 256
 """Records that are processed without a pause for other requests."""
+OUTAGE_SECONDS: Final = 30.0
+"""How long a query waits for an unavailable schema registry before it reports the cause to its client."""
 PREFETCH_BYTES: Final = 4 * 1024 * 1024
 
 Change = tuple[Any, Row | None]
@@ -100,11 +105,22 @@ class PushQuery:
         for batch in await self._consumer.poll(POLL_SECONDS):
             if len(batch):
                 if batch.topic in self._avro:
-                    await self._cluster.schemas.fetch_for(batch.values)
+                    await self._fetch_schemas(batch)
                 # One task for all partitions: equal keys meet, however many each topic has.
                 records = input_of(batch)
                 async for start in time_sliced(range(0, len(batch), STEP_RECORDS)):
                     self._run.process(0, records.part(start, start + STEP_RECORDS))
+
+    async def _fetch_schemas(self, batch: RecordBatch) -> None:
+        """Fetch the schemas of a batch. Raises ``SqlError`` for a permanent error, and for an outage that lasts."""
+        backoff, deadline = Backoff(0.25, 5.0), time.monotonic() + OUTAGE_SECONDS
+        while True:
+            try:
+                return await self._cluster.schemas.fetch_for(batch.topic, batch.values)
+            except SqlError as error:
+                if not is_retriable(error) or time.monotonic() >= deadline:
+                    raise
+            await asyncio.sleep(backoff.next_seconds())
 
     def _taken(self) -> list[Change]:
         taken = list(self._changes)

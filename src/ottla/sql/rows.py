@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from ottla.formats.json_numbers import decode_json
 from ottla.formats.serdes import BOOLEAN, BYTES, DOUBLE, INTEGER, LONG, STRING, Serde
+from ottla.services.errors import is_bad_record
 from ottla.sql.errors import NotYet, SqlError
 from ottla.sql.expressions import Row
 from ottla.sql.schemas import SchemaMissing
@@ -42,7 +43,7 @@ class Unreadable(Struct, frozen=True):
 def tolerant(serde: Serde) -> Serde:
     """Return a serde that returns ``Unreadable`` instead of raising, so that one record cannot end a query.
 
-    A schema that is missing is no fault of the record.
+    Errors that are not the record's fault are raised, and so is a schema that has not been fetched yet.
     """
 
     def deserialize(data: bytes) -> Any:
@@ -51,6 +52,8 @@ def tolerant(serde: Serde) -> Serde:
         except SchemaMissing:
             raise
         except Exception as error:
+            if not is_bad_record(error):
+                raise
             return Unreadable(f"not {serde.name}: {error}")
 
     return Serde(serde.name, serde.serialize, deserialize)

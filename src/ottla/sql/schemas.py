@@ -1,20 +1,24 @@
 """Values in Avro, with the schemas of a registry.
 
-Programs process records without waiting, and the registry may be served by this very process: so serialisers find
-schemas in memory only. One that is not there raises ``SchemaMissing``; ``Schemas.fetch`` asks the registry for it in a
-thread, and then the records are processed again.
+Queries process records without waiting, and the registry may be served by this very process, so serializers find
+schemas in memory only. A query calls ``Schemas.fetch_for`` with each batch before it processes it. A schema that is
+still not in memory raises ``SchemaMissing``; after ``Schemas.fetch`` the records are processed again.
+
+Invariant: a record is skipped for its schema id only if the registry denied that id after the record was read.
 """
 
 import asyncio
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, cast
+from contextlib import suppress
+from typing import Any, Final, NamedTuple, cast
 
 import msgspec
 
 from ottla.formats.avro import AvroDeserializer, avro_writer
-from ottla.formats.framing import frame, unframe
-from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError
+from ottla.formats.framing import FRAME_BYTES, frame, unframe
+from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError, topic_subject
 from ottla.formats.serdes import Serde
+from ottla.services.errors import is_bad_record
 from ottla.sql.errors import NotYet, SqlError
 from ottla.sql.syntax import ColumnDefinition, Type
 from ottla.sql.values import object_reader
@@ -23,7 +27,9 @@ URL: Final = "schema.registry.url"
 NAME: Final = "KsqlDataSourceSchema"
 """What ksqlDB calls the record of a value."""
 NAMESPACE: Final = "io.confluent.ksql.avro_schemas"
-NOT_FOUND: Final = 404
+REGISTRY_DEFAULTS: Final = {"retries.wait.ms": 100}
+"""Statements should fail promptly, and queries back off by themselves."""
+UNKNOWN_IDS_MAX: Final = 100_000
 _TYPES: Final[Mapping[str, Any]] = {
     "BOOLEAN": "boolean",
     "INTEGER": "int",
@@ -35,20 +41,29 @@ _TYPES: Final[Mapping[str, Any]] = {
 }
 
 
-class SchemaMissing(Exception):
-    """A schema that has to be asked for: by its id, or by its subject and text."""
+class SchemaId(NamedTuple):
+    """An id, which is resolved in the context of a subject."""
 
-    def __init__(self, wanted: int | tuple[str, str]) -> None:
-        super().__init__(f"schema {wanted if isinstance(wanted, int) else wanted[0]} is not here yet")
+    number: int
+    subject: str
+
+
+class SchemaMissing(Exception):
+    """A schema that has to be fetched by its id, or registered by its subject and text."""
+
+    def __init__(self, wanted: SchemaId | tuple[str, str]) -> None:
+        super().__init__(f"schema {wanted[0]} has not been fetched yet")
         self.wanted = wanted
 
 
 class Schemas:
-    """The schemas that this server has asked for."""
+    """The schemas that this server has fetched or registered."""
 
-    def __init__(self, url: str | None) -> None:
-        self._client = None if url is None else RegistryClient(url)
-        self._by_id: dict[int, RegisteredSchema | None] = {}
+    def __init__(self, client: RegistryClient | None) -> None:
+        self._client = client
+        self._by_id: dict[SchemaId, RegisteredSchema] = {}
+        self._unknown: set[SchemaId] = set()
+        """Ids that the registry did not have when it was last asked."""
         self._ids: dict[tuple[str, str], int] = {}
 
     def require(self) -> None:
@@ -58,14 +73,14 @@ class Schemas:
                 f"VALUE_FORMAT='AVRO' needs a schema registry: start the server with -X {URL}=http://HOST:PORT"
             )
 
-    def schema(self, number: int) -> RegisteredSchema:
-        """Return a schema that is here. Raises ``SchemaMissing``, and ``ValueError`` for one that does not exist."""
-        if number not in self._by_id:
-            raise SchemaMissing(number)
-        found = self._by_id[number]
-        if found is None:
+    def schema(self, number: int, subject: str) -> RegisteredSchema:
+        """Return a fetched schema. Raises ``SchemaMissing``, and ``ValueError`` for one that does not exist."""
+        schema_id = SchemaId(number, subject)
+        if schema_id in self._by_id:
+            return self._by_id[schema_id]
+        if schema_id in self._unknown:
             raise ValueError(f"the registry has no schema {number}")
-        return found
+        raise SchemaMissing(schema_id)
 
     def register(self, subject: str, text: str) -> int:
         """Return the id of a schema that was registered. Raises ``SchemaMissing``."""
@@ -73,30 +88,44 @@ class Schemas:
             raise SchemaMissing((subject, text))
         return self._ids[subject, text]
 
-    async def fetch(self, wanted: int | tuple[str, str]) -> None:
-        """Ask the registry. Raises ``SqlError``."""
+    async def fetch(self, wanted: SchemaId | tuple[str, str]) -> None:
+        """Fetch a schema, or register one, also if it was registered before: its subject may have been deleted since.
+
+        Raises ``SqlError``, whose cause tells whether it is retriable.
+        """
+        if isinstance(wanted, SchemaId):
+            await self._fetch_ids([wanted])
+            return
+        try:
+            self._ids[wanted] = await asyncio.to_thread(self._required_client().register_again, *wanted)
+        except RegistryClientError as error:
+            raise SqlError(str(error)) from error
+
+    async def fetch_for(self, topic: str, values: Iterable[bytes | None]) -> None:
+        """Fetch the schemas of a topic's values that are not in memory. Raises ``SqlError`` as ``fetch`` does."""
+        wanted = set()
+        for prefix in {value[:FRAME_BYTES] for value in values if value}:
+            with suppress(ValueError):  # Reported when the record is read.
+                wanted.add(SchemaId(unframe(prefix)[0], subject_of(topic)))
+        await self._fetch_ids([schema_id for schema_id in wanted if schema_id not in self._by_id])
+
+    async def _fetch_ids(self, schema_ids: Iterable[SchemaId]) -> None:
+        unknown = set()
+        for schema_id in schema_ids:
+            try:
+                self._by_id[schema_id] = await asyncio.to_thread(self._required_client().schema, *schema_id)
+            except RegistryClientError as error:
+                if not is_bad_record(error):
+                    raise SqlError(str(error)) from error
+                unknown.add(schema_id)
+        if unknown and len(self._unknown) > UNKNOWN_IDS_MAX:
+            self._unknown.clear()
+        self._unknown |= unknown
+
+    def _required_client(self) -> RegistryClient:
         self.require()
         assert self._client is not None
-        try:
-            if isinstance(wanted, int):
-                self._by_id[wanted] = await asyncio.to_thread(self._client.schema, wanted)
-            else:
-                self._ids[wanted] = await asyncio.to_thread(self._client.register, *wanted)
-        except RegistryClientError as error:
-            if error.status != NOT_FOUND or not isinstance(wanted, int):
-                raise SqlError(str(error)) from error
-            self._by_id[wanted] = None
-
-    async def fetch_for(self, values: Iterable[bytes | None]) -> None:
-        """Ask for the schemas of values, as far as they are not here. Raises ``SqlError``."""
-        numbers = set()
-        for value in values:
-            try:
-                numbers.add(unframe(value or b"")[0])
-            except ValueError:
-                continue  # Told when the record is read.
-        for number in numbers - self._by_id.keys():
-            await self.fetch(number)
+        return self._client
 
 
 def avro_serde(columns: tuple[ColumnDefinition, ...], topic: str, schemas: Schemas | None) -> Serde:
@@ -105,7 +134,7 @@ def avro_serde(columns: tuple[ColumnDefinition, ...], topic: str, schemas: Schem
     text, subject = avro_schema(columns), subject_of(topic)
     encode = avro_writer(text)
     # It needs no more of a registry's client than ``schema``.
-    decode = AvroDeserializer(cast("RegistryClient", schemas))
+    decode = AvroDeserializer(cast("RegistryClient", schemas), subject)
 
     def write(value: Any) -> bytes:
         assert schemas is not None
@@ -116,7 +145,7 @@ def avro_serde(columns: tuple[ColumnDefinition, ...], topic: str, schemas: Schem
 
 def subject_of(topic: str) -> str:
     """Return the subject of a topic's values."""
-    return f"{topic}-value"
+    return topic_subject(topic, "value")
 
 
 def avro_schema(columns: Iterable[ColumnDefinition]) -> str:

@@ -205,13 +205,15 @@ class Worker(RebalanceListener):
             await self._check_topics()
         await self._start_restored()
         await self._regulate_inputs()
-        for batch in await self._consumer.poll(self._patience()):
+        batches = await self._consumer.poll(self._patience())
+        for batch in batches:
             # Nothing is awaited in between: the records are of the partitions that there are now.
             task = self._tasks.get((self._part_of[batch.topic].number, batch.partition))
             if task is not None and len(batch):
                 records = input_of(batch)
                 self._first_offsets.setdefault(TopicPartition(batch.topic, batch.partition), records.offsets[0])
                 task.add(records)
+        await self._prepare(batches)
         ends_at = time.monotonic() + TURN_SECONDS
         busy = True
         while busy and not self._stopping.is_set() and not self._rewind_due and time.monotonic() < ends_at:
@@ -220,6 +222,9 @@ class Worker(RebalanceListener):
                 if time.monotonic() - self._committed_at >= self._app.commit_interval_ms / 1000:
                     await self._commit()
             await asyncio.sleep(0)
+
+    async def _prepare(self, batches: Iterable[RecordBatch]) -> None:
+        """Let a subclass fetch what queued records need before they are processed, which cannot wait."""
 
     async def _check_topics(self) -> None:
         """Raise ``TopologyError`` if a topic was deleted. Otherwise the program would wait for it without a word."""

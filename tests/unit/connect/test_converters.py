@@ -154,6 +154,7 @@ def test_a_registry_that_does_not_answer_is_no_fault_of_a_record(unused_port: in
     config = {
         "value.converter": "io.confluent.connect.avro.AvroConverter",
         "value.converter.schema.registry.url": f"http://127.0.0.1:{unused_port}",
+        "value.converter.max.retries": "0",
         "errors.tolerance": "all",
     }
     with pytest.raises(RegistryClientError):

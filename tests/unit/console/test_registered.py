@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from typing import cast
 
 import pytest
 
 from ottla.console.registered import RegisteredValues
-from ottla.formats.registry_client import RegisteredSchema, RegistryClientError
+from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError
 
 DAY = '{"type":"record","name":"R","fields":[{"name":"day","type":{"type":"int","logicalType":"date"}}]}'
 
@@ -19,7 +20,8 @@ class Registry:
         self.asked: list[int] = []
         self.answers = True
 
-    def schema(self, number: int) -> RegisteredSchema:
+    def schema(self, number: int, subject: str) -> RegisteredSchema:
+        assert subject == "t-value"
         self.asked.append(number)
         if not self.answers:
             raise RegistryClientError("no answer")
@@ -34,14 +36,13 @@ def registry() -> Registry:
 
 
 @pytest.fixture
-def values(registry: Registry, monkeypatch: pytest.MonkeyPatch) -> RegisteredValues:
-    monkeypatch.setattr("ottla.console.registered.RegistryClient", lambda _: registry)
-    return RegisteredValues("http://registry")
+def values(registry: Registry) -> RegisteredValues:
+    return RegisteredValues(cast("RegistryClient", registry))
 
 
 def text(values: RegisteredValues, data: bytes) -> str | None:
-    asyncio.run(values.fetch_for([data, None, b"text"]))
-    shown = values.show(data) if values.knows(data) else None
+    asyncio.run(values.fetch_for("t", [("value", data), ("key", None), ("key", b"text")]))
+    shown = values.show("t", "value", data) if values.knows("t", "value", data) else None
     return None if shown is None else shown.text
 
 

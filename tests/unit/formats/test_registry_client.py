@@ -1,92 +1,74 @@
-"""The registry's client asks the next address when one does not answer. Covers: formats/registry_client."""
+"""Failover, retries and references of the registry's client. Covers: formats/registry_client, formats/registry_rest."""
 
 from __future__ import annotations
 
-import json
 import socket
+import sys
 from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, HTTPServer
-from threading import Thread
+from typing import Any
 
 import pytest
 
+from harness.http_stub import Reply, Request, Stub, http_stub
 from ottla.connect.converters import AvroConverter, converter_of
 from ottla.formats.registry_client import RegistryClient, RegistryClientError
+from ottla.services.errors import ErrorClass, classify
+
+SCHEMA = Reply(200, {"schema": '"string"', "id": 1})
+NO_CLUSTER = Reply(503, {"error_code": 503, "message": "no cluster"})
+NO_SCHEMA = Reply(404, {"error_code": 40403, "message": "no schema"})
 
 
-class Registry:
-    """A server that gives one answer to everything, and notes what it is asked."""
-
-    def __init__(self, status: int, answer: object) -> None:
-        self.asked: list[tuple[str, str | None]] = []
-
-        class Handler(BaseHTTPRequestHandler):
-            def do_GET(handler) -> None:  # noqa: N805
-                self.asked.append((handler.path, handler.headers["Authorization"]))
-                handler.send_response(status)
-                handler.end_headers()
-                handler.wfile.write(json.dumps(answer).encode())
-
-            def log_message(self, *_: object) -> None:
-                pass
-
-        self.server = HTTPServer(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server.server_port}"
-        self.thread = Thread(target=self.server.serve_forever, args=(0.01,))
-        self.thread.start()
-
-    def stop(self) -> None:
-        self.server.shutdown()
-        self.thread.join()
-        self.server.server_close()
+@pytest.fixture(autouse=True)
+def waits(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """The seconds that the client would wait between attempts, at the upper end of their jitter."""
+    seconds: list[float] = []
+    monkeypatch.setattr("ottla.formats.registry_rest.sleep", seconds.append)
+    monkeypatch.setattr("ottla.formats.registry_rest.random", lambda: 1.0)
+    return seconds
 
 
 @pytest.fixture
-def registries() -> Iterator[tuple[Registry, Registry, Registry]]:
-    """One that has lost its cluster, one that has no schema, and one that has all."""
-    three = (
-        Registry(503, {"error_code": 503, "message": "no cluster"}),
-        Registry(404, {"error_code": 40403, "message": "no schema"}),
-        Registry(200, {"schema": '"string"'}),
-    )
-    yield three
-    for one in three:
-        one.stop()
+def good() -> Iterator[Stub]:
+    with http_stub(SCHEMA) as stub:
+        yield stub
+
+
+@pytest.fixture
+def broken() -> Iterator[Stub]:
+    with http_stub(NO_CLUSTER) as stub:
+        yield stub
 
 
 @pytest.fixture
 def unused_port() -> Iterator[int]:
-    """A port at which nothing answers, and that nobody else can take."""
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        yield one.getsockname()[1]
+    """A port at which nothing answers, and that no other process can take."""
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        yield unused.getsockname()[1]
 
 
 def test_the_next_address_is_asked_when_one_does_not_answer(
-    registries: tuple[Registry, Registry, Registry], unused_port: int
+    broken: Stub, good: Stub, unused_port: int, waits: list[float]
 ) -> None:
-    broken, _, good = registries
     client = RegistryClient(f"http://127.0.0.1:{unused_port}, {broken.url},{good.url}")
     assert client.schema(1).text == client.schema(2).text == '"string"'
-    assert (len(broken.asked), len(good.asked)) == (1, 2)
+    assert (len(broken.requests), len(good.requests), waits) == (1, 2, [])
 
 
-def test_an_answer_counts_also_if_it_is_no(registries: tuple[Registry, Registry, Registry]) -> None:
-    _, empty, good = registries
-    with pytest.raises(RegistryClientError, match="no schema"):
+def test_an_answer_counts_also_if_it_is_no(good: Stub) -> None:
+    with http_stub(NO_SCHEMA) as empty, pytest.raises(RegistryClientError, match="no schema"):
         RegistryClient(f"{empty.url},{good.url}").schema(1)
-    assert not good.asked
+    assert not good.requests
 
 
-def test_without_an_answer_every_address_is_named(
-    registries: tuple[Registry, Registry, Registry], unused_port: int
-) -> None:
-    with pytest.raises(RegistryClientError, match=f"{unused_port} cannot be asked: .*; .*no cluster"):
-        RegistryClient(f"http://127.0.0.1:{unused_port},{registries[0].url}").schema(1)
+def test_without_an_answer_every_address_is_named(broken: Stub, unused_port: int) -> None:
+    with pytest.raises(RegistryClientError, match=f"{unused_port} cannot be asked: .*; .*no cluster") as raised:
+        RegistryClient(f"http://127.0.0.1:{unused_port},{broken.url}").schema(1)
+    assert raised.value.retriable
 
 
-def test_a_converter_asks_all_its_addresses_with_its_password(registries: tuple[Registry, Registry, Registry]) -> None:
-    broken, _, good = registries
+def test_a_converter_asks_all_its_addresses_with_its_password(broken: Stub, good: Stub) -> None:
     config = {
         "value.converter": "io.confluent.connect.avro.AvroConverter",
         "value.converter.schema.registry.url": f"{broken.url},{good.url}",
@@ -95,4 +77,104 @@ def test_a_converter_asks_all_its_addresses_with_its_password(registries: tuple[
     converter = converter_of(config, "value.converter")
     assert isinstance(converter, AvroConverter)
     assert converter.from_bytes("t", b"\0\0\0\0\1\4hi") == "hi"
-    assert broken.asked == good.asked == [("/schemas/ids/1", "Basic bWU6c2VjcmV0")]
+    for stub in (broken, good):
+        assert [(request.target, request.headers["Authorization"]) for request in stub.requests] == [
+            ("/schemas/ids/1?subject=t-value&referenceFormat=qualified", "Basic bWU6c2VjcmV0")
+        ]
+
+
+@pytest.mark.parametrize("status", [0, 200, 404, 408, 429, 500, 502, 503, 504])
+def test_a_transient_failure_is_retried(good: Stub, status: int) -> None:
+    good.script += [Reply(status, b"<html>a gateway's page</html>")] * 3
+    assert RegistryClient(good.url).register("s", '"string"') == 1
+    assert len(good.requests) == 4
+
+
+@pytest.mark.parametrize("status", [301, 400, 401, 403, 409, 422])
+def test_a_permanent_failure_is_not_retried(good: Stub, status: int) -> None:
+    good.script.append(Reply(status, {"error_code": status, "message": "the cause"}))
+    with pytest.raises(RegistryClientError, match="the cause") as raised:
+        RegistryClient(good.url).register("s", '"string"')
+    assert classify(raised.value) is ErrorClass.FATAL
+    assert len(good.requests) == 1
+
+
+@pytest.mark.parametrize(
+    ("config", "expected"),
+    [
+        ({}, [1, 2, 4]),
+        ({"max.retries": 0}, []),
+        (
+            {"max.retries": "4", "retries.wait.ms": "500", "schema.registry.retries.max.wait.ms": 1500},
+            [0.5, 1, 1.5, 1.5],
+        ),
+    ],
+)
+def test_the_backoff_follows_the_settings(
+    broken: Stub, waits: list[float], config: dict[str, Any], expected: list[float]
+) -> None:
+    with pytest.raises(RegistryClientError, match="no cluster"):
+        RegistryClient(broken.url, config).schema(1)
+    assert (waits, len(broken.requests)) == (expected, len(expected) + 1)
+
+
+def test_retry_after_is_obeyed_up_to_the_longest_wait(good: Stub, waits: list[float]) -> None:
+    good.script += [Reply(429, headers={"Retry-After": value}) for value in ("7", "3600", "soon")]
+    RegistryClient(good.url).schema(1)
+    assert waits == [7, 20, 4]
+
+
+@pytest.mark.parametrize(("status", "repeated"), [(0, False), (500, False), (504, False), (429, True), (503, True)])
+def test_a_deletion_that_may_have_taken_effect_is_not_repeated(good: Stub, status: int, repeated: bool) -> None:
+    with http_stub(Reply(status)) as failing:
+        client = RegistryClient(f"{failing.url},{good.url}")
+        if repeated:
+            client.ask("DELETE", "/subjects/s/versions/latest")
+        else:
+            with pytest.raises(RegistryClientError):
+                client.ask("DELETE", "/subjects/s/versions/latest")
+    assert (len(failing.requests), len(good.requests)) == (1, int(repeated))
+
+
+def test_only_an_unknown_id_is_the_fault_of_a_record_and_it_is_not_cached(good: Stub) -> None:
+    client = RegistryClient(good.url)
+    good.script += [NO_SCHEMA, NO_SCHEMA]
+    with pytest.raises(RegistryClientError) as by_id:
+        client.schema(1)
+    with pytest.raises(RegistryClientError) as by_text:
+        client.find("s", '"string"')
+    assert (classify(by_id.value), classify(by_text.value)) == (ErrorClass.BAD_RECORD, ErrorClass.FATAL)
+    assert client.schema(1).text == '"string"'
+
+
+@pytest.mark.parametrize("body", [[1], {"status": "ok"}, {"schema": 5}, None])
+def test_json_of_another_service_is_a_clear_error(body: object) -> None:
+    with http_stub(Reply(200, body)) as other, pytest.raises(RegistryClientError, match="not that of a schema reg"):
+        RegistryClient(other.url).schema(1)
+
+
+def test_a_long_chain_of_references_is_fetched_once_without_recursion(monkeypatch: pytest.MonkeyPatch) -> None:
+    length, paths = 2 * sys.getrecursionlimit(), []
+
+    def ask(_method: str, path: str, _body: object = None) -> object:
+        paths.append(path)
+        level = length if path.startswith("/schemas") else int(path.split("/")[2])
+        # Each schema refers to the two before it, so the number of paths through the graph is exponential.
+        used = [below for below in (level - 1, level - 2) if below >= 0]
+        return {
+            "schema": f"text {level}",
+            "references": [{"name": f"n{n}", "subject": str(n), "version": 1} for n in used],
+        }
+
+    client = RegistryClient("127.0.0.1:1")
+    monkeypatch.setattr(client, "ask", ask)
+    assert list(client.schema(1).references.items()) == [(f"n{level}", f"text {level}") for level in range(length)]
+    assert len(paths) == length + 1
+
+
+def test_a_cycle_of_references_ends() -> None:
+    def respond(_: Request) -> Reply:
+        return Reply(200, {"schema": "text", "references": [{"name": "itself", "subject": "s", "version": 1}]})
+
+    with http_stub(respond) as stub:
+        assert RegistryClient(stub.url).schema(1).references == {"itself": "text"}

@@ -10,7 +10,7 @@ import pytest
 from ottla.client import DeserializationError, ErrorCode, KafkaError, SchemaUnavailableError
 from ottla.client._errors import error_of
 from ottla.formats.registry_client import RegistryClientError
-from ottla.services.errors import Backoff, ErrorClass, FatalError, classify, is_bad_record, is_retriable
+from ottla.services.errors import Backoff, ErrorClass, FatalError, classify, is_bad_record, is_rejection, is_retriable
 
 BAD_RECORD, RETRIABLE, FATAL = ErrorClass.BAD_RECORD, ErrorClass.RETRIABLE, ErrorClass.FATAL
 RECOGNIZED = [
@@ -73,6 +73,22 @@ def test_an_error_keeps_its_class_however_it_is_wrapped(error: BaseException, ex
 def test_an_unrecognized_error_is_the_fault_of_the_record_in_process_and_otherwise_fatal(error: Exception) -> None:
     assert is_bad_record(error)
     assert classify(error) is FATAL
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        (RegistryClientError("incompatible", 409, 409), True),
+        (caused(ValueError("outer"), error_of(ErrorCode.TOPIC_AUTHORIZATION_FAILED)), True),
+        (RegistryClientError("a gateway's page", 404, 404), False),
+        (error_of(ErrorCode.INVALID_REPLICATION_FACTOR), False),
+        (OSError(errno.ENOSPC, "no space left"), False),
+        (ValueError("a driver's own error"), False),
+    ],
+    ids=str,
+)
+def test_only_credentials_permissions_and_schemas_are_rejected(error: BaseException, expected: bool) -> None:
+    assert is_rejection(error) is expected
 
 
 def test_the_outermost_recognized_error_decides() -> None:

@@ -53,6 +53,9 @@ class Engine:
         names = columns or [column.name for column in relation.columns]
         await self.write(relation, dict(zip(names, map(constant, values), strict=True)))
 
+    async def register_schema(self, relation: Any) -> None:
+        assert relation.value_format != "AVRO"
+
     async def write(self, relation: Any, given: Mapping[str, Any]) -> None:
         self.written.append(row_of(relation, given))
 

@@ -10,7 +10,7 @@ from ottla.formats.registry_client import RegisteredSchema
 from ottla.sql.errors import SqlError
 from ottla.sql.parser import parse
 from ottla.sql.rows import Unreadable, tolerant
-from ottla.sql.schemas import SchemaMissing, Schemas, avro_schema, avro_serde
+from ottla.sql.schemas import SchemaId, SchemaMissing, Schemas, avro_schema, avro_serde
 from ottla.sql.syntax import CreateSource
 
 (STATEMENT,) = parse(
@@ -26,7 +26,8 @@ def known() -> Schemas:
     """Schemas as they are after the registry was asked."""
     schemas, text = Schemas(None), avro_schema(COLUMNS)
     schemas._ids["s-value", text] = 7
-    schemas._by_id |= {7: RegisteredSchema(7, "AVRO", text), 8: None}
+    schemas._by_id[SchemaId(7, "s-value")] = RegisteredSchema(7, "AVRO", text)
+    schemas._unknown.add(SchemaId(8, "s-value"))
     return schemas
 
 
@@ -49,7 +50,7 @@ def test_a_schema_that_is_not_here_is_asked_for() -> None:
     serde = tolerant(avro_serde(COLUMNS, "s", Schemas(None)))
     with pytest.raises(SchemaMissing) as missing:
         serde.deserialize(b"\0\0\0\0\5rest")
-    assert missing.value.wanted == 5
+    assert missing.value.wanted == SchemaId(5, "s-value")
     with pytest.raises(SchemaMissing):
         serde.serialize(ROW)
 

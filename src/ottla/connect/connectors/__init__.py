@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.connect.data import ConfigError
-from ottla.connect.settings import COMMON, SINK, SOURCE, Rule, common_problems
+from ottla.connect.settings import COMMON, SINK, SOURCE, Rule, common_problems, registry_settings
 
 
 class Connector(Struct, frozen=True):
@@ -96,9 +96,11 @@ def problems(config: Mapping[str, str], allowed: AllowedDirectories = UNRESTRICT
     if connector.kind == "sink" and bool(config.get("topics")) == bool(config.get("topics.regex")):
         errors.append(ConfigError("topics", "name the topics with either topics or topics.regex"))
     for prefix in ("key.converter", "value.converter"):
-        url = f"{prefix}.schema.registry.url"
-        if config.get(prefix, "").endswith("AvroConverter") and not config.get(url):
-            errors.append(ConfigError(url, "the address of the schema registry is missing"))
+        if config.get(prefix, "").endswith("AvroConverter"):
+            try:
+                registry_settings(config, prefix)
+            except ConfigError as error:
+                errors.append(error)
     return list({error.key: error for error in reversed(errors)}.values())[::-1]
 
 
