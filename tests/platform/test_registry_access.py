@@ -128,7 +128,13 @@ def test_the_cli_takes_the_credentials_of_a_profile(
     ottla, url = Ottla(cluster.bootstrap, tmp_path), f"schema.registry.url={gateway.url}"
     assert b"basic.auth.user.info" in ottla("schema", "list", "-X", url, code=1).stderr
     ottla("profile", "create", "secured", "-b", cluster.bootstrap, "-X", url, "-X", f"basic.auth.user.info={USER_INFO}")
-    assert USER_INFO not in ottla("profile", "show", "secured").stdout.decode()
+    in_url = url.replace("//", f"//{USER_INFO}@")
+    ottla("profile", "create", "in-url", "-b", cluster.bootstrap, "-X", in_url)
+    for profile in ("secured", "in-url"):
+        assert b"secret" not in ottla("profile", "show", profile).stdout
+    # Credentials on the command line override the profile's.
+    wrong = gateway.url.replace("//", "//key:wrong@")
+    assert b"Unauthorized" in ottla("schema", "list", "--profile", "secured", "--registry", wrong, code=1).stderr
     assert ottla.json("schema", "get", "users-value", "--profile", "secured")["id"] == 1
     assert ottla("consume", payments, "-n", "1", "-f", "%v", "--profile", "secured").stdout == b'{"cents":250}'
 

@@ -1,5 +1,6 @@
 """`ottla profile`: create, use, list, show, delete; `path` and `prompt` for scripts."""
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
@@ -15,6 +16,7 @@ from ottla.cli.rows import ProfileRow
 T = TypeVar("T")
 
 SECRETS: Final = ("password", "secret", "token", "jaas", "key.pem", "keystore.key", "user.info")
+URL_PASSWORD: Final = re.compile(r"(://[^/:@,]*:)[^/,]+(?=@)")
 COLUMNS: Final = (
     Column("NAME", lambda row: ("* " if row.current else "  ") + row.name),
     Column("BOOTSTRAP", lambda row: row.bootstrap),
@@ -95,7 +97,7 @@ def show(name: str | None, *, secrets: bool, output: str) -> None:
         raise click.UsageError("no profile is in use: name one, or `ottla profile use NAME`")
     config = _guard(lambda: known.named(chosen))
     if not secrets:
-        config = {key: "(hidden)" if any(word in key for word in SECRETS) else value for key, value in config.items()}
+        config = {key: _masked(key, value) for key, value in config.items()}
     if output in ("table", "wide"):
         print_pairs(list(config.items()))
     else:
@@ -144,3 +146,8 @@ def _guard(act: Callable[[], T]) -> T:
         return act()
     except ProfileError as error:
         raise click.UsageError(str(error)) from None
+
+
+def _masked(key: str, value: str) -> str:
+    """Return the value of a setting without its secret, which may be the password in a URL."""
+    return "(hidden)" if any(word in key for word in SECRETS) else URL_PASSWORD.sub(r"\1(hidden)", value)
