@@ -8,6 +8,7 @@ from harness.apache_brokers import bootstrap, make_brokers, make_ottla_broker, m
 from harness.clusters import java
 from harness.exact_copy import COPY, SOURCE, ExactCopy
 from harness.processes import wait_until
+from ottla.storage.names import FILLER
 
 pytest.importorskip("confluent_kafka", reason="confluent-kafka is not installed (extra `interop`)")
 
@@ -50,7 +51,9 @@ def has_full_isr(node) -> bool:
 
 def log_of(node, partition: str) -> bytes:
     """Return the records of a partition as they are on the disk, without the free space at the end."""
-    return b"".join(path.read_bytes() for path in sorted((node.data / partition).glob("*.log"))).rstrip(b"\0")
+    segments = sorted((node.data / partition).glob("*.log"))
+    # Replicas on one host flush, so Ottla's active segment ends with free space for the next flushes.
+    return b"".join(path.read_bytes() for path in segments).rstrip(b"\0" + FILLER)
 
 
 @pytest.fixture
