@@ -36,8 +36,10 @@ class Connect:
         self.configs = Configs(self._config_changed, settings.allowed_directories)
         self.offsets, self.statuses = Offsets(), Statuses()
         self._config_driver = _driver(self.configs, settings.configs_topic, settings)
-        self._offset_driver = _driver(self.offsets, settings.offsets_topic, settings, SETTLE_SECONDS)
-        self._status_driver = _driver(self.statuses, settings.status_topic, settings)
+        self._offset_driver = _driver(
+            self.offsets, settings.offsets_topic, settings, settings.offsets_replicas_max, SETTLE_SECONDS
+        )
+        self._status_driver = _driver(self.statuses, settings.status_topic, settings, settings.status_replicas_max)
         self.submit = self._config_driver.submit
         self.submit_offsets = self._offset_driver.submit
         self.worker: Worker | None = None
@@ -137,6 +139,14 @@ class Connect:
             del self._untold[name]
 
 
-def _driver(machine: TopicMachine, topic: str, settings: WorkerSettings, timeout_seconds: float = 10.0) -> TopicDriver:
-    described = MachineTopic(name=topic, replicas_max=settings.replicas_max, timeout_seconds=timeout_seconds)
+def _driver(
+    machine: TopicMachine,
+    topic: str,
+    settings: WorkerSettings,
+    replicas_max: int | None = None,
+    timeout_seconds: float = 10.0,
+) -> TopicDriver:
+    described = MachineTopic(
+        name=topic, replicas_max=replicas_max or settings.replicas_max, timeout_seconds=timeout_seconds
+    )
     return TopicDriver(machine, described, settings.clients)

@@ -41,6 +41,9 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
     offsets_topic: str = "connect-offsets"
     status_topic: str = "connect-status"
     replicas_max: int = 3
+    """Of the configs topic, and of the other two unless they have their own."""
+    offsets_replicas_max: int | None = None
+    status_replicas_max: int | None = None
     session_timeout_ms: int = 10_000
     """How long a worker may be silent before the others take over its connectors."""
     heartbeat_interval_ms: int = 3_000
@@ -70,7 +73,10 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
     rest = dict(config)
     host = rest.pop("rest.advertised.host.name", "127.0.0.1")
     port = rest.pop("rest.advertised.port", PORT)
-    replicas = int(rest.pop("config.storage.replication.factor", 3))
+    replicas = {
+        kind: int(rest.pop(f"{kind}.storage.replication.factor", -1)) for kind in ("config", "offset", "status")
+    }
+    explicit = {kind: factor for kind, factor in replicas.items() if factor > 0}
     taken = {
         "group_id": rest.pop("group.id", "connect-cluster"),
         "configs_topic": rest.pop("config.storage.topic", "connect-configs"),
@@ -87,7 +93,9 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
             raise ConfigError(key, "this setting of a worker is not supported: leave it out")
     return WorkerSettings(
         **taken,
-        replicas_max=replicas if replicas > 0 else 3,
+        replicas_max=explicit.get("config", 3),
+        offsets_replicas_max=explicit.get("offset"),
+        status_replicas_max=explicit.get("status"),
         session_timeout_ms=int(rest.pop("session.timeout.ms", 10_000)),
         heartbeat_interval_ms=int(rest.pop("heartbeat.interval.ms", 3_000)),
         worker_id=f"{host}:{port}",

@@ -148,6 +148,7 @@ def test_the_settings_of_a_worker_are_told_from_those_of_clients() -> None:
             "group.id": "team",
             "config.storage.topic": "team-configs",
             "config.storage.replication.factor": "1",
+            "offset.storage.replication.factor": "2",
             "offset.flush.interval.ms": "10000",
             "plugin.path": "/usr/share/java",
             "value.converter": "org.apache.kafka.connect.json.JsonConverter",
@@ -162,6 +163,7 @@ def test_the_settings_of_a_worker_are_told_from_those_of_clients() -> None:
         "connect-status",
     )
     assert (settings.worker_id, settings.replicas_max) == ("127.0.0.1:18083", 1)
+    assert (settings.offsets_replicas_max, settings.status_replicas_max) == (2, None)
     assert settings.with_converters({"a": "b"})["value.converter.schemas.enable"] == "false"
     assert settings.with_converters({"value.converter": "StringConverter"}) == {"value.converter": "StringConverter"}
     with pytest.raises(ConfigError, match=r"rest\.extension\.classes"):
