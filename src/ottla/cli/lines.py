@@ -8,7 +8,7 @@ import codecs
 import os
 import stat
 import sys
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from ottla.cli.options import Failure
@@ -36,6 +36,8 @@ class Chunk(NamedTuple):
     """The file's name with a comma, for messages; empty for stdin."""
     number: int
     """The number of lines of the source before these."""
+    unit: str = "line"
+    """What messages call one of ``lines``."""
 
 
 class Input:
@@ -65,17 +67,22 @@ class Input:
 
     async def chunks(self) -> AsyncIterator[Chunk]:
         """Yield all lines in order. Raises ``Failure`` for a file that cannot be read as lines."""
+        for path, descriptor in self._opened():
+            async for chunk in self._lines(descriptor, "" if path == STDIN else f"{path}, "):
+                yield chunk
+
+    async def files(self) -> AsyncIterator[tuple[str, AsyncIterator[bytes]]]:
+        """Yield the name of each file, and its bytes in the pieces in which they arrive."""
+        for path, descriptor in self._opened():
+            yield "stdin" if path == STDIN else path, self._pieces(descriptor)
+
+    def _opened(self) -> Iterator[tuple[str, int]]:
         for path in self._paths:
             if path == STDIN:
-                async for chunk in self._lines(sys.stdin.fileno(), ""):
-                    yield chunk
+                yield path, sys.stdin.fileno()
                 continue
-            descriptor = os.open(path, os.O_RDONLY)
-            try:
-                async for chunk in self._lines(descriptor, f"{path}, "):
-                    yield chunk
-            finally:
-                os.close(descriptor)
+            with open(path, "rb", buffering=0) as file:
+                yield path, file.fileno()
 
     async def _lines(self, descriptor: int, source: str) -> AsyncIterator[Chunk]:
         text = None if self._raw else _Text(source)
@@ -161,7 +168,7 @@ class _Text:
     def _begin(self, piece: bytes) -> bytes:
         if piece.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
             self._decoder = codecs.getincrementaldecoder("utf-16")()
-        elif _is_wide(piece[:64]):
+        elif is_unmarked_utf16(piece):
             raise Failure(
                 f"{self._name} looks like UTF-16 without a byte-order mark",
                 f"convert it with `iconv -f UTF-16LE -t UTF-8`, {_RAW}",
@@ -179,9 +186,9 @@ class _Text:
             ) from None
 
 
-def _is_wide(start: bytes) -> bool:
+def is_unmarked_utf16(start: bytes) -> bool:
     """Return True if exactly every second byte is NUL, as in UTF-16 text with ASCII letters."""
-    first, second = start[::2], start[1::2]
+    first, second = start[:64:2], start[1:64:2]
     return len(start) >= _WIDE_BYTES_MIN and any(
         not any(zeros) and 0 not in letters for zeros, letters in ((first, second), (second, first))
     )

@@ -1,4 +1,4 @@
-"""`ottla sql` without a verb: statements one after the other, from a prompt, the command line or standard input."""
+"""`ottla sql` without a verb: statements one after the other, from a prompt, the command line or a script."""
 
 import os
 import re
@@ -12,13 +12,14 @@ import click
 from ottla.cli.output import say
 from ottla.cli.sql_client import SqlClient, StatementRefused
 from ottla.cli.sql_results import show_entities, show_rows
+from ottla.cli.sql_scripts import Script, read_script, without_leading_space
 from ottla.sql.lexer import split
 
 HISTORY_LINES: Final = 1000
 SETTING: Final = re.compile(
     r"(?is)\s*(?:SET\s*'((?:[^']|'')*)'\s*=\s*'((?:[^']|'')*)'|UNSET\s*'((?:[^']|'')*)')\s*;\s*"
 )
-SPACE: Final = re.compile(r"(?:\s+|--[^\n]*\n?|/\*.*?\*/)*", re.DOTALL)
+RUN_SCRIPT: Final = re.compile(r"(?is)RUN\s+SCRIPT\s*'((?:[^']|'')*)'\s*;\s*")
 HELP: Final = """\
 A statement ends with a semicolon and may take several lines. Ctrl-C ends a query, `exit` this prompt.
 
@@ -29,6 +30,7 @@ A statement ends with a semicolon and may take several lines. Ctrl-C ends a quer
   SELECT ... FROM table WHERE key = ...;          rows as they are now
   SELECT ... FROM name EMIT CHANGES [LIMIT n];    rows as they come
   SET 'auto.offset.reset'='earliest';             queries begin with the oldest record
+  RUN SCRIPT 'file';                              the statements of a file
   TERMINATE query;                                DROP STREAM | TABLE name [DELETE TOPIC];
 """
 
@@ -36,18 +38,22 @@ A statement ends with a semicolon and may take several lines. Ctrl-C ends a quer
 class Session:
     """Statements to one server, with the settings that SET has made."""
 
-    def __init__(self, client: SqlClient, output: str) -> None:
+    def __init__(self, client: SqlClient, output: str, encoding: str | None = None) -> None:
+        """``encoding`` is that of the files of RUN SCRIPT."""
+        self._encoding = encoding
+        self._running: list[Path] = []
         self._client = client
         self._output = output
         self._properties: dict[str, str] = {}
 
     def run(self, statement: str) -> None:
         """Run one statement and show its answer. Raises ``StatementRefused``."""
-        found = SETTING.fullmatch(SPACE.sub("", statement, count=1))
-        word = SPACE.sub("", statement, count=1)[:6].upper()
-        if found is not None:
-            self._set(statement, found)
-        elif word in ("SELECT", "PRINT ", "PRINT'"):
+        text = without_leading_space(statement)
+        if (setting := SETTING.fullmatch(text)) is not None:
+            self._set(statement, setting)
+        elif (script := RUN_SCRIPT.fullmatch(text)) is not None:
+            self._run_file(script[1].replace("''", "'"))
+        elif text[:6].upper() in ("SELECT", "PRINT ", "PRINT'"):
             changes = re.search(r"(?i)\bEMIT\s+CHANGES\b(.*\bLIMIT\b)?", statement, re.DOTALL)
             with closing(self._client.query(statement, self._properties)) as answer:  # type: ignore[type-var]
                 show_rows(
@@ -55,6 +61,28 @@ class Session:
                 )
         else:
             show_entities(self._client.run(statement, self._properties), self._output)
+
+    def run_script(self, script: Script) -> None:
+        """Run statements until the first one that fails."""
+        statements = list(script.statements())
+        for statement, position in statements:
+            try:
+                self.run(statement)
+            except StatementRefused as error:
+                message = script.locate(error.message, statement, position)
+                if len(statements) > 1:
+                    message = f"{message}. In: {' '.join(without_leading_space(statement).split())[:200]}"
+                raise StatementRefused(message) from None
+
+    def _run_file(self, name: str) -> None:
+        path = Path(name).resolve()
+        if path in self._running:
+            raise StatementRefused(f"the script {name} runs itself")
+        self._running.append(path)
+        try:
+            self.run_script(read_script(name, self._encoding))
+        finally:
+            self._running.pop()
 
     def _set(self, statement: str, found: "re.Match[str]") -> None:
         # The server judges it; it keeps settings only as long as a request.
@@ -64,20 +92,6 @@ class Session:
             self._properties.pop(removed, None)
         elif name is not None:
             self._properties[name] = value or ""
-
-
-def run_script(session: Session, text: str) -> None:
-    """Run statements until the first one that fails."""
-    statements, rest = split(text)
-    if rest:
-        statements.append(f"{rest.rstrip()};")
-    for statement in statements:
-        try:
-            session.run(statement)
-        except StatementRefused as error:
-            if len(statements) > 1:
-                raise StatementRefused(f"{error.message}. In: {' '.join(statement.split())[:200]}") from None
-            raise
 
 
 def run_prompt(session: Session, client: SqlClient) -> None:

@@ -18,6 +18,7 @@ import pytest
 
 from harness.clusters import ottla_command
 from ottla.cli.sql_results import Table, cut, fitted
+from ottla.cli.sql_scripts import Script
 from ottla.sql.lexer import split
 
 HEADER = {"queryId": "q", "columnNames": ["ID", "NAME"], "columnTypes": ["INTEGER", "STRING"]}
@@ -38,7 +39,10 @@ class Handler(BaseHTTPRequestHandler):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.seen.append(body)
         text = body.get("ksql") or body["sql"]
-        if "wrong" in text:
+        if "typo" in text:
+            before = text.partition("typo")[0].split("\n")
+            self._answer(400, {"error_code": 40001, "message": f"line {len(before)}:{len(before[-1]) + 1}: a typo"})
+        elif "wrong" in text:
             self._answer(400, {"@type": "statement_error", "error_code": 40001, "message": "this is wrong"})
         elif self.path == "/ksql":
             status = {"@type": "currentStatus", "commandStatus": {"message": "done \x1b[31m"}}
@@ -119,6 +123,47 @@ def test_a_script_stops_at_the_first_error(server: Server) -> None:
     assert (done.returncode, done.stderr) == (1, "error: this is wrong. In: SHOW wrong;\n")
     assert [one["ksql"] for one in server.seen] == ["SET 'a'='b';", "SHOW wrong;"]
     assert server.seen[1]["streamsProperties"] == {"a": "b"}
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
+def test_an_error_has_its_line_in_the_script(server: Server, tmp_path: Path, line_end: str) -> None:
+    script = tmp_path / "s.sql"
+    script.write_bytes(line_end.join(["-- setup", "SHOW a;", "", "SHOW b; SHOW", "  typo;"]).encode())
+    assert run(server, str(script)).stderr == f"error: {script}, line 5:3: a typo. In: SHOW typo;\n"
+    assert len(server.seen) == 3
+
+
+@pytest.mark.parametrize(
+    ("text", "located"),
+    [("SHOW a;\nSHOW b; typo;", "s.sql, line 2:10: no"), ("SHOW a;\n-- next\n\nwrong -- last", "s.sql, line 4: no")],
+)
+def test_errors_with_and_without_a_place_are_located(text: str, located: str) -> None:
+    script = Script(text, "s.sql")
+    *_, (statement, position) = script.statements()
+    assert split(statement)[1] == ""
+    assert script.locate("line 1:2: no" if "typo" in text else "no", statement, position) == located
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+def test_a_script_is_decoded_whatever_the_locale(server: Server, encoding: str) -> None:
+    command = [*ottla_command(), "sql", "--server", server.url]
+    ascii_locale = os.environ | {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}
+    statement = "INSERT INTO s VALUES ('café €');"
+    subprocess.run(
+        command, input=statement.encode(encoding), env=ascii_locale, capture_output=True, timeout=60, check=True
+    )
+    assert [body["ksql"] for body in server.seen] == [statement]
+
+
+def test_files_are_named_with_f_as_arguments_or_by_run_script(server: Server, tmp_path: Path) -> None:
+    first, second = tmp_path / "a.sql", tmp_path / "b.sql"
+    first.write_text("SHOW a;")
+    second.write_text(f"RUN SCRIPT '{first}'; SHOW b;")
+    assert run(server, "-f", str(first), str(second), "-e", "SHOW e;").returncode == 0
+    assert [body["ksql"] for body in server.seen] == ["SHOW e;", "SHOW a;", "SHOW a;", "SHOW b;"]
+    first.write_text(f"RUN SCRIPT '{second}';")
+    assert "runs itself" in run(server, str(first)).stderr
+    assert "missing.sql' does not exist" in run(server, "missing.sql").stderr
 
 
 def test_rows_have_the_formats_of_every_command(server: Server) -> None:
