@@ -186,6 +186,31 @@ def test_a_copy_in_json_stays_exact(schema: Ottla) -> None:
     assert schema("consume", second, "-e", "-f", "%k %v\\n").stdout == b'"ann" "tea"\n'
 
 
+def test_csv_and_a_json_array_are_written_with_a_schema(schema: Ottla, tmp_path: Path) -> None:
+    topic, file = topic_of(schema), tmp_path / "order.avsc"
+    price = {"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}
+    file.write_bytes(text({"name": "price", "type": price}))
+    rows = 'ID;Price;Buyer\r\n1;123.456.789.012.345.678,91;"Lee; Änn"\r\n'.encode("utf-16")
+    schema("produce", topic, "-f", "csv", "--key-column", "buyer", "--schema", str(file), stdin=rows)
+    schema("produce", topic, "--schema", "latest", stdin=b'[\n  {"id": 2.0,\n "price": 123456789012345678.92}\n]\n')
+    assert schema("consume", topic, "-e", "-f", "%k|%v\\n").stdout.decode().splitlines() == [
+        'Lee; Änn|{"id":1,"price":"123456789012345678.91"}',
+        '|{"id":2,"price":"123456789012345678.92"}',
+    ]
+    refused = schema(
+        "produce", topic, "--schema", "latest", stdin=b'[{"id": 3, "price": 1}, {"id": 4, "price": 0.125}]', code=1
+    )
+    assert b"array element 2: the value does not fit its schema: /price: 0.125 has more than 2" in refused.stderr
+
+
+def test_csv_options_are_never_ignored_and_k_warns_of_csv(ottla: Ottla) -> None:
+    topic = topic_of(ottla)
+    assert b"line 2 looks like CSV" in ottla("produce", topic, "-K", ",", stdin=b'a,b\n"Lee, Ann",Paris\n').stderr
+    assert ottla("consume", topic, "-e", "-f", "%k|").stdout == b'a|"Lee|'
+    assert b"--key-column needs -f csv" in ottla("produce", topic, "--key-column", "a", code=2).stderr
+    assert b"-K does not apply to CSV" in ottla("produce", topic, "-f", "csv", "-K", ",", code=2).stderr
+
+
 def test_faults_of_values_name_the_line_and_the_place(schema: Ottla, tmp_path: Path) -> None:
     topic, file = topic_of(schema), tmp_path / "order.avsc"
     file.write_bytes(text({"name": "what", "type": {"type": "array", "items": "string"}}))

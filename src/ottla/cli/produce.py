@@ -4,16 +4,18 @@ import os
 import sys
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
 
 from ottla.cli.connection import Connection, run_client
+from ottla.cli.csv_input.options import CsvOptions, csv_options
+from ottla.cli.input_shapes import quoted_csv_line, with_arrays_split
 from ottla.cli.lines import Chunk, Input
 from ottla.cli.options import HELP_NAMES, Failure, Number, complete_topic, connection_options
 from ottla.cli.output import Progress, say
 from ottla.cli.reading import Parse, Parsed, ProduceOptions, parser, read_chunk, read_separator, split
-from ottla.cli.registered import SchemaOptions, registry_option
+from ottla.cli.registered import SchemaOptions, Schemas, registry_option
 
 if TYPE_CHECKING:
     import asyncio
@@ -28,7 +30,8 @@ EXAMPLES: Final = """\b
 Examples:
   echo 'hello, world' | ottla produce greetings
   ottla produce events events.jsonl                     # any JSON: a line is a value
-  ottla produce orders -K , orders.csv                  # key,value
+  ottla produce orders -f csv --key-column id a.csv     # a row is a JSON object
+  ottla produce prices -K : prices.txt                  # key:value
   ottla produce orders -f '%k\\t%h\\t%v' a.tsv b.tsv      # key, headers, value
   ottla consume a -e -f json | ottla produce b -f json  # an exact copy
   echo '{"id": 7}' | ottla produce orders --schema order.avsc
@@ -44,9 +47,10 @@ Examples:
     "form",
     default="lines",
     show_default=True,
-    metavar="lines|json|TEMPLATE",
-    help="lines: a line is a value, JSON or not. json: only for what `consume -f json` or `kcat -J` printed, with keys "
-    "and headers. Or fields with text between them: %k %v %p %T %h, %k{hex}, %v{base64}.",
+    metavar="lines|csv|json|TEMPLATE",
+    help="lines: a line is a value, JSON or not. csv: a row is a JSON object of strings, or a value of --schema. "
+    "json: only for what `consume -f json` or `kcat -J` printed, with keys and headers. Or fields with text between "
+    "them: %k %v %p %T %h, %k{hex}, %v{base64}.",
 )
 @click.option("-k", "--key", help="The key of every record.")
 @click.option("-K", "--key-separator", metavar="SEP", help="A line is KEY SEP VALUE; SEP may be \\t.")
@@ -57,12 +61,13 @@ Examples:
 @click.option(
     "--schema",
     metavar="FILE|latest",
-    help="Values are JSON, and are written with this schema: the one in FILE, which is registered for the topic, or "
-    "the latest that is.",
+    help="Values are JSON or CSV, and are written with this schema: the one in FILE, which is registered for the "
+    "topic, or the latest that is.",
 )
 @click.option("--key-schema", metavar="FILE|latest", help="The same for keys.")
 @click.option("--message", metavar="NAME", help="Which message of a .proto FILE.  [default: the first]")
 @registry_option
+@csv_options
 @click.option("--timestamp", "timestamp_ms", type=Number(0), metavar="MS", help="The time of every record.")
 @click.option("--keep-partitions", is_flag=True, help="JSON: send each record to the partition it names.")
 @click.option(
@@ -92,10 +97,45 @@ def command(
     """
     given = {name: rest.pop(name) for name in ("registry", "key_schema", "schema", "message")}
     schemas = SchemaOptions(connection=connection, **given) if given["schema"] or given["key_schema"] else None
+    csv = CsvOptions(**{name: rest.pop(name) for name in CsvOptions.__struct_fields__})
     options = _options(**rest)
-    parse = parser(form, options, always=schemas is not None)
+    _check_csv(form, csv, options, raw=raw)
+    if schemas is None and (csv.decimal_mark or csv.date_order):
+        raise click.UsageError("--decimal-mark and --date-order need --schema: without it, cells stay text")
+    reading = _Reading(
+        parse=None if form.lower() == "csv" else parser(form, options, always=schemas is not None),
+        csv=csv if form.lower() == "csv" else None,
+        schemas=schemas,
+        splits_arrays=form.lower() == "lines" and options.separator is None and not raw,
+        warns_of_csv=form.lower() == "lines" and schemas is None and not raw,
+    )
     arguments = {"acks": acks if acks == "all" else int(acks), "compression": compression}
-    run_client(_produce(connection, Input(files, raw=raw), (parse, schemas), arguments, options))
+    run_client(_produce(connection, Input(files, raw=raw), reading, arguments, options))
+
+
+class _Reading(NamedTuple):
+    """How the input becomes records. Without ``parse`` and ``csv``, lines are plain values and are sent in chunks."""
+
+    parse: Parse | None
+    csv: CsvOptions | None
+    schemas: SchemaOptions | None
+    splits_arrays: bool
+    warns_of_csv: bool
+
+
+def _check_csv(form: str, csv: CsvOptions, options: ProduceOptions, *, raw: bool) -> None:
+    """Reject options that would have no effect in the chosen format."""
+    given = [f"--{name.replace('_', '-')}" for name in csv.__struct_fields__ if getattr(csv, name) is not None]
+    if form.lower() != "csv":
+        if given:
+            raise click.UsageError(f"{given[0]} needs -f csv")
+        return
+    if options.separator is not None:
+        raise click.UsageError("-K does not apply to CSV: pass --key-column NAME, and --delimiter if necessary")
+    if options.key is not None and csv.key_column is not None:
+        raise click.UsageError("--key and --key-column exclude each other")
+    if raw or options.keep_partitions:
+        raise click.UsageError(f"{'--raw' if raw else '--keep-partitions'} does not apply to CSV")
 
 
 def _options(*, key: str | None, key_separator: str | None, headers: Sequence[str], **rest: Any) -> ProduceOptions:
@@ -122,22 +162,19 @@ def _header(text: str) -> tuple[str, bytes]:
 async def _produce(
     connection: Connection,
     source: Input,
-    form: tuple[Parse | None, SchemaOptions | None],
+    reading: _Reading,
     arguments: dict[str, Any],
     options: ProduceOptions,
 ) -> None:
-    """Send the input. If there is no parser, the lines are plain values and are sent in whole chunks."""
-    parse, schemas = form
     progress = Progress("sent", total=source.size(), shown=not source.typed)
     sending: _Sending | None = None
     try:
         async with connection.producer(batch_size=BATCH_BYTES, **arguments) as producer:
-            if parse is not None and schemas is not None:
-                parse = await schemas.parser(parse, producer, options.topic)
+            schemas = None if reading.schemas is None else await reading.schemas.register(producer, options.topic)
             if source.typed:
                 say("type a record a line; Ctrl-D ends")
             sending = _Sending(producer, source, options, progress)
-            await sending.run(parse)
+            await sending.run(reading, schemas)
     except (Exception, KeyboardInterrupt) as error:
         progress.end()
         if sending is not None and (sending.records or isinstance(error, Failure)):
@@ -165,7 +202,7 @@ class _Sending:
         self._progress = progress
         self._began = asyncio.get_running_loop().time()
 
-    async def run(self, parse: Parse | None) -> None:
+    async def run(self, reading: _Reading, schemas: Schemas | None) -> None:
         """Send the input and wait until it is acknowledged. Raises ``KeyboardInterrupt`` after Ctrl-C.
 
         Ctrl-C only ends the input. Records that were read before are still sent, so the topic has a prefix of the
@@ -176,21 +213,49 @@ class _Sending:
         try:
             async with asyncio.timeout(None) as limit:
                 _stop_on_interrupt(self._source, limit)
-                await self._send(parse)
+                await self._send(reading, schemas)
         except TimeoutError:
             if not self._source.stopped:
                 raise
         if self._source.stopped:
             raise KeyboardInterrupt
 
-    async def _send(self, parse: Parse | None) -> None:
-        async for chunk in self._source.chunks():
+    async def _send(self, reading: _Reading, schemas: Schemas | None) -> None:
+        if reading.csv is not None:
+            await self._send_csv(reading.csv, schemas or Schemas(self._options.topic, {}))
+        else:
+            await self._send_chunks(reading, schemas)
+        await self._delivery.wait()
+
+    async def _send_csv(self, csv: CsvOptions, schemas: Schemas) -> None:
+        from ottla.cli.csv_input.records import csv_records
+
+        async for records, size in csv_records(self._source, csv, self._options, schemas):
+            before = self.records
+            await self._send_records(records)
+            self._advance(self.records - before, size)
+
+    async def _send_chunks(self, reading: _Reading, schemas: Schemas | None) -> None:
+        parse, chunks = reading.parse, self._source.chunks()
+        if schemas is not None and parse is not None:
+            parse = schemas.parser(parse)
+            chunks = with_arrays_split(chunks, schemas.takes_arrays) if reading.splits_arrays else chunks
+        separator = self._options.separator if reading.warns_of_csv else None
+        async for chunk in chunks:
+            if separator is not None and (line := quoted_csv_line(chunk, separator)) is not None:
+                say(
+                    f"warning: {chunk.source}line {line} looks like CSV, but -K only splits at the first separator and "
+                    "keeps quotes and header; -f csv --key-column NAME parses CSV (--raw omits this warning)"
+                )
+                separator = None
             before = self.records
             await (self._send_lines(chunk) if parse is None else self._send_records(read_chunk(chunk, parse)))
-            self._progress.add(self.records - before, chunk.size, chunk.size)
-            if self._delivery.error is not None:
-                raise self._delivery.error
-        await self._delivery.wait()
+            self._advance(self.records - before, chunk.size)
+
+    def _advance(self, records: int, size: int) -> None:
+        self._progress.add(records, size, size)
+        if self._delivery.error is not None:
+            raise self._delivery.error
 
     def outcome(self) -> str:
         """Return a text with the number of acknowledged records, after which another attempt must continue."""

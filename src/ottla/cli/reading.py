@@ -12,7 +12,7 @@ from ottla.cli.lines import Chunk
 from ottla.cli.ndjson import Header, NotARecord, decode_line
 from ottla.cli.options import Failure
 
-MEND: Final = "mend the line, and leave out what was acknowledged; `ottla produce --help` shows the formats."
+FIX_LINE: Final = "fix it and rerun without the acknowledged records, if any; `ottla produce --help` shows the formats."
 PLAIN_JSON: Final = "this is for the output of `consume -f json`; to send JSON lines as they are, leave out -f."
 
 
@@ -44,8 +44,8 @@ def read_chunk(chunk: Chunk, parse: Callable[[bytes], T | None]) -> list[T]:
         try:
             record = parse(line)
         except ValueError as error:
-            fix = PLAIN_JSON if isinstance(error, NotARecord) else MEND
-            raise Failure(f"{chunk.source}line {number}: {error}", fix) from None
+            fix = PLAIN_JSON if isinstance(error, NotARecord) else FIX_LINE
+            raise Failure(f"{chunk.source}{chunk.unit} {number}: {error}", fix) from None
         if record is not None:
             records.append(record)
     return records

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Mapping
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 import click
@@ -14,8 +15,9 @@ from ottla.cli.output import say
 if TYPE_CHECKING:
     from ottla.cli.reading import Parse, Parsed
     from ottla.client import ConsumerRecord, Producer, RecordBatch
+    from ottla.formats.field_types import FieldType
     from ottla.formats.registry_client import RegistryClient
-    from ottla.formats.texts import SchemaTexts
+    from ottla.formats.texts import SchemaTexts, TextSerializer
 
 DEFAULT_REGISTRY: Final = "http://127.0.0.1:8081"
 REGISTRY_DEFAULTS: Final = {"retries.wait.ms": "100"}
@@ -134,42 +136,69 @@ class SchemaOptions:
         named: dict[Literal["key", "value"], str | None] = {"key": key_schema, "value": schema}
         self._given = {part: one for part, one in named.items() if one is not None}
 
-    async def parser(self, parse: "Parse", producer: "Producer", topic: str) -> "Parse":
-        """Return a parser whose keys and values are written with their schemas, which are registered now. Raises
-        ``Failure``."""
+    async def register(self, producer: "Producer", topic: str) -> "Schemas":
+        """Register or look up the schemas. Raises ``Failure``."""
         import asyncio
 
         await producer.partitions_for(topic)  # A topic that does not exist gets no schema.
-        encoders = await asyncio.to_thread(self._encoders, topic)
-        write_key, write_value = encoders.get("key"), encoders.get("value")
+        return await asyncio.to_thread(self._schemas, topic)
 
-        def encoded(line: bytes) -> "Parsed | None":
-            parsed = parse(line) if line.strip() else None
-            if parsed is None:
-                return None
-            key, value, *rest = parsed
-            if write_key is not None:
-                key = encode_text("key", write_key, key)
-            if write_value is not None:
-                value = encode_text("value", write_value, value)
-            return key, value, *rest  # type: ignore[return-value]
-
-        return encoded
-
-    def _encoders(self, topic: str) -> Mapping[str, Encode]:
+    def _schemas(self, topic: str) -> "Schemas":
         from ottla.formats.registry_client import RegistryClientError
         from ottla.formats.texts import TextSerializer
 
         registry = registry_client(self._url, self._config)
         try:
-            return {
-                part: TextSerializer(registry, _schema_in(name), message=self._message).for_topic(topic, part)
+            serializers = {
+                part: TextSerializer(registry, _schema_in(name), message=self._message)
                 for part, name in self._given.items()
             }
+            return Schemas(topic, serializers)
         except RegistryClientError as error:
             raise _failure(error) from None
         except ValueError as error:
             raise Failure(f"{' '.join(self._given.values())}: {error}") from None
+
+
+class Schemas:
+    """Writes the keys and values of a topic, given as JSON texts, with the schemas that they have."""
+
+    def __init__(self, topic: str, serializers: "Mapping[Literal['key', 'value'], TextSerializer]") -> None:
+        self._serializers = serializers
+        self._encoders = {part: serializer.for_topic(topic, part) for part, serializer in serializers.items()}
+
+    @cached_property
+    def types(self) -> "Mapping[str, FieldType]":
+        """The types of ``key`` and ``value``, as far as they have a schema. Raises ``Failure``."""
+        try:
+            return {part: serializer.value_type() for part, serializer in self._serializers.items()}
+        except ValueError as error:
+            raise Failure(f"the types of the schema's fields cannot be determined: {error}") from None
+
+    def takes_arrays(self) -> bool:
+        """Return False if a JSON array cannot be a value."""
+        try:
+            return "value" not in self.types or not {"array", "any"}.isdisjoint(self.types["value"].kinds)
+        except Failure:
+            return True
+
+    def encode(self, record: "Parsed") -> "Parsed":
+        """Return a record with the bytes of its schemas. Raises ``ValueError`` that names the field."""
+        key, value, headers, partition, timestamp = record
+        if "key" in self._encoders:
+            key = encode_text("key", self._encoders["key"], key)
+        if "value" in self._encoders:
+            value = encode_text("value", self._encoders["value"], value)
+        return key, value, headers, partition, timestamp
+
+    def parser(self, parse: "Parse") -> "Parse":
+        """Return a parser that encodes the records of ``parse``, and skips blank lines."""
+
+        def parse_and_encode(line: bytes) -> "Parsed | None":
+            record = parse(line) if line.strip() else None
+            return None if record is None else self.encode(record)
+
+        return parse_and_encode
 
 
 def registry_client(url: str, config: Mapping[str, str]) -> "RegistryClient":
@@ -217,7 +246,12 @@ def encode_text(part: str, write: Encode, text: bytes | None) -> bytes | None:
     except msgspec.ValidationError as error:
         raise ValueError(f"the {part} has a number out of range: {error}") from None
     except (msgspec.DecodeError, RecursionError) as error:
-        raise ValueError(f"the {part} is not valid JSON: {error}") from None
+        hint = (
+            "each line is a whole value, as `jq -c` prints them"
+            if text.lstrip()[:1] in b"[{"
+            else "for CSV, pass -f csv"
+        )
+        raise ValueError(f"the {part} is not valid JSON: {error}; {hint}") from None
     try:
         return write(value)
     except (ValueError, TypeError) as error:

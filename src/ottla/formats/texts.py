@@ -8,6 +8,7 @@ from typing import Final, Unpack
 import msgspec
 
 from ottla.formats.deserializer import Header, SchemaReaders
+from ottla.formats.field_types import FieldType, value_type
 from ottla.formats.framing import Part, framed
 from ottla.formats.json_numbers import encode_json
 from ottla.formats.registry_client import (
@@ -37,10 +38,19 @@ class TextSerializer(SchemaSerializer):
         message: str | None = None,
         **options: Unpack[SerializerOptions],
     ) -> None:
-        declared = None if schema is None else _declared(*schema, {}, message)
+        def declare(kind: str, text: str, references: Mapping[str, str]) -> Declared:
+            declared = _declared(kind, text, references, message)
+            self._in_use = kind, text, references, declared.record
+            return declared
+
+        declared = None if schema is None else declare(*schema, {})
         super().__init__(
-            registry, declared, lambda latest: _declared(latest.type, latest.text, latest.references, message), options
+            registry, declared, lambda latest: declare(latest.type, latest.text, latest.references), options
         )
+
+    def value_type(self) -> FieldType:
+        """Return the type of the values; of the newest schema, after ``for_topic``. Raises ``ValueError``."""
+        return value_type(*self._in_use)
 
 
 def _declared(kind: str, text: str, references: Mapping[str, str], message: str | None) -> Declared:

@@ -1,0 +1,1 @@
+"""`ottla produce -f csv`: ``layout`` and ``rows`` split the text, ``cells`` and ``records`` convert the rows."""
