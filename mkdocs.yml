@@ -18,6 +18,7 @@ nav:
   - tutorial.md
   - client.md
   - schemas.md
+  - csv.md
   - Services:
       - registry.md
       - connect.md

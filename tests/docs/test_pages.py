@@ -21,7 +21,13 @@ from harness.services import serving
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "```bash" in path.read_text(encoding="utf-8"))
-SERVICES = {"connect.md": "connect", "registry.md": "registry", "schemas.md": "registry", "sql.md": "sql"}
+SERVICES = {
+    "connect.md": "connect",
+    "registry.md": "registry",
+    "schemas.md": "registry",
+    "csv.md": "registry",
+    "sql.md": "sql",
+}
 """Pages about a service that they speak to."""
 CLUSTERS = ("run-a-cluster.md", "grow-a-cluster.md")
 """The page that starts its own nodes: `test_cluster_page`."""
@@ -43,7 +49,7 @@ def blocks(text: str) -> Iterator[Block]:
 
 def test_pages_are_found() -> None:
     named = {"tutorial.md", "client.md", "replay.md", "exactly-once.md", "move-clients.md", "pytest.md"}
-    named |= {"connect.md", "registry.md", "schemas.md", "sql.md", "streams.md"}
+    named |= {"connect.md", "csv.md", "registry.md", "schemas.md", "sql.md", "streams.md"}
     named |= {*CLUSTERS}
     assert named == {one.name for one in PAGES}
 
