@@ -144,7 +144,7 @@ _PROTO: Final[Mapping[str, Kind]] = {
     "google.protobuf.ListValue": "array",
     "google.protobuf.Value": "any",
     **dict.fromkeys(("bool", "google.protobuf.BoolValue"), "boolean"),
-    **dict.fromkeys(("float", "double", "confluent.type.Decimal"), "number"),
+    **dict.fromkeys(("float", "double", "confluent.type.Decimal", "google.type.Decimal"), "number"),
     **dict.fromkeys(("google.protobuf.FloatValue", "google.protobuf.DoubleValue"), "number"),
     **dict.fromkeys(("string", "bytes", "google.protobuf.Duration"), "string"),
     **dict.fromkeys(("google.protobuf.StringValue", "google.protobuf.BytesValue"), "string"),

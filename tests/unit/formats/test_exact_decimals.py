@@ -13,14 +13,18 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from harness.memory_registry import MemoryRegistry
+from ottla.cli.csv_input.options import CsvOptions
+from ottla.cli.csv_input.records import CsvFile
 from ottla.cli.ndjson import encode_bytes
-from ottla.cli.registered import JsonText, encode_text
+from ottla.cli.options import Failure
+from ottla.cli.reading import ProduceOptions
+from ottla.cli.registered import JsonText, Schemas, encode_text
 from ottla.connect.avro_schemas import avro_schema
 from ottla.connect.connectors.tables import numeric_field
 from ottla.connect.converters import JsonConverter, StringConverter
 from ottla.connect.data import Schema
 from ottla.console.shown import show
-from ottla.formats import JSON, AvroSerializer, JsonSerializer, SchemaDeserializer, serde_of
+from ottla.formats import JSON, AvroSerializer, JsonSerializer, ProtobufSerializer, SchemaDeserializer, serde_of
 from ottla.formats.decimals import DIGITS_MAX
 from ottla.formats.deserializer import SchemaReaders
 from ottla.formats.framing import framed
@@ -32,6 +36,7 @@ from ottla.sql.rows import json_serde
 from ottla.sql.syntax import ColumnDefinition, Select, Type
 from ottla.sql.values import object_reader
 
+PROTO = 'syntax = "proto3"; import "confluent/type/decimal.proto"; message R { confluent.type.Decimal price = 1; }'
 NUMBER_SCHEMA = '{"properties": {"price": {"type": "number"}}}'
 
 
@@ -81,6 +86,17 @@ def command_line(kind: str, schema: Callable[[Case], str]) -> Callable[[Case], D
         return price_in(encode_bytes(JsonText(text)))
 
     return path
+
+
+def csv_cell(case: Case) -> Decimal:
+    registry: Any = MemoryRegistry()
+    schemas = Schemas("t", {"value": TextSerializer(registry, ("AVRO", case.avro()))})
+    file = CsvFile("a.csv", CsvOptions(), ProduceOptions(topic="t"), schemas)
+    try:
+        ((_, data, *_),) = file.feed(f"price\n{case.number}\n".encode(), final=True)
+    except Failure as failure:
+        raise ValueError(failure.message) from None
+    return Decimal(SchemaDeserializer(registry)(data or b"")["price"])
 
 
 def python_class(serializer: Any, schema: Callable[[Case], Any]) -> Callable[[Case], Decimal]:
@@ -164,8 +180,11 @@ PATHS: dict[str, Callable[[Case], Decimal]] = {
     "produce avro": command_line("AVRO", Case.avro),
     "produce avro fixed": command_line("AVRO", lambda case: case.avro("fixed")),
     "produce json schema": command_line("JSON", lambda _: NUMBER_SCHEMA),
+    "produce protobuf": command_line("PROTOBUF", lambda _: PROTO),
+    "produce csv": csv_cell,
     "class avro": python_class(AvroSerializer, Case.avro),
     "class json schema": python_class(JsonSerializer, lambda _: Priced),
+    "class protobuf": python_class(ProtobufSerializer, lambda _: PROTO),
     "pydantic": pydantic_model,
     "stream json": lambda case: price_in(JSON.serialize(JSON.deserialize(case.line))),
     "stream dict": lambda case: price_in(serde_of(dict).serialize(serde_of(dict).deserialize(case.line))),
