@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from hypothesis import settings
 
 TESTS = Path(__file__).resolve().parent
 for place in (TESTS, TESTS.parent / "tools"):
@@ -19,6 +20,13 @@ for place in (TESTS, TESTS.parent / "tools"):
 
 import oracle  # noqa: E402  # the path above comes first
 from harness import clusters, names  # noqa: E402  # the path above comes first
+
+pytest_plugins = ["harness.selection"]
+
+# Property tests draw the same examples in every run; `tools/soak` draws new ones.
+settings.register_profile("seeded", derandomize=True, database=None, deadline=None)
+settings.register_profile("random", derandomize=False, database=None, deadline=None, print_blob=True)
+settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "seeded"))
 
 # Shorter intervals for tests. By default, members get a new assignment with a heartbeat every 5 s, and transactions
 # that have timed out are aborted every 10 s.
@@ -63,9 +71,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     """The options of all suites."""
     group = parser.getgroup("ottla tests")
     group.addoption("--rewrite", action="store_true", help="scenario files take over what the machines answer now")
-    group.addoption(
-        "--cluster", choices=("ottla", "apache"), default="ottla", help="what the suites of whole processes talk to"
-    )
     group.addoption("--client-seconds", type=float, default=8.0, help="client suite: how long a network stays broken")
     group.addoption("--chaos-rounds", type=int, default=3, help="chaos suite: kills of each run that counts them")
     group.addoption("--chaos-seconds", type=float, default=6.0, help="chaos suite: length of each run that has one")

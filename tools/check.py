@@ -17,7 +17,7 @@ from pathlib import Path
 REPOSITORY = Path(__file__).resolve().parent.parent
 PYTHON_PATHS = ("src", "tests", "tools", "bench")
 TESTS = "unit tests"
-UNIT_SUITES = ("tests/unit", "tests/scenarios", "tests/sim", "tests/chaos/test_rules.py", "tests/chaos/test_proxy.py")
+UNIT_SUITES = ("tests/unit", "tests/chaos/test_rules.py", "tests/chaos/test_proxy.py")
 OUTPUT_LINES_MAX = 60
 
 
@@ -37,7 +37,6 @@ def checks() -> tuple[Check, ...]:
     python = sys.executable
     scripts = Path(python).parent
     ruff, mypy = str(scripts / "ruff"), str(scripts / "mypy")
-    suites = [suite for suite in UNIT_SUITES if (REPOSITORY / suite).exists()]
     return (
         Check(name="format", command=(ruff, "format", "--check", "--quiet", *PYTHON_PATHS)),
         Check(name="lint", command=(ruff, "check", "--quiet", "--output-format", "concise", *PYTHON_PATHS)),
@@ -65,7 +64,7 @@ def checks() -> tuple[Check, ...]:
             needs="tools/generate_sync_client.py",
         ),
         Check(name="types", command=(mypy,), slow=True),
-        Check(name=TESTS, command=(python, "-m", "pytest", "-q", "-n", "auto", *suites)),
+        Check(name=TESTS, command=(python, "-m", "pytest", "-q", "-n", "auto", *UNIT_SUITES)),
     )
 
 

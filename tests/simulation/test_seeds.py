@@ -10,10 +10,15 @@ from simulation.faults import FAULTS
 from simulation.run import Plan, fingerprint, run
 
 SEEDS = 200
+SEEDS_IN_CI = 40
 SEEDS_A_TEST = 10
+FIRST_SEEDS = [
+    pytest.param(first, marks=pytest.mark.soak if first >= SEEDS_IN_CI else ())
+    for first in range(0, SEEDS, SEEDS_A_TEST)
+]
 
 
-@pytest.mark.parametrize("first", range(0, SEEDS, SEEDS_A_TEST))
+@pytest.mark.parametrize("first", FIRST_SEEDS)
 def test_promises_are_kept(first):
     for seed in range(first, first + SEEDS_A_TEST):
         outcome = run(Plan(seed=seed))

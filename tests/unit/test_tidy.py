@@ -104,5 +104,6 @@ def test_a_module_says_what_it_owns():
     assert tidy.check_module("net/__init__.py", "") == []
 
 
+@pytest.mark.slow
 def test_the_source_is_tidy():
     assert [str(breach) for breach in tidy.check_tree(tidy.SOURCE)] == []

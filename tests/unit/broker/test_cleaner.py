@@ -29,6 +29,8 @@ from ottla.wire.messages.offset_commit_request import (
 )
 from ottla.wire.messages.offset_fetch_request import OffsetFetchRequest, OffsetFetchRequestGroup
 
+pytestmark = pytest.mark.slow
+
 TOPIC = "state"
 COMPACTED = {
     "cleanup.policy": "compact",

@@ -139,6 +139,7 @@ def test_a_request_waits_for_the_next_controller(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
+@pytest.mark.slow
 def test_without_a_controller_a_client_learns_the_reason_before_its_time_is_over(tmp_path: Path) -> None:
     async def scenario(controller: ControllerNode, broker: RemoteBroker, client: Peer) -> None:
         controller.address = None

@@ -212,6 +212,7 @@ async def test_requests_that_wait_are_refused_when_the_leader_moves(tmp_path, ma
         assert replicas[1].partition.wait_flushed() is None
 
 
+@pytest.mark.slow
 async def test_producers_and_transactions_survive_moves_of_the_leader(tmp_path, make_batch):
     """An idempotent producer and transactions go on with each new leader, and all logs have the same indexes."""
     async with replicated(tmp_path, brokers=3) as replicas:

@@ -24,6 +24,8 @@ from ottla.wire.messages.alter_replica_log_dirs_request import (
 )
 from ottla.wire.messages.describe_log_dirs_request import DescribeLogDirsRequest
 
+pytestmark = pytest.mark.slow
+
 KEY = TopicPartition(TOPIC, 0)
 VALUE = b"v" * 2000
 

@@ -42,7 +42,7 @@ from ottla.transactions.verification import Asker
 from ottla.wire.errors import ErrorCode, KafkaError
 
 CASES = int(os.environ.get("OTTLA_MODEL_CASES", "200"))
-pytestmark = pytest.mark.timeout(120 + CASES)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(120 + CASES)]
 PLACES = (TopicPartition("t", 0), TopicPartition("t", 1))
 TIMEOUT_MS = 60_000
 CLIENTS = st.sampled_from(("old", "new", "both"))

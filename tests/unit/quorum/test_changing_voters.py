@@ -12,6 +12,8 @@ from ottla.quorum.ledger import LogLedger
 from ottla.quorum.raft import Raft, RaftSettings
 from ottla.quorum.voters import BOOTSTRAP_OFFSET, QuorumRecords, Voter, VoterHistory, VoterSet
 
+pytestmark = pytest.mark.slow
+
 SEEDS = range(3)
 ONCE_FAILED = [(102, 3)]
 """A leader removed itself and died before the other voter had the record: then neither could be elected."""

@@ -5,8 +5,6 @@ test hands our batches to them; it needs Apache Kafka's jars in the directory th
 """
 
 import hashlib
-import os
-import shutil
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -145,20 +143,15 @@ def test_transaction_markers_are_java_s(name: str, committed: bool) -> None:
 
 
 @pytest.fixture(scope="module")
-def java_describes(tmp_path_factory: pytest.TempPathFactory) -> Callable[[dict[str, bytes]], dict[str, str]]:
-    libraries = os.environ.get("OTTLA_KAFKA_LIBS")
-    if not libraries:
-        pytest.skip("OTTLA_KAFKA_LIBS does not name a directory with Apache Kafka's jars")
-    java = shutil.which("java")
-    if java is None:
-        pytest.skip("no java on the path")
-
+def java_describes(
+    apache_kafka: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Callable[[dict[str, bytes]], dict[str, str]]:
     def run(files: dict[str, bytes]) -> dict[str, str]:
         directory = tmp_path_factory.mktemp("batches")
         texts = {}
         for name, raw in files.items():
             (directory / name).write_bytes(raw)
-        command = [java, "-Xmx256m", "-cp", f"{libraries}/*", str(SOURCE), "describe"]
+        command = ["java", "-Xmx256m", "-cp", f"{apache_kafka}/*", str(SOURCE), "describe"]
         for name in files:
             done = subprocess.run([*command, str(directory / name)], capture_output=True, timeout=60, check=False)
             assert done.returncode == 0, done.stderr.decode()

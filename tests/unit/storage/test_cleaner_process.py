@@ -19,6 +19,8 @@ from ottla.storage.cleanable import cleanable, cleaning_job
 from ottla.storage.cleaning_orders import GO, STOP, Cleaned, CleaningOrder, Failed, Finished, Reply
 from ottla.storage.log import Log
 
+pytestmark = pytest.mark.slow
+
 CONFIG = LogConfig(cleanup_policy=frozenset(("compact",)), segment_bytes=100_000)
 ENDLESS = 1e300
 

@@ -22,6 +22,8 @@ from ottla.storage.log_store import LogStore
 from ottla.testing.crash_images import FaultyDisk, Killed, RecordingDisk, build_image
 from ottla.wire.errors import KafkaError
 
+pytestmark = pytest.mark.slow
+
 STRIDE = int(os.environ.get("OTTLA_KILL_STRIDE", "7"))
 IMAGES = int(os.environ.get("OTTLA_CRASH_IMAGES", "300"))
 PARTITION = TopicPartition("state", 0)

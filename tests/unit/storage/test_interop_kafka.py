@@ -1,4 +1,4 @@
-"""Apache Kafka's own tools read our directory. ``OTTLA_KAFKA_LIBS`` names the directory of its jars."""
+"""Apache Kafka's own tools read our directory."""
 
 import os
 import shutil
@@ -8,23 +8,18 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from harness.clusters import class_path
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import iter_headers
 from ottla.records.builder import BatchBuilder
 from ottla.records.compression import Codec
 from ottla.storage.log_store import LogStore
 
-LIBS = os.environ.get("OTTLA_KAFKA_LIBS", "")
-
-pytestmark = [
-    pytest.mark.interop,
-    pytest.mark.skipif(not os.path.isdir(LIBS), reason="OTTLA_KAFKA_LIBS names no directory of Kafka jars"),
-    pytest.mark.skipif(shutil.which("java") is None, reason="no Java runtime"),
-]
+pytestmark = [pytest.mark.interop, pytest.mark.usefixtures("apache_kafka")]
 
 
 def dump(*arguments):
-    command = ["java", "-Xmx256m", "-cp", f"{LIBS}/*", "org.apache.kafka.tools.DumpLogSegments", *arguments]
+    command = ["java", "-Xmx256m", "-cp", class_path(), "org.apache.kafka.tools.DumpLogSegments", *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=100, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout
@@ -86,14 +81,16 @@ def test_kafka_itself_rebuilds_the_same_indexes(directory, tmp_path):
     source = tmp_path / "Recover.java"
     source.write_text(RECOVER)
     classes = tmp_path / "classes"
-    subprocess.run(["javac", "-cp", f"{LIBS}/*", "-d", str(classes), str(source)], check=True, timeout=100)
+    subprocess.run(["javac", "-cp", class_path(), "-d", str(classes), str(source)], check=True, timeout=100)
     copy = tmp_path / "copy-0"
     copy.mkdir()
     for path in directory.iterdir():
         if path.name.endswith(".log"):
             shutil.copy(path, copy)
     subprocess.run(
-        ["java", "-Xmx256m", "-cp", f"{classes}:{LIBS}/*", "Recover", str(copy), "300", "4800"], check=True, timeout=100
+        ["java", "-Xmx256m", "-cp", f"{classes}:{class_path()}", "Recover", str(copy), "300", "4800"],
+        check=True,
+        timeout=100,
     )
     for path in directory.iterdir():
         if path.name.endswith("index"):

@@ -19,6 +19,8 @@ from ottla.storage.log_store import LogStore
 from ottla.testing.crash_images import FaultyDisk, PowerCut, RecordingDisk, build_image, notes_before
 from ottla.wire.errors import KafkaError
 
+pytestmark = pytest.mark.slow
+
 IMAGES = int(os.environ.get("OTTLA_CRASH_IMAGES", "300"))
 IMAGES_A_RUN = 5
 CONFIG = LogConfig(

@@ -82,8 +82,13 @@ def test_aiokafka_in_the_same_process(kafka: KafkaBroker) -> None:
 
 
 def test_start_reset_stop_leave_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def broker_threads() -> set[threading.Thread]:
+        return {thread for thread in threading.enumerate() if thread.name == "ottla broker"}
+
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    threads_before = broker_threads()  # The session's own broker may be running.
     with KafkaBroker(config={"num.partitions": "2"}) as broker:
+        assert len(broker_threads() - threads_before) == 1
         host, _, port = broker.bootstrap_servers.rpartition(":")
         assert host == "127.0.0.1"
         assert int(port) > 0
@@ -98,10 +103,7 @@ def test_start_reset_stop_leave_nothing(tmp_path: Path, monkeypatch: pytest.Monk
         assert asyncio.run(names()) == []
         assert broker.topic() != name
     assert list(tmp_path.iterdir()) == []
-    assert not [thread for thread in threading.enumerate() if thread.name == "ottla broker" and thread.is_alive()] or (
-        # The session's own broker may run beside.
-        sum(thread.name == "ottla broker" for thread in threading.enumerate()) == 1
-    )
+    assert broker_threads() == threads_before
     with pytest.raises(RuntimeError, match="not running"):
         broker.bootstrap_servers  # noqa: B018 - reading it is the test
     with pytest.raises(RuntimeError, match="not running"):

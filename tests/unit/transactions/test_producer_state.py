@@ -1,8 +1,6 @@
 """Producer state: sequences, epochs, transactions, snapshots; and a model that must agree."""
 
-import os
 import random
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -354,17 +352,14 @@ def test_damaged_snapshots_are_refused(cut: int) -> None:
 
 
 @pytest.mark.interop
-def test_java_reads_our_snapshot(tmp_path: Path) -> None:
-    libraries, java = os.environ.get("OTTLA_KAFKA_LIBS"), shutil.which("java")
-    if not libraries or java is None:
-        pytest.skip("OTTLA_KAFKA_LIBS does not name a directory with Apache Kafka's jars, or there is no java")
+def test_java_reads_our_snapshot(apache_kafka: Path, tmp_path: Path) -> None:
     log = Partition()
     log.append(header(0, 3, flags=TRANSACTIONAL_FLAG))
     log.append(header(8, 5, pid=9, epoch=2, timestamp=77))
     file = tmp_path / "00000000000000000008.snapshot"
     file.write_bytes(encode_snapshot(log.table.snapshot()))
     done = subprocess.run(
-        [java, "-Xmx256m", "-cp", f"{libraries}/*", str(JAVA), "describe", str(file)],
+        ["java", "-Xmx256m", "-cp", f"{apache_kafka}/*", str(JAVA), "describe", str(file)],
         capture_output=True,
         check=True,
         timeout=60,

@@ -6,6 +6,7 @@ afterwards, and start over when they are fenced. Answers and appends get lost, t
 
 from random import Random
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
@@ -17,6 +18,8 @@ from ottla.groups.records import decode_record, encode_record
 from ottla.groups.settings import ConsumerGroupSettings, ConsumerGroupTimes, GroupSettings
 from ottla.groups.shard import GroupShard
 from ottla.wire.errors import ErrorCode, KafkaError
+
+pytestmark = pytest.mark.slow
 
 GROUP = "g"
 TOPICS = ("t", "u", "v")
