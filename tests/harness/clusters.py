@@ -11,8 +11,10 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Protocol
 
@@ -243,17 +245,35 @@ def class_path() -> str:
     return f"{oracle.libraries()}{os.sep}*"
 
 
-def java_command(main_class: str, *arguments: str) -> list[str]:
+def java_command(main_class: str, *arguments: str, flags: Sequence[str] = ()) -> list[str]:
     """Return the command that runs one of Apache Kafka's programs."""
-    return [oracle.require_java(), *TOOL_FLAGS, "-cp", class_path(), main_class, *arguments]
+    return [oracle.require_java(), *TOOL_FLAGS, *flags, "-cp", class_path(), main_class, *arguments]
 
 
 def java(
     main_class: str, *arguments: str, text: str | None = None, seconds: float = 90.0
 ) -> subprocess.CompletedProcess[str]:
     """Run one of Apache Kafka's programs and wait for its end."""
-    command = java_command(main_class, *arguments)
-    return subprocess.run(command, input=text, capture_output=True, text=True, timeout=seconds, check=False)
+    with _class_data_sharing(main_class) as flags:
+        command = java_command(main_class, *arguments, flags=flags)
+        return subprocess.run(command, input=text, capture_output=True, text=True, timeout=seconds, check=False)
+
+
+@contextmanager
+def _class_data_sharing(main_class: str) -> Iterator[Sequence[str]]:
+    """Yield the JVM flags that use a tool's archive of loaded classes, or create it. It halves the time of a start."""
+    archive = oracle.cache() / "classes" / f"{main_class}.jsa"
+    if not main_class.startswith(("kafka.", "org.apache.kafka.")):
+        yield ()
+    elif archive.exists():
+        yield f"-XX:SharedArchiveFile={archive}", "-Xlog:disable"
+    else:
+        archive.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=archive.parent) as scratch:
+            created = Path(scratch) / archive.name
+            yield f"-XX:ArchiveClassesAtExit={created}", "-Xlog:disable"
+            if created.exists():
+                created.replace(archive)
 
 
 def ottla(*arguments: str, data: bytes = b"", seconds: float = 60.0) -> subprocess.CompletedProcess[bytes]:

@@ -177,7 +177,7 @@ def read(node):
         consumer.assign([TopicPartition(TOPIC, 0, low)])
         found = []
         while not found or found[-1][0] < high - 1:
-            for message in consumer.consume(1000, timeout=10):
+            for message in consumer.consume(1000, timeout=0.1):
                 assert message.error() is None, message.error()
                 found.append((message.offset(), message.timestamp()[1], message.key(), message.value()))
         return found

@@ -29,6 +29,8 @@ CONFIG = {
     "offsets.topic.num.partitions": "3",
     "group.initial.rebalance.delay.ms": "0",
     "group.consumer.assignment.interval.ms": "0",
+    # Apache Kafka's controller would wait 25 ms before each of the thousands of configuration changes.
+    "controller.quorum.append.linger.ms": "0",
 }
 
 

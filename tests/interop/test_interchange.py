@@ -160,7 +160,9 @@ def changed_configs(admin, name):
 
 def records(node, name, partitions):
     """Start, end and every record of every partition."""
-    consumer = Consumer({"bootstrap.servers": node.bootstrap, "group.id": "none", "enable.auto.commit": False})
+    # The first fetch of a partition waits for the last one of the previous partition, which finds no records.
+    settings = {"group.id": "none", "enable.auto.commit": False, "fetch.wait.max.ms": 10}
+    consumer = Consumer({"bootstrap.servers": node.bootstrap, **settings})
     everything = {}
     try:
         for partition in range(partitions):
@@ -169,7 +171,7 @@ def records(node, name, partitions):
             rows, deadline = [], time.monotonic() + 60
             consumer.assign([TopicPartition(name, partition, low)])
             while consumer.position([place])[0].offset < high and low < high and time.monotonic() < deadline:
-                for message in consumer.consume(2000, 0.2):
+                for message in consumer.consume(2000, 0.02):
                     assert message.error() is None, message.error()
                     rows.append(_seen(message))
             everything[partition] = (low, high, rows)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -109,12 +110,16 @@ def test_a_group_rebalances_commits_and_continues(make_producer, make_consumer, 
     first.commit()
     second = make_consumer(topic, group_id=group, session_timeout_ms=6000, heartbeat_interval_ms=500)
 
-    def balanced():
-        first.poll(timeout_ms=100)
-        second.poll(timeout_ms=100)
-        return len(first.assignment()) == len(second.assignment()) == 2
+    def poll_until_balanced(consumer):
+        def balanced():
+            consumer.poll(timeout_ms=100)
+            return len(first.assignment()) == len(second.assignment()) == 2
 
-    wait_until(balanced, seconds=40, what="two members with two partitions each")
+        wait_until(balanced, seconds=40, what="two members with two partitions each")
+
+    # A thread each: a poll that waits for the rebalance must not keep the other member from joining it.
+    with ThreadPoolExecutor(2) as pool:
+        list(pool.map(poll_until_balanced, (first, second)))
     second.close(autocommit=False)
     first.close(autocommit=False)
 

@@ -69,6 +69,12 @@ async def count(bootstrap: str, name: str, expected: Counter[str]) -> None:
     assert found == expected
 
 
+async def wait_until_empty(bootstrap: str, group: str) -> None:
+    async with Admin(bootstrap) as admin:
+        while group not in {listing.group_id for listing in await admin.list_groups(states=["Empty"])}:
+            await asyncio.sleep(0.1)
+
+
 def test_counts_go_on_when_programs_take_turns(
     cluster: Cluster, apache_kafka: Path, unique: Callable[[str], str], tmp_path: Path
 ) -> None:
@@ -100,7 +106,7 @@ def test_counts_go_on_when_programs_take_turns(
                 await admin.create_topic(f"{name}-{topic}", partitions=partitions)
         await ours()
         await theirs()
-        await asyncio.sleep(7)  # Kafka Streams does not leave its group: its session has to end.
+        await wait_until_empty(cluster.bootstrap, name)  # Kafka Streams does not leave its group; its session expires.
         await ours()
 
     loop.run(asyncio.wait_for(main(), SECONDS))
