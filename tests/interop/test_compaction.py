@@ -175,8 +175,9 @@ def read(node):
     try:
         low, high = watermarks(consumer)
         consumer.assign([TopicPartition(TOPIC, 0, low)])
-        found = []
+        found, deadline = [], time.monotonic() + 60
         while not found or found[-1][0] < high - 1:
+            assert time.monotonic() < deadline, f"offsets {low} to {high}, read {found[-1:]}\n{node.log_text()[-2000:]}"
             for message in consumer.consume(1000, timeout=0.1):
                 assert message.error() is None, message.error()
                 found.append((message.offset(), message.timestamp()[1], message.key(), message.value()))
