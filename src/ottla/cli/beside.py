@@ -11,7 +11,6 @@ from msgspec import Struct
 
 from ottla.cli.output import say
 from ottla.cli.serving import (
-    ALLOWED_DIRECTORIES,
     REGISTRY_URL,
     SERVICES,
     Specification,
@@ -21,6 +20,7 @@ from ottla.cli.serving import (
     open_socket,
     url_of,
 )
+from ottla.connect.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
 from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, access_rules
 from ottla.services.launcher import ServicesProcess
 
@@ -49,10 +49,7 @@ def plan_services(ports: Mapping[str, int], config: "BrokerConfig") -> ServicesP
     settings = {key: given[key] for key in (ALLOWED_ORIGINS, ALLOWED_HOSTS, ALLOWED_DIRECTORIES) if given.get(key)}
     # The services start later, in another process: an invalid setting has to fail this command.
     access_rules(settings)
-    if ALLOWED_DIRECTORIES in settings:
-        from ottla.connect.allowed_directories import AllowedDirectories
-
-        AllowedDirectories.parse(settings[ALLOWED_DIRECTORIES])
+    AllowedDirectories.parse(settings.get(ALLOWED_DIRECTORIES, ""))
     host = given.get(SERVICES_HOST, "").strip("[] ") or config.broker_listeners[0].host
     names = (host, *(listener.host for listener in (*config.listeners, *config.advertised_listeners)))
     return ServicesPlan(ports=ports, host=host, settings=settings, advertised_hosts=tuple(dict.fromkeys(names)))

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec import Struct
 
+from ottla.connect.allowed_directories import ALLOWED_DIRECTORIES
 from ottla.runtime.children import module_command
 
 if TYPE_CHECKING:
@@ -28,7 +29,6 @@ BACKLOG: Final = 128
 REGISTRY_URL: Final = "schema.registry.url"
 REGISTRY_USERS: Final = ("sql", "console")
 """The services that read values themselves; the clients of the others do not know the registry's settings."""
-ALLOWED_DIRECTORIES: Final = "ottla.connect.allowed.directories"
 
 
 class KnownService(Struct, frozen=True):

@@ -10,7 +10,7 @@ from typing import Final, Self
 
 from msgspec import Struct
 
-SETTING: Final = "ottla.connect.allowed.directories"
+ALLOWED_DIRECTORIES: Final = "ottla.connect.allowed.directories"
 
 
 class AllowedDirectories(Struct, frozen=True):
@@ -24,7 +24,7 @@ class AllowedDirectories(Struct, frozen=True):
         names = [name.strip() for name in text.split(",")] if text.strip() else []
         for name in names:
             if not os.path.isdir(name):
-                raise ValueError(f"{SETTING}: {name!r} is not a directory")
+                raise ValueError(f"{ALLOWED_DIRECTORIES}: {name!r} is not a directory")
         return cls(tuple(Path(os.path.realpath(name)) for name in names))
 
     def resolve(self, path: str | Path) -> Path:
@@ -34,7 +34,7 @@ class AllowedDirectories(Struct, frozen=True):
         resolved = Path(os.path.realpath(path))
         if not any(directory in resolved.parents for directory in self.directories):
             listed = ", ".join(map(str, self.directories))
-            raise PermissionError(f"{path} is outside the directories that {SETTING} allows: {listed}")
+            raise PermissionError(f"{path} is outside the directories that {ALLOWED_DIRECTORIES} allows: {listed}")
         return resolved
 
     def open(self, path: str | Path, flags: int) -> int:

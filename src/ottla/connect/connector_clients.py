@@ -1,7 +1,7 @@
 """The settings of the clients that work for connectors: ``producer.*``, ``consumer.*`` and ``admin.*`` of a worker.
 
 On a secured cluster they give connectors their own principal. In Kafka Connect they have to repeat the worker's
-security settings; here they inherit all of the worker's client settings and override those that they name.
+security settings; here they inherit the worker's client settings and override those that they name.
 """
 
 from collections.abc import Mapping
@@ -13,6 +13,15 @@ from ottla.client._config import Kind, applicable, client_options
 from ottla.connect.data import ConfigError
 
 PREFIXES: Final = ("producer.", "consumer.", "admin.")
+NOT_INHERITED: Final = (
+    "auto.offset.reset",
+    "isolation.level",
+    "transaction.timeout.ms",
+    "delivery.timeout.ms",
+    "request.timeout.ms",
+)
+"""Connectors have their own defaults for these, which only a prefixed setting changes. A profile that was written for
+`ottla consume` must not make sinks skip records."""
 _CONVERTERS: Final = "converters serialize keys and values"
 _EXACTLY_ONCE: Final = "sources write in transactions"
 FIXED: Final[Mapping[str, tuple[tuple[str, ...], str]]] = {
@@ -61,7 +70,7 @@ def connector_clients(inherited: Mapping[str, Any], prefixed: Mapping[str, Any])
 def _settings(kind: Kind, inherited: Mapping[str, Any], prefixed: Mapping[str, Any]) -> dict[str, Any]:
     prefix = f"{kind}."
     own = {key.removeprefix(prefix): value for key, value in prefixed.items() if key.startswith(prefix)}
-    settings = applicable(inherited, kind) | own
+    settings = {key: value for key, value in applicable(inherited, kind).items() if key not in NOT_INHERITED} | own
     if own:
         try:
             client_options(kind, settings, "java")

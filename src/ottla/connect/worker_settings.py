@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from ottla.connect.allowed_directories import SETTING, UNRESTRICTED, AllowedDirectories
+from ottla.connect.allowed_directories import ALLOWED_DIRECTORIES, UNRESTRICTED, AllowedDirectories
 from ottla.connect.connector_clients import PREFIXES, ConnectorClients, connector_clients
 from ottla.connect.data import ConfigError
 
@@ -85,7 +85,7 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
     }
     converters = {key: rest.pop(key) for key in list(rest) if key.startswith(("key.converter", "value.converter"))}
     prefixed = {key: rest.pop(key) for key in list(rest) if key.startswith(PREFIXES)}
-    allowed = AllowedDirectories.parse(rest.pop(SETTING, ""))
+    allowed = AllowedDirectories.parse(rest.pop(ALLOWED_DIRECTORIES, ""))
     for key in list(rest):
         if key.startswith(WITHOUT_EFFECT):
             del rest[key]

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.connect.allowed_directories import SETTING, AllowedDirectories
+from ottla.connect.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
 from ottla.connect.connectors import connector_of, file_source, problems
 from ottla.connect.state import Configs
 from ottla.services.http import HttpError
@@ -71,9 +71,9 @@ def test_files_in_an_allowed_directory_open(config: Config, allowed: AllowedDire
 def test_other_files_are_rejected_at_validation_and_at_open(
     config: Config, allowed: AllowedDirectories, path: str
 ) -> None:
-    with pytest.raises(HttpError, match=f"is outside the directories that {SETTING} allows"):
+    with pytest.raises(HttpError, match=f"is outside the directories that {ALLOWED_DIRECTORIES} allows"):
         Configs(allowed=allowed).put("c", config(path))
-    with pytest.raises(PermissionError, match=SETTING):
+    with pytest.raises(PermissionError, match=ALLOWED_DIRECTORIES):
         open_and_close(config(path), allowed)
     assert not Path("data-private/new").exists()
 
@@ -90,7 +90,7 @@ def test_a_running_source_does_not_follow_a_link_that_replaces_its_file(allowed:
         assert [record.value for record in source.poll()] == ["one"]
         log.unlink()
         log.symlink_to("../data-private/shop.db")
-        with pytest.raises(PermissionError, match=SETTING):
+        with pytest.raises(PermissionError, match=ALLOWED_DIRECTORIES):
             source.poll()
 
 

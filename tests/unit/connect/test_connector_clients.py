@@ -40,6 +40,11 @@ def test_each_kind_of_client_inherits_the_workers_settings_and_overrides_its_own
     assert clients.consumer_admin == WORKER | {"sasl.jaas.config": login("sink")}
 
 
+def test_only_a_prefixed_setting_changes_which_records_a_sink_reads() -> None:
+    unprefixed = {"auto.offset.reset": "latest", "isolation.level": "read_uncommitted"}
+    assert worker_settings(WORKER | unprefixed).connector_clients.consumer == WORKER
+
+
 @pytest.mark.parametrize(
     ("key", "value", "message"),
     [
