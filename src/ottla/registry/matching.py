@@ -5,9 +5,10 @@ from typing import Final
 
 from msgspec import Struct, structs
 
+from ottla.formats.proto.earlier import EarlierText
 from ottla.registry.contracts import without_version
 from ottla.registry.records import StoredSchema
-from ottla.registry.schemas import Canonical, InvalidSchema, Resolve, Schema, formatted
+from ottla.registry.schemas import Canonical, InvalidSchema, Resolve, Schema, formatted, reading, source_of
 
 DIGESTS_MAX: Final = 10_000
 
@@ -45,6 +46,10 @@ class Search(Struct, frozen=True, kw_only=True):
     """Ignore the order of keys."""
     unversioned: bool
     """Ignore the version that is noted in the metadata."""
+    sent: str
+    """The text of the request, of which ``schema`` has the canonical form."""
+    is_look_up: bool
+    """Nothing will be registered if no version is found."""
 
     def run(self, resolve: Resolve) -> StoredSchema | None:
         wanted = self._plain(self.schema).md5
@@ -54,6 +59,23 @@ class Search(Struct, frozen=True, kw_only=True):
         for stored in self.versions:
             if stored.reprinted and self.digests.are_equal(stored.schema, self.schema, resolve):
                 return stored
+        return self._of_earlier_release(resolve) if self.schema.type == "PROTOBUF" else None
+
+    def _of_earlier_release(self, resolve: Resolve) -> StoredSchema | None:
+        """Return the version that an earlier release stored for the same request, but printed differently."""
+        sent = self._plain(structs.replace(self.schema, text=self.sent))
+        candidates = [
+            stored for stored in self.versions if self._plain(structs.replace(stored.schema, text=self.sent)) == sent
+        ]
+        if not candidates:
+            return None
+        with reading(sent.type):
+            references = source_of(sent, resolve).references
+            for lossy in (False, True) if self.is_look_up else (False,):
+                earlier = EarlierText(self.sent, references, normalize=self.normalize, lossy=lossy)
+                for stored in candidates:
+                    if earlier.matches(stored.schema.text):
+                        return stored
         return None
 
     def _forms(self, stored: Schema, resolve: Resolve) -> Iterator[bytes]:

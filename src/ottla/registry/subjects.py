@@ -206,7 +206,7 @@ class Subjects:
     ) -> StoredSchema:
         """Return the version of a subject that has this schema, or with ``normalize`` one with the same normal form."""
         self.versions(subject, deleted=True)
-        found = self._known(subject, draft, self._work(subject, work), deleted=deleted)
+        found = self._known(subject, draft, self._work(subject, work), deleted=deleted, is_look_up=True)
         if found is None:
             raise errors.schema_not_found(f"no version of subject '{subject}' has this schema")
         return found
@@ -380,22 +380,31 @@ class Subjects:
         known = self._known(subject, draft, work)
         return known if known is not None and self.holds(known) and draft.id in (0, -1, known.id) else None
 
-    def _known(self, subject: str, draft: Draft, work: SchemaWork, *, deleted: bool = False) -> StoredSchema | None:
+    def _known(
+        self, subject: str, draft: Draft, work: SchemaWork, *, deleted: bool = False, is_look_up: bool = False
+    ) -> StoredSchema | None:
         """Return the version that has a schema: as it is in the request, or filled from the newest version."""
         if not draft.text.strip():
             return None
         schema = self._canonical(subject, draft, work, check=False)
-        found = self._same(subject, schema, draft, work, deleted=deleted)
+        found = self._same(subject, schema, draft, work, deleted=deleted, is_look_up=is_look_up)
         if found is not None or (draft.metadata is not None and draft.rules is not None):
             return found
         filled = self._filled(subject, draft, self.config(subject), 0)
         if (filled.metadata, filled.rules) == (draft.metadata, draft.rules):
             return None
         schema = structs.replace(schema, metadata=metadata_text(filled.metadata), rules=rules_text(filled.rules))
-        return self._same(subject, schema, draft, work, deleted=deleted)
+        return self._same(subject, schema, draft, work, deleted=deleted, is_look_up=is_look_up)
 
     def _same(
-        self, subject: str, schema: Schema, draft: Draft, work: SchemaWork, *, deleted: bool = False
+        self,
+        subject: str,
+        schema: Schema,
+        draft: Draft,
+        work: SchemaWork,
+        *,
+        deleted: bool = False,
+        is_look_up: bool = False,
     ) -> StoredSchema | None:
         """Return the newest version with a schema, which was made of ``draft``."""
         every = sorted(self.state.subjects.get(subject, {}).values(), key=_version, reverse=True)
@@ -409,6 +418,8 @@ class Subjects:
             digests=self._digests,
             normalize=self._normalizes(subject, draft),
             unversioned=draft.metadata is None or VERSION_PROPERTY not in draft.metadata.properties,
+            sent=draft.text,
+            is_look_up=is_look_up,
         )
         return work.result(search)
 

@@ -14,13 +14,36 @@ import pytest
 from google.protobuf import descriptor_pool, message_factory, text_format
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
+from ottla.formats.framing import read_indexes
 from ottla.formats.proto.schema import json_name
+from ottla.formats.protobuf import declared_proto, protobuf_reader
+from ottla.formats.registry_client import RegisteredSchema
 from ottla.registry.types import Protobuf, Source
 
 pytest.importorskip("grpc_tools", reason="grpcio-tools is in the interop extra")
 from harness.proto_classes import compiled
 
 CORPUS = {path.name: path.read_text("utf-8") for path in sorted(Path(__file__).with_name("proto_corpus").iterdir())}
+FEATURES = """implicit: 1 explicit: 0 required: 3 packed: [1, 2] expanded: [3, 4] delimited { a: 7 } prefixed { a: 8 }
+    parts {} parts { a: 1 } by_name { key: "k" value { a: 2 } } unchecked: "é" closed: SIX open: NONE part {}
+    [corpus.editions.added]: 0"""
+VALUES = {
+    "corpus.editions.Features": ("edition2023.proto", FEATURES),
+    "corpus.visibility.Outer": ("edition2024.proto", f"export {{}} features {{ {FEATURES} }}"),
+    "corpus.two.Defaults": (
+        "proto2.proto",
+        'id: "" sign: LOWEST packed: [-1, 1] signs { key: -1 value: MINUS } hex: 0',
+    ),
+    "corpus.two.Groups": (
+        "proto2.proto",
+        """First { Inner { n: [1, 2] } } Item { name: "a" } Chosen {} [corpus.two.Groups.added] { n: 1 }
+        [corpus.two.toplevel] { s: "s" } [corpus.two.more]: [1, 2]""",
+    ),
+    "corpus.syntax.import.Keywords": (
+        "proto3.proto",
+        'map { key: "k" value { message {} } } optional: "" repeated: [rpc, negative] option: 6 stream { returns: 1 }',
+    ),
+}
 
 
 class Protoc:
@@ -32,7 +55,7 @@ class Protoc:
         pool = descriptor_pool.DescriptorPool()
         for file in self.descriptors.values():
             pool.Add(file)
-        message_factory.GetMessageClassesForFiles(list(self.descriptors), pool)
+        self.classes = message_factory.GetMessageClassesForFiles(list(self.descriptors), pool)
         self._with_options = message_factory.GetMessageClass(
             pool.FindMessageTypeByName("google.protobuf.FileDescriptorProto")
         )
@@ -116,3 +139,20 @@ def test_the_library_loads_the_serialized_form(protoc: Protoc, normalize: bool) 
             pool.Add(file)
     assert pool.FindServiceByName("corpus.syntax.import.Streams").methods_by_name["Down"].server_streaming
     assert pool.FindEnumTypeByName("corpus.editions.Closed").is_closed
+
+
+@pytest.mark.parametrize("normalize", [False, True], ids=["as it is", "normalized"])
+@pytest.mark.parametrize("form", ["text", "descriptor"])
+@pytest.mark.parametrize("message", VALUES)
+def test_values_have_the_bytes_of_generated_classes(protoc: Protoc, message: str, form: str, normalize: bool) -> None:
+    name, content = VALUES[message]
+    data = text_format.Parse(content, protoc.classes[message]()).SerializeToString(deterministic=True)
+    given = CORPUS[name] if form == "text" else b64encode(protoc.descriptors[name].SerializeToString()).decode()
+    stored = protoc.stored(name, given, normalize=normalize)
+    declared = declared_proto(stored.text, stored.references, message)
+    assert isinstance(declared.indexes, bytes)
+    schema = RegisteredSchema(1, "PROTOBUF", stored.text, stored.references)
+    written = declared.encode(protobuf_reader(schema, read_indexes(declared.indexes)[0])(data))
+    # The library writes extensions in an order of its own.
+    assert protoc.classes[message].FromString(written).SerializeToString(deterministic=True) == data
+    assert sorted(written) == sorted(data)
