@@ -7,12 +7,13 @@ from base64 import b64decode
 from typing import Any
 
 import pytest
-from google.protobuf import descriptor_pool, message_factory
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from msgspec.structs import replace
 
 from harness.memory_registry import MemoryRegistry
 from ottla.formats import ProtobufSerializer, SchemaDeserializer
 from ottla.formats.framing import read_indexes, write_indexes
+from ottla.formats.proto.descriptor_writer import write_descriptor
 from ottla.formats.proto.indexes import message_at
 from ottla.formats.proto.parser import parse_proto
 from ottla.formats.proto.schema import ProtoError
@@ -80,3 +81,19 @@ def test_indexes_are_zigzag_varints() -> None:
     assert read_indexes(bytes.fromhex("08027e8001a09c01ff")) == ((1, 63, 64, 10_000), b"\xff")
     with pytest.raises(ValueError, match="more than 10 bytes"):
         read_indexes(b"\2" + b"\xff" * 11)
+
+
+def test_a_class_is_written_whose_file_declares_an_option_of_an_imported_type() -> None:
+    rule = 'syntax = "proto3"; message Rule { string name = 1; }'
+    text = """syntax = "proto3"; import "google/protobuf/descriptor.proto"; import "rule.proto";
+        extend google.protobuf.FieldOptions { Rule rule = 5000; } message M { string a = 1 [(rule).name = "r"]; }"""
+    pool = descriptor_pool.DescriptorPool()
+    pool.AddSerializedFile(descriptor_pb2.DESCRIPTOR.serialized_pb)
+    pool.AddSerializedFile(write_descriptor(parse_proto(rule), "rule.proto"))
+    pool.AddSerializedFile(write_descriptor(parse_proto(text), "m.proto", {"rule.proto": parse_proto(rule)}))
+    registry: Any = MemoryRegistry()
+    data = ProtobufSerializer(registry, message_factory.GetMessageClass(pool.FindMessageTypeByName("M")), subject="s")(
+        {"a": "x"}
+    )
+    assert data is not None
+    assert SchemaDeserializer(registry)(data) == {"a": "x"}

@@ -40,7 +40,7 @@ class MessageCodec:
         self._json = json
         self._special = {} if raw else SPECIAL
         self._unset_max = RAW_UNSET_MAX if raw else math.inf
-        self.layouts = layouts_of(names, name, any_utf8=raw)
+        self.layouts = layouts_of(names, name, lenient=raw)
         self._classes = message_classes(self.layouts)
         self._class = self._classes[self.layouts[0]]
         self._may_nest_too_deep = _may_nest_too_deep(self.layouts[0])

@@ -42,15 +42,18 @@ class Layout(Struct, eq=False):
     slots: list[Slot] = []
 
 
-def layouts_of(names: Names, name: str, *, any_utf8: bool = False) -> list[Layout]:
+def layouts_of(names: Names, name: str, *, lenient: bool = False) -> list[Layout]:
     """Return the layout of the message with a full name, then those of all messages that its values can contain.
-    With ``any_utf8`` all strings allow invalid UTF-8. Raises ``ProtoError``."""
-    return _Resolver(names, any_utf8=any_utf8).resolve(names.find(f".{name}", ""))
+    Raises ``ProtoError``.
+
+    With ``lenient``, all strings allow invalid UTF-8, and fields whose type is not defined are left out.
+    """
+    return _Resolver(names, lenient=lenient).resolve(names.find(f".{name}", ""))
 
 
 class _Resolver:
-    def __init__(self, names: Names, *, any_utf8: bool) -> None:
-        self._any_utf8 = any_utf8
+    def __init__(self, names: Names, *, lenient: bool) -> None:
+        self._lenient = lenient
         self._names = names
         self._layouts: list[Layout] = []
         self._by_name: dict[str, Layout] = {}
@@ -76,15 +79,19 @@ class _Resolver:
         return self._by_name[declared.name]
 
     def _slots(self, message: Message, scope: str, features: Features) -> Iterator[Slot]:
-        yield from (self._slot(field, scope, features) for field in message.fields)
-        for oneof in message.oneofs:
-            yield from (self._slot(field, scope, features, oneof=oneof.name) for field in oneof.fields)
+        for oneof, fields in (("", message.fields), *((oneof.name, oneof.fields) for oneof in message.oneofs)):
+            yield from (
+                self._slot(field, scope, features, oneof=oneof) for field in fields if self._keeps(field, scope)
+            )
         # Unrelated imports may use one number twice; the file that is imported last keeps it.
         extensions = {extension.field.number: extension for extension in self._names.extensions_of(scope)}
         taken = {field.number for field in message.every_field}
         for number, extension in extensions.items():
-            if number not in taken:
+            if number not in taken and self._keeps(extension.field, extension.scope):
                 yield self._slot(extension.field, extension.scope, self._features[extension.origin], added=extension)
+
+    def _keeps(self, field: Field, scope: str) -> bool:
+        return not self._lenient or field.type in SCALARS or self._names.get(field.type, scope) is not None
 
     def _slot(
         self, field: Field, scope: str, features: Features, *, oneof: str = "", added: Extension | None = None
@@ -107,7 +114,7 @@ class _Resolver:
             is_delimited=is_message and features.is_delimited(field),
             is_required=not is_repeated and features.is_required(field),
             has_presence=is_message or bool(oneof) or added is not None or features.has_presence(field),
-            allows_invalid_utf8=self._any_utf8 or features.allows_invalid_utf8(field),
+            allows_invalid_utf8=self._lenient or features.allows_invalid_utf8(field),
         )
 
     def _map_entry(self, field: Field, scope: str, features: Features) -> Layout | None:
@@ -116,9 +123,9 @@ class _Resolver:
         if declared is None and not field.is_map:
             return None
         types = (field.key_type, field.type) if declared is None else tuple(part.type for part in declared.fields)
-        lenient = self._any_utf8 or features.allows_invalid_utf8(field)
+        unchecked = self._lenient or features.allows_invalid_utf8(field)
         slots = [
-            Slot(name=name, json_name=name, number=number, type=self._type(kind, scope), allows_invalid_utf8=lenient)
+            Slot(name=name, json_name=name, number=number, type=self._type(kind, scope), allows_invalid_utf8=unchecked)
             for number, name, kind in zip((1, 2), ("key", "value"), types, strict=True)
         ]
         self._layouts.append(Layout(f"an entry of {scope}.{field.name}", slots))
