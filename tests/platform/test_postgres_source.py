@@ -84,6 +84,24 @@ def test_rows_that_are_committed_out_of_order_are_all_read(port: int, database: 
         second.close()
 
 
+@pytest.mark.parametrize("cause", ["open transaction", "backlog"])
+def test_reading_goes_on_when_the_newest_row_is_deleted_before_it_is_read(port: int, database: Any, cause: str) -> None:
+    database.execute("CREATE TABLE orders (id serial PRIMARY KEY)")
+    reader = source(port, batch_max_rows="1")
+    with psycopg.connect(host="127.0.0.1", port=port, user="test", dbname="postgres") as writer:
+        writer.execute("INSERT INTO orders DEFAULT VALUES")
+        database.execute("INSERT INTO orders DEFAULT VALUES")
+        if cause == "backlog":
+            writer.commit()
+        read = polled(reader)
+        database.execute("DELETE FROM orders WHERE id = 2")
+    database.execute("INSERT INTO orders DEFAULT VALUES")
+    for _ in range(3):
+        read += polled(reader)
+    reader.close()
+    assert read == [1, 3]
+
+
 def test_a_transaction_that_writes_elsewhere_holds_nothing_up(port: int, database: Any) -> None:
     database.execute("CREATE TABLE orders (id serial PRIMARY KEY)")
     database.execute("CREATE TABLE other (id serial PRIMARY KEY)")

@@ -105,7 +105,10 @@ class PostgresDatabase:
             return []
         names = ", ".join(column.sql for column in table.columns)
         text = f"SELECT {names} FROM {name} WHERE {order} > %s AND {order} <= %s ORDER BY {order} LIMIT %s"  # noqa: S608 - quoted
-        return self._connection.execute(text, (after, safe, limit)).fetchall()
+        rows = self._connection.execute(text, (after, safe, limit)).fetchall()
+        if len(rows) < limit:
+            frontier.exhausted()
+        return rows
 
     @property
     def waits(self) -> bool:
@@ -169,3 +172,7 @@ class Frontier:
         if not self.writers:
             self._safe, self._next = self._next, None
         return self._safe
+
+    def exhausted(self) -> None:
+        """Note that all rows up to the safe number are read. The row with that number may have been deleted."""
+        self._safe = -1
