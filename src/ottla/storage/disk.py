@@ -14,6 +14,7 @@ from threading import Lock
 from typing import Final, NamedTuple, TypeAlias
 
 from ottla.runtime.boot import boot_id
+from ottla.runtime.fsync import sync_fully
 from ottla.storage.kernel_sync import KernelSync
 
 Bytes: TypeAlias = bytes | bytearray | memoryview
@@ -96,10 +97,10 @@ class Disk:
         if hasattr(os, "fdatasync"):
             os.fdatasync(fd)
         else:
-            _sync_fully(fd)
+            sync_fully(fd)
 
     def sync(self, fd: int) -> None:
-        _sync_fully(fd)
+        sync_fully(fd)
 
     def kernel_sync(self) -> KernelSync | None:
         """Return a queue that does the work of ``sync_data`` without a thread, or None if the system has none.
@@ -158,7 +159,7 @@ class Disk:
     def sync_directory(self, path: str) -> None:
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            _sync_fully(fd)
+            sync_fully(fd)
         finally:
             os.close(fd)
 
@@ -260,21 +261,6 @@ class Disk:
         except FileNotFoundError:
             return False
         return True
-
-
-def _sync_fully(fd: int) -> None:
-    """Call ``fsync``, or ``F_FULLFSYNC`` on macOS, where ``fsync`` may leave the data in the drive's cache."""
-    full_sync = getattr(fcntl, "F_FULLFSYNC", None)
-    if full_sync is not None:
-        try:
-            fcntl.fcntl(fd, full_sync)
-        except OSError as error:
-            # Network file systems do not support it.
-            if error.errno not in {errno.ENOTSUP, errno.EINVAL, errno.ENOTTY}:
-                raise
-        else:
-            return
-    os.fsync(fd)
 
 
 def _has_locked(path: str) -> bool:
