@@ -202,6 +202,23 @@ def test_a_query_whose_topic_is_deleted_says_so_and_goes_on_with_a_new_one(serve
     assert sorted(server.rows(f"SELECT id FROM {stream}_C EMIT CHANGES LIMIT 2;")) == [[1], [2]]
 
 
+def test_a_query_whose_changelog_is_lost_fails_instead_of_restarting_its_totals(server: Server, stream: str) -> None:
+    create = f"CREATE TABLE {stream}_T AS SELECT user, SUM(amount) AS total FROM {stream} GROUP BY user;"
+    look_up = f"SELECT total FROM {stream}_T WHERE user = 'ann';"
+    server.run(f"{create} INSERT INTO {stream} VALUES (1, 'ann', 100);")
+    assert server.rows(f"SELECT total FROM {stream}_T EMIT CHANGES LIMIT 1;") == [[100]]
+    with Admin(server.bootstrap) as admin:
+        admin.delete_topics([topic for topic in topics(server) if stream in topic and topic.endswith("-changelog")])
+    server.run(f"INSERT INTO {stream} VALUES (2, 'ann', 1);")
+    wait_until(lambda: server.query(f"{stream}_T")["state"] == "ERROR", seconds=90, what="the failure")
+    recovery = f"DROP TABLE {stream}_T DELETE TOPIC"
+    assert recovery in server.query(f"{stream}_T")["failure"]
+    with pytest.raises(Refused, match=r"503: query .* failed: changelog .* lost data"):
+        server.rows(look_up)
+    server.run(f"{recovery}; {create}")
+    wait_until(lambda: server.rows(look_up) == [[101]], seconds=60, what="the total, computed again")
+
+
 def test_a_query_ends_with_its_client(server: Server, stream: str) -> None:
     def pushes() -> list[str]:
         return [one["id"] for one in server.run("SHOW QUERIES;")[0]["queries"] if one["queryType"] == "PUSH"]
@@ -230,6 +247,24 @@ def test_rows_in_avro_have_schemas_of_the_registry(server: Server, stream: str) 
     assert sorted(server.rows(f"SELECT * FROM {stream}_A EMIT CHANGES LIMIT 2;")) == [[1, "ann"], [2, "ann"]]
     look_up = f"SELECT n FROM {stream}_T WHERE user = 'ann';"
     wait_until(lambda: server.rows(look_up) == [[2]], seconds=60, what="both rows")
+
+
+def test_a_join_finds_its_rows_in_a_backlog_of_several_fetches(server: Server, stream: str) -> None:
+    server.run(
+        f"CREATE TABLE {stream}_U (id INT PRIMARY KEY, name STRING) "
+        f"WITH (KAFKA_TOPIC='{stream}_U', VALUE_FORMAT='JSON', PARTITIONS=2);"
+    )
+    keys = [number.to_bytes(4, "big") for number in range(3_000)]
+    with Producer(server.bootstrap) as producer:
+        rows = [json.dumps({"name": "x" * 1_000}).encode()] * len(keys)
+        producer.send_columns(f"{stream}_U", keys, rows, [1_000] * len(keys), partition=0)
+        # Of the same time: the table goes first.
+        producer.send_columns(stream, keys[::100], [b"{}"] * 30, [1_000] * 30, partition=0)
+    server.run(
+        f"CREATE STREAM {stream}_J AS SELECT s.id, LEN(name) AS length "
+        f"FROM {stream} s LEFT JOIN {stream}_U u ON s.id = u.id;"
+    )
+    assert server.rows(f"SELECT length FROM {stream}_J EMIT CHANGES LIMIT 30;") == [[1_000]] * 30
 
 
 def test_a_join_of_topics_with_other_partitions_is_refused(server: Server, stream: str) -> None:

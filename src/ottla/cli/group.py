@@ -168,7 +168,8 @@ def seek(
     """Move the committed offsets of the group NAME. Shows before and after, and asks.
 
     The group must have no members. Without --topic, every partition it has an offset of is moved (with --to-group and
-    --to-file: every one that is named there).
+    --to-file: every one that is named there). Moved offsets lose their metadata; --to-group NAME clears it and leaves
+    the offsets where they are.
     """
     if sum(one is not None for one in (target, to_group, to_file)) != 1:
         raise click.UsageError("pass one of --to, --to-group and --to-file")
@@ -181,7 +182,7 @@ def seek(
         raise click.UsageError(str(error)) from None
     rows = run_client(_with(connection, lambda admin: seeking.plan(admin, name, goal, chosen)))
     show_all(output, rows, SEEKS)
-    changed = [row for row in rows if row.change != 0]
+    changed = [row for row in rows if row.change != 0 or to_group == name]
     if dry_run or not changed:
         say("nothing was changed" + ("" if changed else ": every offset is as wanted"))
         return

@@ -16,7 +16,7 @@ from ottla.sql.errors import SqlError, first_duplicate, quoting
 from ottla.sql.expressions import Row, constants
 from ottla.sql.functions import BIGINT
 from ottla.sql.metastore import Accepted, Metastore
-from ottla.sql.persistent import Cluster, PersistentQueries, prepare_join
+from ottla.sql.persistent import Cluster, PersistentQueries, check_join, replicas_of
 from ottla.sql.planner import plan
 from ottla.sql.pulling import PullQuery
 from ottla.sql.pushing import PushQuery
@@ -186,14 +186,14 @@ class Engine:
         elif source.partitions is None:
             raise SqlError(f"topic {source.topic!r} does not exist; to create it, add PARTITIONS=1 to WITH")
         else:
-            await self._create_topic(source, source.partitions)
+            await self._create_topic(source, source.partitions, source.replicas or -1)
 
     async def _create_sink_topic(self, command: Parsed, create: CreateAs) -> None:
         trial = self.metastore.trial(command)
         sink = trial.find(create.name)
         planned = plan(create.query, Context(find=self.metastore.find, topology=Topology("plan")))
         if planned.copartition is not None and not planned.copartition.made:
-            await prepare_join(planned.copartition, self.admin)
+            await check_join(planned.copartition, self.admin)
         topics = await self._topics()
         source = self.metastore.find(create.query.source.name)
         if source.topic not in topics:
@@ -201,11 +201,14 @@ class Engine:
         if sink.topic in topics:
             _check_topic(sink, topics[sink.topic])
         else:
-            await self._create_topic(sink, sink.partitions or len(topics[source.topic].partitions))
+            # As in ksqlDB, a result inherits both from its source: in a join, from the stream.
+            inherited = topics[source.topic]
+            partitions = sink.partitions or len(inherited.partitions)
+            await self._create_topic(sink, partitions, sink.replicas or replicas_of(inherited))
 
-    async def _create_topic(self, made: Relation, partitions: int) -> None:
+    async def _create_topic(self, made: Relation, partitions: int, replicas: int) -> None:
         policy = "compact" if made.kind == "TABLE" else "delete"
-        topic = NewTopic(made.topic, partitions, made.replicas or -1, {"cleanup.policy": policy})
+        topic = NewTopic(made.topic, partitions, replicas, {"cleanup.policy": policy})
         result = (await self.admin.create_topics([topic]))[made.topic]
         if isinstance(result, KafkaError) and result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
             raise result
@@ -244,7 +247,7 @@ def _check_topic(made: Relation, topic: TopicMetadata) -> None:
         raise SqlError(
             f"topic {topic.name!r} exists with {partitions} partitions, not {made.partitions}: leave them out"
         )
-    replicas = min((len(one.replicas) for one in topic.partitions.values()), default=0)
+    replicas = replicas_of(topic)
     if made.replicas is not None and made.replicas > replicas:
         raise SqlError(f"topic {topic.name!r} exists with REPLICAS={replicas}, not {made.replicas}: leave them out")
 

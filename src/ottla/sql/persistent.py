@@ -1,4 +1,7 @@
-"""Persistent queries: each is a streams program in this process, started again when it fails.
+"""Persistent queries: each is a streams program in this process, started again with backoff when it fails.
+
+A failure that needs an operator is tried again too, since no statement restarts a query. The query is in the state
+ERROR meanwhile, and processes nothing.
 
 Servers that share a command topic share the work: each runs every query, and the programs of a query are one group. A
 server keeps the state of the partitions that it was given, and answers look-ups from these alone.
@@ -12,10 +15,10 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from ottla.client import Admin, ErrorCode, KafkaError, NewTopic, OffsetAndMetadata, RecordBatch, TopicPartition
-from ottla.runtime.futures import wait_for
+from ottla.client import Admin, ErrorCode, OffsetAndMetadata, RecordBatch, TopicMetadata, TopicPartition
 from ottla.runtime.supervisor import Supervisor
 from ottla.runtime.telemetry import get_logger
+from ottla.services.errors import Backoff, causes
 from ottla.sql.catalog import Relation
 from ottla.sql.errors import SqlError
 from ottla.sql.joining import Copartition
@@ -24,6 +27,7 @@ from ottla.sql.planner import STORE, Planned, plan, write
 from ottla.sql.reading import Context
 from ottla.sql.schemas import SchemaMissing, Schemas, avro_schema, subject_of
 from ottla.streams.app import App
+from ottla.streams.checkpoints import ChangelogLostError
 from ottla.streams.settings import OWN_SETTINGS
 from ottla.streams.task import Task
 from ottla.streams.topology import Topology
@@ -31,8 +35,6 @@ from ottla.streams.worker import Worker
 
 log = get_logger(__name__)
 
-PAUSES: Final = (1.0, 2.0, 5.0, 10.0, 30.0)
-"""Seconds before a query that failed starts again, the last ones again and again."""
 SETTLED_SECONDS: Final = 10.0
 """How long a query that failed has to run to count as running."""
 CATCH_UP_SECONDS: Final = 5.0
@@ -91,6 +93,8 @@ class RunningQuery:
         self.program = program
         self.failure: str | None = None
         """Why the query ended last, if it did."""
+        self._changelog_lost = False
+        """Whether that was because its state cannot be restored."""
         self.skipped = 0
         """Records that could not be read."""
         self.skipped_last: str | None = None
@@ -111,25 +115,30 @@ class RunningQuery:
     @property
     def state(self) -> str:
         """RUNNING or ERROR, as ksqlDB calls it."""
-        settled = self._worker is not None and time.monotonic() - self.started >= SETTLED_SECONDS
+        worker = self._worker
+        settled = worker is not None and worker.is_restored and time.monotonic() - self.started >= SETTLED_SECONDS
         return "RUNNING" if self.failure is None or settled else "ERROR"
+
+    @property
+    def has_lost_state(self) -> bool:
+        """True if the query cannot restore its state, so that no pull query needs to wait for it."""
+        return self._changelog_lost and self.state == "ERROR"
 
     async def run(self) -> None:
         """Run until ``stop``."""
-        pauses = iter(PAUSES)
+        backoff = Backoff()
         while not self._stopping.is_set():
             self.started = time.monotonic()
             try:
                 if await self._run_until_schema():
                     continue
             except Exception as error:
-                self.failure = _told(error)
-                log.error("query failed", query=self.query.id, exc_info=error)
+                self._note_failure(error)
             finally:
                 self._worker = None
             if time.monotonic() - self.started > SETTLED_SECONDS:
-                pauses = iter(PAUSES)
-            await wait_for(self._stopping, next(pauses, PAUSES[-1]))
+                backoff.reset()
+            await backoff.wait(self._stopping)
 
     def stop(self) -> None:
         """Commit, and end ``run``."""
@@ -191,7 +200,7 @@ class RunningQuery:
         try:
             await self._run_once()
         except Exception as error:
-            missing = next((one for one in _causes(error) if isinstance(one, SchemaMissing)), None)
+            missing = next((cause for cause in causes(error) if isinstance(cause, SchemaMissing)), None)
             if missing is None:
                 raise
             await self._cluster.schemas.fetch(missing.wanted)
@@ -200,6 +209,7 @@ class RunningQuery:
 
     async def _run_once(self) -> None:
         config = {name: value for name, value in self._cluster.config.items() if name not in OWN_SETTINGS}
+        config["replication.factor"] = await self._replication_factor()
         app = App(self.program, config["bootstrap.servers"], exactly_once=True, config=config)
         context = Context(
             find=self._cluster.find, topology=app.topology, skipped=self._skip, schemas=self._cluster.schemas
@@ -210,7 +220,7 @@ class RunningQuery:
         self._part, self._partitions = (parts[0].topics if parts else ()), 0
         self._topology, self._settled, self._ready = app.topology, False, 0.0
         if planned.copartition is not None:
-            await prepare_join(planned.copartition, self._cluster.admin)
+            await check_join(planned.copartition, self._cluster.admin)
         sources = map(self._cluster.find, reads(self.query.statement.query))
         avro_topics = {source.topic for source in sources if source.value_format == "AVRO"}
         self._planned, self._worker = planned, StateWorker(app, self._cluster.schemas, avro_topics)
@@ -219,6 +229,32 @@ class RunningQuery:
             await self._cluster.schemas.fetch((subject_of(sink.topic), avro_schema(sink.values)))
         if not self._stopping.is_set():
             await self._worker.run()
+
+    async def _replication_factor(self) -> int:
+        """Return the replicas of the internal topics: those of the result.
+
+        A result that has merely inherited a single replica leaves them to the cluster's default.
+        """
+        sink = self.query.sink
+        if sink.replicas is not None:
+            return sink.replicas
+        topics = await self._cluster.admin.list_topics()
+        replicas = next((replicas_of(topic) for topic in topics if topic.name == sink.topic), 1)
+        return replicas if replicas > 1 else -1
+
+    def _note_failure(self, error: Exception) -> None:
+        cause = next(cause for cause in causes(error) if not isinstance(cause, BaseExceptionGroup))
+        self._changelog_lost = isinstance(cause, ChangelogLostError)
+        if isinstance(cause, ChangelogLostError):
+            sink = self.query.sink
+            self.failure = (
+                f"{cause.loss}. To compute the result again from its sources, run "
+                f"DROP {sink.kind} {sink.name} DELETE TOPIC and create it again"
+            )
+            log.error("query failed", query=self.query.id, reason=self.failure)
+        else:
+            self.failure = f"{type(cause).__name__}: {cause}" if str(cause) else type(cause).__name__
+            log.error("query failed", query=self.query.id, exc_info=error)
 
     def _skip(self, topic: str, reason: str) -> None:
         self.skipped += 1
@@ -294,34 +330,21 @@ def program_of(prefix: str, query_id: str) -> str:
     return f"{prefix}{re.sub(r'[^A-Za-z0-9._-]', '-', name)[:100]}_{number}"
 
 
-async def prepare_join(copartition: Copartition, admin: Admin) -> None:
-    """See to it that equal keys meet: both topics need the same number of partitions. Raises ``SqlError``."""
+def replicas_of(topic: TopicMetadata) -> int:
+    """Return the replication factor of a topic. A partition that is being moved has more replicas."""
+    return min((len(partition.replicas) for partition in topic.partitions.values()), default=0)
+
+
+async def check_join(copartition: Copartition, admin: Admin) -> None:
+    """Check that equal keys meet: both topics need the same number of partitions. Raises ``SqlError``."""
     counts = {topic.name: len(topic.partitions) for topic in await admin.list_topics()}
     left, right = counts.get(copartition.left), counts.get(copartition.right)
     if right is None or (left is None and not copartition.made):
         missing = copartition.right if right is None else copartition.left
         raise SqlError(f"topic {missing!r} does not exist")
-    if left is None:
-        topic = NewTopic(copartition.left, right, -1, {"cleanup.policy": "delete", "retention.ms": "-1"})
-        result = (await admin.create_topics([topic]))[copartition.left]
-        if isinstance(result, KafkaError) and result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
-            raise result
-    elif left != right:
+    # A repartition topic that is missing is created with the partitions of the table.
+    if left not in (None, right):
         raise SqlError(
             f"topic {copartition.left!r} has {left} partitions and {copartition.right!r} has {right}: a join needs "
             f"equal ones. Copy one of them with CREATE ... WITH (PARTITIONS={right}) AS SELECT"
         )
-
-
-def _causes(error: BaseException) -> Iterator[BaseException]:
-    """Yield an error and those that it came from."""
-    found: BaseException | None = error
-    while found is not None:
-        yield found
-        found = found.exceptions[0] if isinstance(found, BaseExceptionGroup) else found.__cause__
-
-
-def _told(error: BaseException) -> str:
-    """Return the reason of a failure."""
-    error = next(one for one in _causes(error) if not isinstance(one, BaseExceptionGroup))
-    return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__

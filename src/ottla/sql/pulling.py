@@ -59,6 +59,8 @@ class PullQuery:
         # A query that has run for long reads nothing back: what is not here now is elsewhere.
         deadline = max(self._running.started + WAIT_SECONDS, time.monotonic() + REBALANCE_SECONDS)
         while True:
+            if self._running.has_lost_state:
+                raise StateMissing(f"query {self._running.query.id} failed: {self._running.failure}")
             settled, complete = await self._running.is_settled(), await self._running.is_complete()
             found = self._found()
             # Rows found without the whole state are all there are only if each key was found.

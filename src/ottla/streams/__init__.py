@@ -10,6 +10,7 @@
 
 from ottla.formats.serdes import Serde
 from ottla.streams.app import App
+from ottla.streams.checkpoints import ChangelogLostError
 from ottla.streams.dsl import Grouped, Stream, Table
 from ottla.streams.stores import StateError
 from ottla.streams.task import RecordError, UnavailableError
@@ -18,6 +19,7 @@ from ottla.streams.topology import TopologyError
 
 __all__ = [
     "App",
+    "ChangelogLostError",
     "Grouped",
     "RecordError",
     "Serde",

@@ -4,9 +4,11 @@
 processes on one machine are started with the same settings, and a process that was restarted finds state again.
 
 LMDB writes without waiting for the disk. That is safe when the process is killed, but not when the machine stops: state
-that was open then is deleted, and comes back from the changelog.
+that was open then is deleted, and comes back from the changelog. The file ``lock`` tells: it holds the machine's boot
+id while stores may be unsynced, and is synced before any store is opened.
 """
 
+import errno
 import os
 import struct
 import time
@@ -24,12 +26,11 @@ SIZE_MAX: Final = 1 << 36
 """How large a store may grow; the file is as large as its contents."""
 PROCESSES_MAX: Final = 1000
 """Processes of a program that may share a state directory."""
-AGE_SECONDS_MAX: Final = 24 * 3600
-"""How long a changelog remembers deleted keys (``delete.retention.ms``). Older state cannot be brought up to date."""
 
 _CHANGELOG: Final = b"\x00changelog"
 _OFFSET: Final = b"\x00offset"
 _TIME: Final = b"\x00time"
+"""When the state was last complete, or empty: all tombstones that it lacks were in the changelog then."""
 _KEY: Final = b"\x01"
 _LONG_KEY: Final = b"\x02"
 _KEY_BYTES_MAX: Final = 500
@@ -42,14 +43,12 @@ class StateDirectory:
     """The directory of this process. ``instance`` is a name that the process keeps when it is started again."""
 
     def __init__(self, directory: Path) -> None:
+        from ottla.runtime.limits import raise_open_files_limit  # noqa: PLC0415 - not on every system
+
+        raise_open_files_limit()  # LMDB keeps three files open for each store of each task.
         try:
             self._path, self._lock = _lock_first(directory)
-            last = os.pread(self._lock, 100, 0)
-            boot = boot_id().encode()
-            if last and last != boot:
-                _delete_stores(self._path)
-            os.ftruncate(self._lock, 0)
-            os.pwrite(self._lock, boot or b"unknown", 0)
+            _mark_open(self._path, self._lock)
             self.instance = _instance(self._path / "instance")
         except OSError as error:
             raise StateError(f"the state directory {directory} cannot be used: {error}") from error
@@ -70,36 +69,60 @@ class DirectoryBackend:
     def __init__(self, directory: Path) -> None:
         import lmdb  # noqa: PLC0415 - for programs with a state directory
 
-        self._directory, self._error = directory, lmdb.Error
+        self._directory = directory
+        self._errors = (OSError, lmdb.Error, struct.error)
+        self._damage = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.PanicError, struct.error)
+        self._complete_at = 0
+        """The changelog's offset from which on the state is complete."""
         try:
             directory.mkdir(parents=True, exist_ok=True)
             self._environment = lmdb.open(str(directory), map_size=SIZE_MAX, metasync=False, sync=False, max_readers=16)
-        except (OSError, lmdb.Error) as error:
-            raise StateError(
-                f"the state in {directory} cannot be opened: {error}. Delete it: it is restored"
-            ) from error
-        with self._environment.begin() as transaction:
-            self.offset = int(transaction.get(_OFFSET, b"0"))
+            with self._environment.begin() as transaction:
+                self.offset = int(transaction.get(_OFFSET, b"0"))
+        except self._errors as error:
+            raise self._failure("opened", error) from error
 
-    def begin(self, changelog: str, start: int, end: int) -> None:
-        with self._environment.begin(write=True) as transaction:
-            known = transaction.get(_CHANGELOG) == changelog.encode() and start <= self.offset <= end
-            age = time.time() - int(transaction.get(_TIME, b"0"))
-            if not known or (self.offset < end and age > AGE_SECONDS_MAX):
-                transaction.drop(self._environment.open_db(txn=transaction), delete=False)
-                transaction.put(_CHANGELOG, changelog.encode())
-                self._put_offset(transaction, start)
+    def begin(self, changelog: str, start: int, end: int, delete_retention_ms: int) -> None:
+        self._complete_at = end
+        try:
+            with self._environment.begin(write=True) as transaction:
+                known = transaction.get(_CHANGELOG) == changelog.encode() and start <= self.offset <= end
+                age_ms = 1000 * (time.time() - int(transaction.get(_TIME, b"0")))
+                if not known or (self.offset < end and age_ms >= delete_retention_ms):
+                    transaction.drop(self._environment.open_db(txn=transaction), delete=False)
+                    transaction.put(_CHANGELOG, changelog.encode())
+                    transaction.put(_TIME, b"%d" % time.time())
+                    self._put_offset(transaction, start)
+        except self._errors as error:
+            raise self._failure("written", error) from error
 
     def get(self, key: bytes) -> Change:
-        with self._environment.begin() as transaction:
-            found = transaction.get(_place(key))
-        return NO_CHANGE if found is None else _unpacked(found)[1:]
+        try:
+            with self._environment.begin() as transaction:
+                found = transaction.get(_place(key))
+            return NO_CHANGE if found is None else _unpacked(found)[1:]
+        except self._errors as error:
+            raise self._failure("read", error) from error
 
     def write(self, changes: Changes, offset: int) -> None:
         try:
             self._write(changes, offset)
-        except self._error as error:
-            raise StateError(f"the state in {self._directory} cannot be written: {error}") from error
+        except self._errors as error:
+            raise self._failure("written", error) from error
+
+    def items(self) -> Iterator[tuple[bytes, bytes]]:
+        try:
+            with self._environment.begin() as transaction, transaction.cursor() as cursor:
+                if cursor.set_range(_KEY):
+                    for place, found in cursor:
+                        key, value, _ = _unpacked(found)
+                        yield key or place[1:], value
+        except self._errors as error:
+            raise self._failure("read", error) from error
+
+    def close(self) -> None:
+        self._environment.sync(True)
+        self._environment.close()
 
     def _write(self, changes: Changes, offset: int) -> None:
         with self._environment.begin(write=True) as transaction:
@@ -113,21 +136,19 @@ class DirectoryBackend:
                     transaction.put(place, _HEAD.pack(timestamp, len(key)) + key + value)
             self._put_offset(transaction, offset)
 
-    def items(self) -> Iterator[tuple[bytes, bytes]]:
-        with self._environment.begin() as transaction, transaction.cursor() as cursor:
-            if cursor.set_range(_KEY):
-                for place, found in cursor:
-                    key, value, _ = _unpacked(found)
-                    yield key or place[1:], value
-
-    def close(self) -> None:
-        self._environment.sync(True)
-        self._environment.close()
-
     def _put_offset(self, transaction: Any, offset: int) -> None:
         transaction.put(_OFFSET, b"%d" % offset)
-        transaction.put(_TIME, b"%d" % time.time())
+        if offset >= self._complete_at:
+            transaction.put(_TIME, b"%d" % time.time())
         self.offset = offset
+
+    def _failure(self, action: str, error: Exception) -> StateError:
+        message = f"the state in {self._directory} cannot be {action}: {error}"
+        if isinstance(error, self._damage):
+            message += ". Delete it: it is restored from the changelog"
+        elif os.strerror(errno.EMFILE) in str(error):  # LMDB's errors have no errno.
+            message += ". Each store of each task needs three files: raise the hard limit (ulimit -Hn)"
+        return StateError(message)
 
 
 def _place(key: bytes) -> bytes:
@@ -158,10 +179,27 @@ def _lock_first(directory: Path) -> tuple[Path, int]:
     raise StateError(f"{PROCESSES_MAX} processes use the state directory {directory} already")
 
 
-def _delete_stores(path: Path) -> None:
-    for entry in path.iterdir():
-        if entry.is_dir():
-            rmtree(entry)
+def _mark_open(path: Path, lock: int) -> None:
+    """Record on disk that stores may be unsynced from now on. Delete those that were when the machine stopped."""
+    from ottla.runtime.fsync import sync_fully  # noqa: PLC0415 - not on every system
+
+    last, boot = os.pread(lock, 100, 0), boot_id().encode()
+    if last and last != boot:
+        for entry in path.iterdir():
+            if entry.is_dir():
+                rmtree(entry)
+    # A killed process has left its stores unsynced, and ``close`` clears the marker also for those never opened again.
+    unsynced = list(path.glob("*/*/data.mdb")) if last else []
+    marker = boot or b"unknown"
+    os.pwrite(lock, marker, 0)
+    os.ftruncate(lock, len(marker))
+    sync_fully(lock)
+    for entry in (*unsynced, path):
+        fd = os.open(entry, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            sync_fully(fd)
+        finally:
+            os.close(fd)
 
 
 def _instance(path: Path) -> str:

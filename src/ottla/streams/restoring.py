@@ -1,40 +1,56 @@
 """Brings the state of tasks up to date from their changelogs, beside the tasks that run.
 
 A changelog is read up to its very end, past transactions that are still open: of the records before that end none may
-be missed, and until a transaction has ended it is not known whether its records count.
+be missed, and until a transaction has ended it is not known whether its records count. A changelog that
+no longer covers its committed checkpoint is not read at all, and the local state is left as it is.
 """
 
 import asyncio
-from collections.abc import Mapping
-from typing import Final
+import time
+from collections.abc import Collection, Mapping
+from typing import Final, TypeVar
 
-from ottla.client import Admin, Consumer, ErrorCode, KafkaError, TopicPartition
+from ottla.client import Admin, Consumer, ErrorCode, KafkaError, TopicMetadata, TopicPartition, UnknownTopicError
 from ottla.runtime.telemetry import get_logger
+from ottla.services.errors import Backoff, is_retriable
+from ottla.streams import checkpoints
+from ottla.streams.checkpoints import ChangelogLostError, Checkpoint
 from ottla.streams.settings import Settings
 from ottla.streams.stores import Backend, Changes
+from ottla.streams.topics import retentions_of
 from ottla.streams.topology import TopologyError
-from ottla.streams.writer import may_go_on
 
 log = get_logger(__name__)
 
+T = TypeVar("T")
+
 POLL_SECONDS: Final = 0.1
-RETRY_SECONDS: Final = 1.0
+BACKOFF_SECONDS: Final = (0.25, 5.0)
+MISSING_SECONDS: Final = 10.0
+"""How long a changelog may be unknown before it counts as deleted: not all brokers know a new topic at once."""
 
 
 class Restorer:
     """Reads changelogs for the backends that are added, until each has everything."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, program: str, settings: Settings) -> None:
+        self.extents: dict[TopicPartition, Checkpoint] = {}
+        """Each changelog as it was when its last restoration began."""
+        self._program = program
         self._settings = settings
         self._backends: dict[TopicPartition, Backend] = {}
+        self._inputs: dict[TopicPartition, Collection[TopicPartition]] = {}
+        """By changelog, the inputs of its task, whose committed offsets have its checkpoints."""
         self._ends: dict[TopicPartition, int] = {}
         """Where the changelogs end that are being read."""
         self._added = asyncio.Event()
+        self._missing_since: float | None = None
 
-    def add(self, backends: Mapping[TopicPartition, Backend]) -> None:
-        """Bring backends up to date, by their changelogs."""
+    def add(self, backends: Mapping[TopicPartition, Backend], inputs: Collection[TopicPartition]) -> None:
+        """Bring the backends of the task that reads ``inputs`` up to date, by their changelogs."""
         for place, backend in backends.items():
             self._backends[place] = backend
+            self._inputs[place] = inputs
             self._ends.pop(place, None)
         if backends:
             self._added.set()
@@ -49,7 +65,8 @@ class Restorer:
         return place in self._backends
 
     async def run(self) -> None:
-        """Restore added backends until cancelled. Raises ``KafkaError`` for an error that another try does not mend."""
+        """Restore added backends until cancelled. Raises errors that are not retriable."""
+        backoff = Backoff(*BACKOFF_SECONDS)
         while True:
             await self._added.wait()
             try:
@@ -60,37 +77,70 @@ class Restorer:
                             self._added.clear()
                             await self._begin(admin, reader)
                         await self._read(reader)
+                backoff.reset()
             except (ConnectionError, KafkaError) as error:
-                if not may_go_on(error) and not _is_out_of_range(error):
+                if not is_retriable(error) and not _is_out_of_range(error):
                     raise
-                log.warning("restoring state is tried again", error=error)
+                log.warning("restoring state failed, retrying", app=self._program, error=error)
                 self._ends.clear()
                 self._added.set()
-                await asyncio.sleep(RETRY_SECONDS)
+                await asyncio.sleep(backoff.next_seconds())
 
     async def _begin(self, admin: Admin, reader: Consumer) -> None:
-        """Look up where the new changelogs begin and end, and read them too."""
+        """Check the new changelogs against their checkpoints, and read them too. Raises ``ChangelogLostError``."""
         new = {place: backend for place, backend in self._backends.items() if place not in self._ends}
-        topics = {topic.name: topic for topic in await admin.describe_topics(sorted({place.topic for place in new}))}
-        for place in new:
+        # Checkpoints first: one that is committed after the end offsets were read would be beyond them.
+        committed = await self._committed_checkpoints(admin, new)
+        topics = await self._describe(admin, new)
+        retentions = await retentions_of(admin, topics)
+        starts = _raise_errors(await admin.list_offsets(dict.fromkeys(new, "earliest")))
+        ends = _raise_errors(await admin.list_offsets(dict.fromkeys(new, "latest")))
+        for place, backend in new.items():
+            topic_id, retention = topics[place.topic].topic_id, retentions[place.topic]
+            extent = Checkpoint(topic_id=topic_id, start_offset=starts[place].offset, end_offset=ends[place].offset)
+            for checkpoint in committed[place]:
+                if loss := checkpoints.find_loss(checkpoint, extent, may_expire=retention.may_expire):
+                    raise ChangelogLostError(self._program, place, loss)
+            if self._backends.get(place) is backend:
+                backend.begin(str(topic_id), extent.start_offset, extent.end_offset, retention.delete_retention_ms)
+                self.extents[place], self._ends[place] = extent, extent.end_offset
+        self._finish({place: self._backends[place].offset for place in self._ends})
+        await reader.assign({place: self._backends[place].offset for place in self._ends})
+
+    async def _committed_checkpoints(
+        self, admin: Admin, changelogs: Collection[TopicPartition]
+    ) -> dict[TopicPartition, list[Checkpoint]]:
+        """Return the checkpoints of each changelog: one from each input of its task that has any."""
+        inputs = {place for changelog in changelogs for place in self._inputs[changelog]}
+        offsets = _raise_errors(await admin.group_offsets(self._program, inputs))
+        return {
+            changelog: [
+                checkpoint
+                for place in self._inputs[changelog]
+                if place in offsets and (checkpoint := checkpoints.decode(offsets[place].metadata, changelog.topic))
+            ]
+            for changelog in changelogs
+        }
+
+    async def _describe(self, admin: Admin, changelogs: Collection[TopicPartition]) -> dict[str, TopicMetadata]:
+        """Return the topics of changelogs. Raises ``TopologyError`` if one was deleted or lacks a partition."""
+        advice = "Start the program again: it then says how to go on"
+        try:
+            described = await admin.describe_topics(sorted({place.topic for place in changelogs}))
+        except UnknownTopicError as error:
+            self._missing_since = self._missing_since or time.monotonic()
+            if time.monotonic() - self._missing_since < MISSING_SECONDS:
+                raise
+            raise TopologyError(f"a changelog was deleted: {error.message}. {advice}") from None
+        self._missing_since = None
+        topics = {topic.name: topic for topic in described}
+        for place in changelogs:
             if place.partition not in topics[place.topic].partitions:
                 raise TopologyError(
                     f"{place.topic} has no partition {place.partition}: a topic that the program reads has got more "
-                    "partitions. Start the program again: it then says how to go on"
+                    f"partitions. {advice}"
                 )
-        starts = await admin.list_offsets(dict.fromkeys(new, "earliest"))
-        ends = await admin.list_offsets(dict.fromkeys(new, "latest"))
-        for place, backend in new.items():
-            start, end = starts[place], ends[place]
-            if isinstance(start, KafkaError):
-                raise start
-            if isinstance(end, KafkaError):
-                raise end
-            if self._backends.get(place) is backend:
-                backend.begin(str(topics[place.topic].topic_id), start.offset, end.offset)
-                self._ends[place] = end.offset
-        self._finish({place: self._backends[place].offset for place in self._ends})
-        await reader.assign({place: self._backends[place].offset for place in self._ends})
+        return topics
 
     async def _read(self, reader: Consumer) -> None:
         """Read the next records, and write them to the backends."""
@@ -110,6 +160,16 @@ class Restorer:
             if position >= self._ends[place]:
                 self.drop(place)
                 log.info("state restored", changelog=place, offset=position)
+
+
+def _raise_errors(results: Mapping[TopicPartition, T | KafkaError]) -> dict[TopicPartition, T]:
+    """Return the results of an admin call. Raises the first that is an error."""
+    values = {}
+    for place, result in results.items():
+        if isinstance(result, KafkaError):
+            raise result
+        values[place] = result
+    return values
 
 
 def _is_out_of_range(error: Exception) -> bool:

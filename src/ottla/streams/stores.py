@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final, Protocol
 
+from ottla.services.errors import FatalError
 from ottla.streams.topology import StoreSpec
 
 CACHED_MAX: Final = 100_000
@@ -21,7 +22,7 @@ Changes = dict[bytes, Change]
 NO_CHANGE: Final[Change] = (None, -1)
 
 
-class StateError(RuntimeError):
+class StateError(FatalError, RuntimeError):
     """The state directory, or what a store holds, cannot be used. No record is at fault."""
 
 
@@ -30,8 +31,11 @@ class Backend(Protocol):
 
     offset: int
 
-    def begin(self, changelog: str, start: int, end: int) -> None:
-        """Keep the state only if it is a part of this changelog (a topic's id), whose partition has these offsets."""
+    def begin(self, changelog: str, start: int, end: int, delete_retention_ms: int) -> None:
+        """Keep the state only if this changelog (a topic's id), whose partition has these offsets, can update it.
+
+        That needs all tombstones that were written since, and compaction drops them after ``delete_retention_ms``.
+        """
         ...
 
     def get(self, key: bytes) -> Change: ...
@@ -53,7 +57,8 @@ class MemoryBackend:
         self._changelog = ""
         self._values: Changes = {}
 
-    def begin(self, changelog: str, start: int, end: int) -> None:
+    def begin(self, changelog: str, start: int, end: int, delete_retention_ms: int) -> None:
+        # Its age does not matter: it is closed when another process takes the task.
         if changelog != self._changelog or not start <= self.offset <= end:
             self._values.clear()
             self._changelog, self.offset = changelog, start

@@ -13,8 +13,9 @@ from typing import Any, Final
 from msgspec import Struct
 
 from ottla.formats.serdes import Serde
+from ottla.services.errors import ErrorClass, classify
 from ottla.streams.operators import Output, compile_topology
-from ottla.streams.stores import StateError, Store
+from ottla.streams.stores import Store
 from ottla.streams.topology import Batch, Join, SubTopology, walk
 
 __all__ = ["Input", "Output", "RecordError", "Task", "UnavailableError", "refuse"]
@@ -111,8 +112,8 @@ class Task:
         """Process queued records, oldest first, up to a number. Return the records to write.
 
         Stop when the queue of an ``awaited`` topic is empty: its next record may be older than those of the others.
-        Raises the exceptions of ``failed``, ``StateError`` and ``UnavailableError``. After one, drop the task with all
-        its uncommitted changes.
+        Raises the exceptions of ``failed``, ``UnavailableError``, and fatal errors such as ``StateError``. After one,
+        drop the task with all its uncommitted changes.
         """
         left = records_max if records_max is not None else sum(queue.size for queue in self._queues.values())
         while left > 0 and self.can_process(awaited):
@@ -131,12 +132,14 @@ class Task:
         written = len(self._outputs)
         try:
             self._run[records.topic](self._decode(records))
-        except StateError:
-            raise  # To leave out records would lose all those whose keys have state.
         except Exception as error:
-            if _is_outage(error):
-                place = f"{records.topic}-{self.partition}, from offset {records.offsets[0]} on"
+            error_class = classify(error, ErrorClass.BAD_RECORD)
+            place = f"{records.topic}-{self.partition}, from offset {records.offsets[0]} on"
+            if error_class is ErrorClass.RETRIABLE:
                 raise UnavailableError(f"{place}: {error}") from error
+            if error_class is ErrorClass.FATAL:
+                error.add_note(f"while processing {place}")
+                raise
             del self._outputs[written:]
             for store in self.stores.values():
                 store.undo()
@@ -168,11 +171,6 @@ def _decoded(serde: Serde, column: list[bytes | None], part: str) -> list[Any]:
         return [None if data is None else deserialize(data) for data in column]
     except Exception as error:
         raise _Undecodable(f"the {part} cannot be read as {serde.name}: {error}") from error
-
-
-def _is_outage(error: Exception) -> bool:
-    """Return True if the same record may succeed later. Errors of the registry's client say so, as Kafka's do."""
-    return any(getattr(one, "retriable", False) is True for one in (error, error.__cause__))
 
 
 class _Queue:

@@ -1,10 +1,12 @@
 """The topics of a program: checked and created before it runs, and shortened while it does."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
-from ottla.client import Admin, ErrorCode, KafkaError, NewTopic, TopicPartition
+from msgspec import Struct
+
+from ottla.client import Admin, AuthorizationError, ConfigResource, ErrorCode, KafkaError, NewTopic, TopicPartition
 from ottla.runtime.telemetry import get_logger
 from ottla.streams.partitioning import internal_partitions
 from ottla.streams.settings import Settings
@@ -20,6 +22,19 @@ REPARTITION: Final = {
 }
 CHANGELOG: Final = {"cleanup.policy": "compact", "message.timestamp.type": "CreateTime"}
 PURGE_SECONDS: Final = 30.0
+
+
+class Retention(Struct, frozen=True, kw_only=True):
+    """What a changelog topic forgets by its configuration."""
+
+    delete_retention_ms: int
+    """How long it keeps tombstones."""
+    may_expire: bool
+    """Whether it drops old state on purpose: ``cleanup.policy=compact,delete``."""
+
+
+UNKNOWN_RETENTION: Final = Retention(delete_retention_ms=0, may_expire=True)
+"""Keeps no local state that is behind, and reports no loss that may be an expiry."""
 
 
 async def create_topics(topology: Topology, admin: Admin, settings: Settings) -> None:
@@ -43,6 +58,27 @@ async def create_topics(topology: Topology, admin: Admin, settings: Settings) ->
             log.info("topic created", topic=name)
         elif result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
             raise result
+
+
+async def retentions_of(admin: Admin, changelogs: Iterable[str]) -> dict[str, Retention]:
+    """Look up the retention of changelog topics. Raises ``KafkaError``."""
+    resources = [ConfigResource("topic", name) for name in changelogs]
+    described = await admin.describe_configs(resources, names=("cleanup.policy", "delete.retention.ms"))
+    retentions = {}
+    for resource, entries in described.items():
+        if isinstance(entries, AuthorizationError):
+            log.warning("without the DescribeConfigs ACL, local state that is behind is rebuilt", topic=resource.name)
+            retentions[resource.name] = UNKNOWN_RETENTION
+        elif isinstance(entries, KafkaError):
+            raise entries
+        else:
+            config = {entry.name: entry.value or "" for entry in entries}
+            policy = config.get("cleanup.policy", "")
+            retentions[resource.name] = Retention(
+                delete_retention_ms=int(config.get("delete.retention.ms") or 0),
+                may_expire="compact" in policy and "delete" in policy,
+            )
+    return retentions
 
 
 async def purge(positions: Mapping[TopicPartition, int], settings: Settings) -> None:

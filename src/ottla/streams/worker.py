@@ -1,16 +1,7 @@
 """Runs the tasks of a program in one process: reads, processes, writes and commits.
 
-The processes of a program are one consumer group. Changes of state, results and positions are committed together:
-
-1. process records: results go to the producer, changes stay in the stores' caches;
-2. write each changed key once to the changelog;
-3. commit: with exactly-once a transaction that holds results, changelog and positions; otherwise positions, when all
-   records are acknowledged;
-4. write the changes to the local state, with the changelog's offset behind them.
-
-A crash between two steps costs reading the difference from the changelog, never the whole state. When a commit fails,
-the worker does the same without a crash: it aborts, brings its state up to date, and reads on from the committed
-positions.
+The processes of a program are one consumer group. After a retriable error the worker does what a restart would do: it
+aborts, backs off, brings its state up to date, and reads on from the committed offsets. Any other error ends it.
 """
 
 import asyncio
@@ -33,7 +24,9 @@ from ottla.client import (
 )
 from ottla.runtime.supervisor import Supervisor
 from ottla.runtime.telemetry import get_logger
+from ottla.services.errors import Backoff, is_retriable
 from ottla.streams.assigning import TaskId, task_assignor
+from ottla.streams.committing import Committer
 from ottla.streams.directories import StateDirectory
 from ottla.streams.intake import Intake
 from ottla.streams.restoring import Restorer
@@ -42,7 +35,7 @@ from ottla.streams.stores import Backend, MemoryBackend, Store
 from ottla.streams.task import Input, RecordError, Task, refuse
 from ottla.streams.topics import create_topics, purge
 from ottla.streams.topology import SubTopology, TopologyError
-from ottla.streams.writer import GROUP_MOVED, Writer, may_go_on
+from ottla.streams.writer import Writer
 
 if TYPE_CHECKING:
     from ottla.streams.app import App
@@ -56,7 +49,8 @@ STEP_SECONDS: Final = 0.1
 """How long one call of a task should take: in between there are heartbeats and commits."""
 STEP_RECORDS: Final = (16, 16_384)
 """How many records a task processes in its first call, and at most in one."""
-RETRY_SECONDS: Final = 1.0
+BACKOFF_SECONDS: Final = (0.5, 10.0)
+"""The first and the longest delay after a retriable error."""
 MISSING_SECONDS: Final = 2.0
 """How long a topic may be missing before the program ends: not all brokers know a new one at once."""
 
@@ -96,11 +90,9 @@ class Worker(RebalanceListener):
         """The tasks whose state is restored."""
         self._steps: dict[int, int] = {}
         """How many records a task of each sub-topology processes in one call."""
-        self._committed: dict[TopicPartition, int] = {}
-        """Of each input, the offset that its present task has committed."""
         self._first_offsets: dict[TopicPartition, int] = {}
         """Of each input, the first record that was consumed: where to rewind to if nothing is committed."""
-        self._purgeable: dict[TopicPartition, int] = {}
+        self._joined = False
         self._stopping = asyncio.Event()
         self._connecting: asyncio.Timeout | None = None
         """Until the cluster is reached: what ``stop`` ends the wait with."""
@@ -114,7 +106,13 @@ class Worker(RebalanceListener):
         self._directory: StateDirectory | None = None
         self._consumer: Consumer
         self._writer: Writer
-        self._restorer: Restorer
+        self._restorer = Restorer(app.name, self._settings)
+        self._committer: Committer
+
+    @property
+    def is_restored(self) -> bool:
+        """True if this process has joined its group, and all its tasks have their state."""
+        return self._joined and len(self._running) == len(self._tasks)
 
     def stop(self) -> None:
         """Commit, then end ``run``."""
@@ -134,13 +132,13 @@ class Worker(RebalanceListener):
             self._directory = StateDirectory(app.state_dir / app.name)
         instance = str(uuid4()) if self._directory is None else self._directory.instance
         self._writer = Writer(self._settings.producer, f"{app.name}-{instance}" if app.exactly_once else None)
-        self._restorer = Restorer(self._settings)
         supervisor = Supervisor()
         try:
+            self._consumer = self._make_consumer()
+            self._committer = Committer(app, self._settings, self._writer, self._consumer, self._restorer.extents)
             supervisor.spawn(self._restorer.run(), "restore")
             if self._repartitions:
-                supervisor.spawn(purge(self._purgeable, self._settings), "purge")
-            self._consumer = self._make_consumer()
+                supervisor.spawn(purge(self._committer.purgeable, self._settings), "purge")
             async with self._consumer:
                 await self._run(supervisor)
         finally:
@@ -176,19 +174,25 @@ class Worker(RebalanceListener):
         return True
 
     async def _run(self, supervisor: Supervisor) -> None:
-        self._committed_at = time.monotonic()
+        self._committed_at = resumed_at = time.monotonic()
+        backoff = Backoff(*BACKOFF_SECONDS)
         try:
             while not self._stopping.is_set():
                 if supervisor.failure.done():
                     raise supervisor.failure.result()
                 try:
                     await self._turn()
-                except (ConnectionError, KafkaError) as error:
-                    if not may_go_on(error):
+                except Exception as error:
+                    if not is_retriable(error):
                         raise
                     log.warning("going on from the last commit", app=self._app.name, error=error)
                     self._rewind_due = True
-                    await asyncio.sleep(RETRY_SECONDS)
+                    if time.monotonic() - resumed_at > BACKOFF_SECONDS[1]:
+                        backoff.reset()
+                    async with self._lock:
+                        await self._writer.abort()  # An open transaction would hold up readers meanwhile.
+                    await backoff.wait(self._stopping)
+                    resumed_at = time.monotonic()
             async with self._lock:
                 await self._commit_last()
         except BaseException:
@@ -277,52 +281,24 @@ class Worker(RebalanceListener):
     # Commits
 
     async def _commit(self) -> None:
-        """Commit all processed records, or none. Raises ``KafkaError``."""
+        """Commit all processed records, or none. After an error nothing is committed until the next rewind."""
         self._committed_at = time.monotonic()
         if self._rewind_due:
             return
-        positions = self._positions()
-        if not self._writer.open and not positions:
-            return
-        stores = {
-            TopicPartition(self._app.topology.changelog(name), task.partition): store
-            for task in self._tasks.values()
-            for name, store in task.stores.items()
-        }
-        changes = {place: found for place, store in stores.items() if (found := store.changes())}
         try:
-            ends = await self._writer.commit(changes, positions, self._consumer)
-        except KafkaError as error:
-            if self._app.exactly_once or error.code not in GROUP_MOVED:
-                raise
-            # The tasks that are still ours when the group has settled are committed then.
-            log.info("commit postponed", app=self._app.name, error=error)
-            return
-        for place, found in changes.items():
-            stores[place].committed(found, ends[place])
-        for task in self._tasks.values():
-            task.positions.clear()
-        self._committed |= positions
-        self._purgeable |= {place: offset for place, offset in positions.items() if place.topic in self._repartitions}
-
-    def _positions(self) -> dict[TopicPartition, int]:
-        """Return the offsets to commit, of the inputs that were read further since the last commit."""
-        return {
-            place: position
-            for intake in self._running.values()
-            for place, position in intake.positions().items()
-            if position > self._committed.get(place, 0)
-        }
+            await self._committer.commit(list(self._running.values()))
+        except BaseException:
+            self._rewind_due = True
+            raise
 
     async def _commit_last(self) -> None:
         """Commit before tasks are given up. If that fails their next owner begins from the commit before."""
         try:
             await self._commit()
         except (ConnectionError, KafkaError) as error:
-            if not may_go_on(error):
+            if not is_retriable(error):
                 raise
             log.warning("tasks are given up without a commit", app=self._app.name, error=error)
-            self._rewind_due = True
 
     async def _rewind(self) -> None:
         """Drop everything since the last commit, and begin all tasks anew from there."""
@@ -344,6 +320,7 @@ class Worker(RebalanceListener):
     # Tasks come and go with their partitions
 
     def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
+        self._joined = True
         # Without a topic the group assigns anew, maybe nothing.
         self._topics_due = time.monotonic() + MISSING_SECONDS
         for place in partitions:
@@ -389,7 +366,7 @@ class Worker(RebalanceListener):
         inputs = self._inputs(task_id)
         if inputs:  # Without places all would be paused.
             self._consumer.pause(*inputs)
-        self._restorer.add(places)
+        self._restorer.add(places, inputs)
 
     async def _start_restored(self) -> None:
         """Let tasks process records whose state is up to date."""
@@ -404,10 +381,9 @@ class Worker(RebalanceListener):
         for task_id, task in restored.items():
             if self._tasks.get(task_id) is task:
                 inputs = self._inputs(task_id)
-                for place in inputs:
-                    self._committed.pop(place, None)
-                    if place in unread:
-                        self._consumer.seek_to_start(place)
+                self._committer.forget(inputs)
+                for place in unread.intersection(inputs):
+                    self._consumer.seek_to_start(place)
                 self._running[task_id] = Intake(task, inputs, self._consumer, self._settings.max_task_idle_ms)
         log.info("tasks", app=self._app.name, running=sorted(self._running))
 

@@ -1,18 +1,16 @@
-"""Writes the results of tasks, and commits them with their positions: with exactly-once all or nothing.
+"""The producer of a worker: writes results and changes of state, and commits input offsets behind them.
 
-A commit writes the changed keys to the changelogs, then the positions. With exactly-once both are parts of the
-transaction that holds the results; otherwise positions follow when everything before them is acknowledged.
+With exactly-once all three are parts of one transaction.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Any
 from uuid import uuid4
 
 from ottla.client import (
     Consumer,
     Delivery,
     ErrorCode,
-    FencedError,
     KafkaError,
     OffsetAndMetadata,
     Producer,
@@ -24,24 +22,6 @@ from ottla.streams.stores import Changes
 from ottla.streams.task import Output
 
 log = get_logger(__name__)
-
-GROUP_MOVED: Final = frozenset(
-    {
-        ErrorCode.REBALANCE_IN_PROGRESS,
-        ErrorCode.ILLEGAL_GENERATION,
-        ErrorCode.UNKNOWN_MEMBER_ID,
-        ErrorCode.STALE_MEMBER_EPOCH,
-        ErrorCode.FENCED_MEMBER_EPOCH,
-    }
-)
-"""The partitions may belong to another process by now."""
-
-
-def may_go_on(error: Exception) -> bool:
-    """Return whether a worker can go on from the last commit after this error."""
-    if isinstance(error, KafkaError):
-        return error.retriable or error.abortable or isinstance(error, FencedError) or error.code in GROUP_MOVED
-    return isinstance(error, ConnectionError)
 
 
 class Writer:
@@ -56,11 +36,11 @@ class Writer:
         """Whether something was written or processed since the last commit."""
 
     async def close(self) -> None:
-        """Close the producer. An open transaction is aborted."""
+        """Close the producer. An open transaction is aborted; what is not committed will be processed again."""
         producer, self._producer = self._producer, None
         if producer is not None:
             try:
-                await producer.close()
+                await producer.close(flush=False)
             except (ConnectionError, KafkaError) as error:
                 log.warning("the open transaction is left to its timeout", error=error)
 
@@ -82,17 +62,24 @@ class Writer:
                 output.topic, output.keys, output.values, output.timestamps, delivery=self._delivery
             )
 
-    async def commit(
-        self, changes: Mapping[TopicPartition, Changes], positions: Mapping[TopicPartition, int], consumer: Consumer
-    ) -> dict[TopicPartition, int]:
-        """Commit the results since the last commit, changes of stores, and positions.
+    async def write_changes(self, changes: Mapping[TopicPartition, Changes]) -> dict[TopicPartition, int]:
+        """Write changes of stores, and wait until they are acknowledged. Raises ``KafkaError``.
 
-        Return the offset behind the changes of each changelog. Raises ``KafkaError``; then it is not known whether the
-        commit took place.
+        Return the end offset of each changelog, where the broker has told it: it does not with ``acks=0``.
         """
         producer = await self.begin()
-        receipts = {place: await self._write_changes(producer, place, found) for place, found in changes.items()}
-        offsets = {place: OffsetAndMetadata(offset=offset) for place, offset in positions.items()}
+        receipts = {place: await self._send_changes(producer, place, found) for place, found in changes.items()}
+        await producer.flush()
+        await self._delivery
+        last_offsets = {place: receipt.result().offset for place, receipt in receipts.items()}
+        return {place: offset + 1 for place, offset in last_offsets.items() if offset >= 0}
+
+    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata], consumer: Consumer) -> None:
+        """Commit input offsets, and all that was written since the last commit.
+
+        Raises ``KafkaError``; then it is not known whether the commit took place.
+        """
+        producer = await self.begin()
         if self._transactional_id is not None:
             member = consumer.group_metadata()
             if member.generation_id < 0:
@@ -105,7 +92,6 @@ class Writer:
             await self._delivery
             await consumer.commit(offsets)
         self.open = False
-        return {place: receipt.result().offset + 1 for place, receipt in receipts.items()}
 
     async def abort(self) -> None:
         """Abort the open transaction, and be ready for the next one."""
@@ -129,8 +115,8 @@ class Writer:
         self._producer = producer
         return producer
 
-    async def _write_changes(self, producer: Producer, place: TopicPartition, changes: Changes) -> Receipt:
-        """Write changes to a changelog. Return the receipt of the last one."""
+    async def _send_changes(self, producer: Producer, place: TopicPartition, changes: Changes) -> Receipt:
+        """Send changes to a changelog. Return the receipt of the last one."""
         # In the order of their times, which takes the least room and effort to write.
         rows = sorted(changes.items(), key=lambda row: row[1][1])
         keys = [key for key, _ in rows]

@@ -7,12 +7,16 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
-from ottla.client import ErrorCode, KafkaError
+from ottla.client import ErrorCode, KafkaError, NewTopic
 from ottla.services.topic_machine import TopicRecord
 from ottla.sql.engine import Engine
 from ottla.sql.errors import SqlError
 from ottla.sql.parser import parse
+from ottla.sql.persistent import RunningQuery, StateWorker
+from ottla.sql.syntax import CreateAs
+from ottla.streams.topics import create_topics
 
 STREAM = "CREATE STREAM s (id INT KEY, user STRING, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');"
 
@@ -77,3 +81,51 @@ def test_what_would_be_ignored_or_lost_is_refused(text: str, message: str, monke
     monkeypatch.setattr("ottla.sql.engine.Producer.send", accept)
     with pytest.raises(SqlError, match=message):
         asyncio.run(run(text))
+
+
+class Replicated:
+    """An ``Admin`` with the topic ``s``. It keeps the topics that it is asked to create."""
+
+    def __init__(self, replicas: int) -> None:
+        self.topics = {"s": NewTopic("s", 2, replicas)}
+
+    async def list_topics(self, **_: Any) -> list[Any]:
+        return [
+            SimpleNamespace(
+                name=name,
+                partitions=dict.fromkeys(
+                    range(topic.partitions), SimpleNamespace(replicas=range(topic.replication_factor))
+                ),
+            )
+            for name, topic in self.topics.items()
+        ]
+
+    async def create_topics(self, topics: list[NewTopic]) -> dict[str, None]:
+        self.topics |= {topic.name: topic for topic in topics}
+        return dict.fromkeys(topic.name for topic in topics)
+
+
+@pytest.mark.parametrize(
+    ("source", "options", "result", "internal"),
+    [(3, "", 3, 3), (1, "", 1, -1), (3, "WITH (REPLICAS=1)", 1, 1), (1, "WITH (REPLICAS=2)", 2, 2)],
+)
+async def test_a_result_inherits_the_replicas_of_its_source_and_internal_topics_follow_it(
+    source: int, options: str, result: int, internal: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    admin: Any = Replicated(source)
+    engine = Engine({"bootstrap.servers": "127.0.0.1:1"})
+    engine.admin = admin
+    stream, table = parse(f"{STREAM} CREATE TABLE t {options} AS SELECT user, SUM(n) AS n FROM s GROUP BY user;")
+    engine.metastore = engine.metastore.trial(stream)
+    assert isinstance(table.statement, CreateAs)
+    await engine._create_sink_topic(table, table.statement)
+
+    async def only_create_topics(worker: StateWorker) -> None:
+        await create_topics(worker._app.topology, admin, worker._settings)
+
+    monkeypatch.setattr(StateWorker, "run", only_create_topics)
+    metastore = engine.metastore.trial(table)
+    (query,) = metastore.queries.values()
+    await RunningQuery(query, "q", replace(engine._cluster, admin=admin, find=metastore.find))._run_once()
+    replicas = {name.rpartition("-")[2]: topic.replication_factor for name, topic in admin.topics.items()}
+    assert replicas == {"s": source, "T": result, "changelog": internal, "repartition": internal}

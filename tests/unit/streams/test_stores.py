@@ -3,20 +3,26 @@ streams/directories."""
 
 from __future__ import annotations
 
+import mmap
 import os
+import subprocess
+import sys
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from ottla.formats.serdes import serde_of
-from ottla.streams import StateError, directories, stores
+from ottla.streams import App, RecordError, StateError, directories, stores
 from ottla.streams.directories import DirectoryBackend, StateDirectory
 from ottla.streams.stores import Backend, MemoryBackend, Store
+from ottla.streams.task import Input, Task
 from ottla.streams.topology import StoreSpec
 
 KINDS = ["memory", "directory"]
+DAY_MS = 24 * 3_600_000
 
 
 @pytest.fixture(params=KINDS)
@@ -118,32 +124,61 @@ def test_keys_and_values_may_have_any_length(make: Callable[[], Backend]) -> Non
 def test_state_is_kept_for_the_changelog_that_it_is_a_part_of(make: Callable[[], Backend]) -> None:
     def filled() -> Backend:
         backend = make()
-        backend.begin("topic one", 0, 0)
+        backend.begin("topic one", 0, 0, DAY_MS)
         backend.write({b"a": (b"1", 1)}, 10)
         return make()
 
     backend = filled()
-    backend.begin("topic one", 0, 30)
+    backend.begin("topic one", 0, 30, DAY_MS)
     assert (backend.offset, backend.get(b"a")) == (10, (b"1", 1))
     for changelog, start, end in (("topic two", 0, 30), ("topic one", 0, 9), ("topic one", 11, 30)):
         backend = filled()
-        backend.begin(changelog, start, end)
+        backend.begin(changelog, start, end, DAY_MS)
         assert (backend.offset, backend.get(b"a")) == (start, (None, -1))
 
 
+@pytest.mark.parametrize("retention_ms", [60_000, DAY_MS, 7 * DAY_MS])
 def test_state_that_is_older_than_deletions_are_remembered_is_rebuilt(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    retention_ms: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    backend = DirectoryBackend(tmp_path)
-    backend.begin("topic", 0, 0)
-    backend.write({b"a": (b"1", 1)}, 10)
-    now = directories.time.time() + directories.AGE_SECONDS_MAX + 1
+    now = 1_000_000.0
     monkeypatch.setattr(directories.time, "time", lambda: now)
-    backend.begin("topic", 0, 10)
-    assert backend.offset == 10, "nothing was written since"
-    backend.begin("topic", 0, 11)
+    backend = DirectoryBackend(tmp_path)
+    backend.begin("topic", 0, 0, retention_ms)
+    backend.write({b"a": (b"1", 1)}, 10)
+    now += retention_ms / 1000 - 1
+    backend.begin("topic", 0, 20, retention_ms)
+    assert backend.offset == 10
+    backend.write({}, 11)  # A restoration that is interrupted does not make the state younger.
+    now += 2
+    backend.begin("topic", 0, 11, retention_ms)
+    assert backend.offset == 11, "nothing was written since"
+    backend.begin("topic", 0, 20, retention_ms)
     assert (backend.offset, backend.get(b"a")) == (0, (None, -1))
     backend.close()
+
+
+def test_a_damaged_store_is_not_blamed_on_the_record_that_reads_it(tmp_path: Path) -> None:
+    backend = DirectoryBackend(tmp_path)
+    backend.write({b"%d" % number: (bytes(8), 1) for number in range(1_000)}, 10)
+    backend.close()
+    data = tmp_path / "data.mdb"
+    content, size = data.read_bytes(), mmap.PAGESIZE
+    pages = [content[at : at + size] for at in range(0, len(content), size)]
+    data.write_bytes(b"".join(bytes(size) if b"\x01777" in page else page for page in pages))
+
+    app = App("shop", "127.0.0.1:1")
+    app.stream("in", key=str).group_by_key().count(name="counts")
+    (part,) = app.topology.split()
+    skipped: list[RecordError] = []
+    with closing(DirectoryBackend(tmp_path)) as damaged:
+        task = Task(part, 0, {"counts": Store(part.stores[0], damaged)}, failed=skipped.append)
+        task.add(Input("in", [b"777"], [b"value"], [1], [0], 1))
+        with pytest.raises(StateError, match=r"cannot be read: .*Delete it"):
+            task.process()
+        with pytest.raises(StateError, match="cannot be "):
+            damaged.write({b"777": (b"1", 1)}, 11)
+    assert skipped == []
 
 
 def test_a_store_that_is_full_says_so_and_keeps_what_it_had(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -185,6 +220,49 @@ def test_state_survives_a_killed_process_but_not_a_stop_of_the_machine(
     assert reopen() == [(b"a", b"1")]
     monkeypatch.setattr(directories, "boot_id", lambda: "another start")
     assert reopen() == []
+
+
+def test_the_marker_of_open_stores_and_the_stores_of_a_killed_process_are_synced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced: dict[int, int] = {}
+
+    def note_size(fd: int) -> None:
+        status = os.fstat(fd)
+        synced[status.st_ino] = status.st_size
+
+    monkeypatch.setattr("ottla.runtime.fsync.sync_fully", note_size)
+    monkeypatch.setattr(directories, "boot_id", lambda: "this start")
+    directory = StateDirectory(tmp_path)
+    assert synced[(tmp_path / "0" / "lock").stat().st_ino] == len("this start")
+    assert (tmp_path / "0").stat().st_ino in synced
+    directory.open("counts", 0).close()
+    os.close(directory._lock)  # as the end of the process does
+    StateDirectory(tmp_path).close()
+    assert (tmp_path / "0" / "counts" / "0" / "data.mdb").stat().st_ino in synced
+
+
+MANY_STORES = """
+import resource, sys
+from pathlib import Path
+from ottla.streams.directories import StateDirectory
+
+resource.setrlimit(resource.RLIMIT_NOFILE, (32, 128))
+directory, stores = StateDirectory(Path(sys.argv[1])), []
+try:
+    while True:
+        stores.append(directory.open("counts", len(stores)))
+except Exception as error:
+    print(len(stores), error)
+"""
+
+
+def test_stores_use_the_hard_limit_of_open_files_and_name_it(tmp_path: Path) -> None:
+    done = subprocess.run([sys.executable, "-c", MANY_STORES, tmp_path], capture_output=True, text=True, check=True)
+    opened, message = done.stdout.split(maxsplit=1)
+    assert int(opened) > 32
+    assert "ulimit -Hn" in message
+    assert "Delete" not in message
 
 
 def test_a_state_directory_that_cannot_be_used_is_named(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from ottla.formats.registry_client import RegistryClientError
 from ottla.formats.serdes import Serde, serde_of
+from ottla.services.errors import is_retriable
 from ottla.streams import App, RecordError, StateError
 from ottla.streams.stores import MemoryBackend, Store
 from ottla.streams.task import Input, Task, UnavailableError, refuse
@@ -206,6 +207,22 @@ def test_records_are_not_left_out_while_the_registry_does_not_answer(place: str)
     with pytest.raises(UnavailableError, match=r"orders-0, from offset 20 on: .*cannot be asked: refused"):
         task.process()
     assert (left_out, asked, task.positions) == ([], 1, {})
+
+
+@pytest.mark.parametrize("status", [401, 409])
+def test_a_permanent_error_of_the_registry_is_no_fault_of_the_record(status: int) -> None:
+    def refuse_schema(_: Any) -> bytes:
+        raise RegistryClientError("refused", status)
+
+    app = App("shop", "127.0.0.1:1")
+    app.stream("orders").to("out", value=Serde("order", refuse_schema, bytes))
+    skipped: list[RecordError] = []
+    task = task_of(app, failed=skipped.append)
+    task.add(records("orders", [("a", 1, 0)]))
+    with pytest.raises(TypeError, match="refused") as raised:
+        task.process()
+    assert not is_retriable(raised.value)
+    assert skipped == []
 
 
 def test_a_schema_that_the_registry_does_not_have_is_a_fault_of_the_record() -> None:

@@ -47,7 +47,7 @@ class TaskModel(RuleBasedStateMachine):
         self.backend.close()
         self.backend = MemoryBackend() if self.directory is None else DirectoryBackend(Path(self.directory.name))
         end = len(self.changelog)
-        self.backend.begin("changelog", 0, end)
+        self.backend.begin("changelog", 0, end, 86_400_000)
         self.backend.write(dict(self.changelog[self.backend.offset :]), end)
         self.fetched = self.committed
         self.task = Task(PART, 0, {"sums": Store(PART.stores[0], self.backend)})

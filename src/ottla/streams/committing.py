@@ -1,0 +1,176 @@
+"""Commits the work of a worker's tasks. Changes of state, results and input offsets are committed together:
+
+1. tasks process records: results go to the producer, changes stay in the stores' caches;
+2. each changed key is written once to the changelog;
+3. the input offsets are committed with checkpoints of the changelogs: with exactly-once in the transaction that holds
+   results and changes, otherwise when all of those are acknowledged;
+4. the changes are written to the local state, with the changelog's end offset.
+
+A crash between two steps costs reading the difference from the changelog, never the whole state.
+"""
+
+import asyncio
+from collections.abc import Collection, Iterable, Mapping
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from ottla.client import Admin, Consumer, ErrorCode, KafkaError, OffsetAndMetadata, TopicPartition
+from ottla.runtime.supervisor import Supervisor
+from ottla.runtime.telemetry import get_logger
+from ottla.streams import checkpoints
+from ottla.streams.checkpoints import ChangelogLostError, Checkpoint
+from ottla.streams.intake import Intake
+from ottla.streams.settings import Settings
+from ottla.streams.stores import Changes, Store
+from ottla.streams.task import Task
+from ottla.streams.writer import Writer
+
+if TYPE_CHECKING:
+    from ottla.streams.app import App
+
+log = get_logger(__name__)
+
+GROUP_MOVED: Final = frozenset(
+    {
+        ErrorCode.REBALANCE_IN_PROGRESS,
+        ErrorCode.ILLEGAL_GENERATION,
+        ErrorCode.UNKNOWN_MEMBER_ID,
+        ErrorCode.STALE_MEMBER_EPOCH,
+        ErrorCode.FENCED_MEMBER_EPOCH,
+    }
+)
+"""The partitions may belong to another process by now."""
+STALL_SECONDS: Final = 1.0
+"""How often to check that the changelogs exist, while a write to them is not acknowledged."""
+
+
+class Committer:
+    """The commits of one worker. ``restored`` has the extent of each changelog when its store was last restored."""
+
+    def __init__(
+        self,
+        app: "App",
+        settings: Settings,
+        writer: Writer,
+        consumer: Consumer,
+        restored: Mapping[TopicPartition, Checkpoint],
+    ) -> None:
+        self.purgeable: dict[TopicPartition, int] = {}
+        """The committed offsets of repartition topics."""
+        self._app = app
+        self._settings = settings
+        self._writer = writer
+        self._consumer = consumer
+        self._restored = restored
+        self._repartitions = {sink.topic for sink in app.topology.sinks() if sink.repartition}
+        self._committed: dict[TopicPartition, int] = {}
+
+    def forget(self, inputs: Iterable[TopicPartition]) -> None:
+        """Commit these inputs next time even if they have not moved, so that their checkpoints are current."""
+        for place in inputs:
+            self._committed.pop(place, None)
+
+    async def commit(self, intakes: Collection[Intake]) -> None:
+        """Commit all records that these tasks have processed, or none.
+
+        Raises ``ChangelogLostError``, and ``KafkaError``: then it is not known whether the commit took place.
+        """
+        positions = {intake: moved for intake in intakes if (moved := self._moved(intake))}
+        if not self._writer.open and not positions:
+            return
+        stores = {place: store for intake in intakes for place, store in self._stores(intake.task).items()}
+        changes = {place: found for place, store in stores.items() if (found := store.changes())}
+        ends = {place: store.backend.offset for place, store in stores.items()}
+        for place, end in (await self._write_changes(changes)).items():
+            if (first := end - len(changes[place])) < ends[place]:
+                reason = f"it ends at offset {first}, but was written up to offset {ends[place]}"
+                await self._record_loss(place, intakes)
+                raise ChangelogLostError(self._app.name, place, reason)
+            ends[place] = end
+        offsets: dict[TopicPartition, OffsetAndMetadata] = {}
+        for intake, moved in positions.items():
+            metadata = checkpoints.encode(self._checkpoints(intake.task, ends))
+            offsets |= {place: OffsetAndMetadata(offset, metadata) for place, offset in moved.items()}
+        try:
+            await self._writer.commit(offsets, self._consumer)
+        except KafkaError as error:
+            if self._app.exactly_once or error.code not in GROUP_MOVED:
+                raise
+            # The tasks that are still ours when the group has settled are committed then.
+            log.info("commit postponed", app=self._app.name, error=error)
+            return
+        for place, found in changes.items():
+            stores[place].committed(found, ends[place])
+        for intake in intakes:
+            intake.task.positions.clear()
+        for place, committed in offsets.items():
+            self._committed[place] = committed.offset
+            if place.topic in self._repartitions:
+                self.purgeable[place] = committed.offset
+
+    async def _write_changes(self, changes: Mapping[TopicPartition, Changes]) -> dict[TopicPartition, int]:
+        """Write to changelogs, and return their end offsets. Raises ``ChangelogLostError`` if one was deleted: the
+        producer would wait for it until its delivery timeout."""
+        if not changes:
+            return {}
+        deleted: set[TopicPartition] = set()
+
+        async def watch() -> None:
+            suspects: set[TopicPartition] = set()
+            while not deleted:
+                await asyncio.sleep(STALL_SECONDS)
+                missing = await self._missing(changes)
+                deleted.update(missing & suspects)  # Missing twice: one broker's metadata may be behind.
+                suspects = missing
+            deadline.reschedule(0.0)
+
+        supervisor = Supervisor()
+        try:
+            async with asyncio.timeout(None) as deadline:
+                supervisor.spawn(watch(), "watch changelogs")
+                return await self._writer.write_changes(changes)
+        except TimeoutError:
+            if deleted:
+                raise ChangelogLostError(self._app.name, min(deleted), checkpoints.DELETED) from None
+            raise
+        finally:
+            await supervisor.stop()
+
+    async def _missing(self, changelogs: Iterable[TopicPartition]) -> set[TopicPartition]:
+        """Return the changelogs whose topics the cluster does not have; none if it does not answer promptly."""
+        try:
+            async with asyncio.timeout(STALL_SECONDS), Admin(**self._settings.admin) as admin:
+                topic_ids: set[bytes] = {topic.topic_id for topic in await admin.list_topics()}
+        except (OSError, KafkaError):
+            return set()
+        return {place for place in changelogs if self._restored[place].topic_id not in topic_ids}
+
+    def _moved(self, intake: Intake) -> dict[TopicPartition, int]:
+        """Return the offsets of the inputs that have moved since the last commit: back, too, after a reset."""
+        committed = self._committed
+        return {place: offset for place, offset in intake.positions().items() if offset != committed.get(place, 0)}
+
+    def _stores(self, task: Task) -> dict[TopicPartition, Store]:
+        """Return the stores of a task by their changelogs."""
+        changelog = self._app.topology.changelog
+        return {TopicPartition(changelog(name), task.partition): store for name, store in task.stores.items()}
+
+    def _checkpoints(self, task: Task, ends: Mapping[TopicPartition, int]) -> dict[str, Checkpoint]:
+        return {place.topic: replace(self._restored[place], end_offset=ends[place]) for place in self._stores(task)}
+
+    async def _record_loss(self, changelog: TopicPartition, intakes: Iterable[Intake]) -> None:
+        """Abort, and commit the last committed offsets of a task again with a checkpoint that is marked as lost."""
+        intake = next(intake for intake in intakes if changelog in self._stores(intake.task))
+        ends = {place: store.backend.offset for place, store in self._stores(intake.task).items()}
+        marked = self._checkpoints(intake.task, ends)
+        marked[changelog.topic] = replace(marked[changelog.topic], lost=True)
+        metadata = checkpoints.encode(marked)
+        try:
+            await self._writer.abort()
+            committed = await self._consumer.committed(intake.inputs)
+            await self._consumer.commit(
+                {place: replace(known, metadata=metadata) for place, known in committed.items() if known is not None}
+            )
+        except (ConnectionError, KafkaError) as error:
+            log.error("the loss is not recorded: the next start may not detect it", changelog=changelog, error=error)

@@ -1,0 +1,61 @@
+"""Checkpoints of changelogs in the metadata of offsets, and what counts as a loss. Covers: streams/checkpoints."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from ottla.streams.checkpoints import CHECKPOINTS_MAX, METADATA_BYTES_MAX, Checkpoint, decode, encode, find_loss
+
+COMMITTED = Checkpoint(topic_id=b"a" * 16, start_offset=5, end_offset=100)
+KAFKA_STREAMS = "AgAAAYvP5WgA"
+"""Its metadata: version 2 and the partition's time."""
+
+
+def test_each_changelog_finds_its_own_checkpoint() -> None:
+    other = Checkpoint(topic_id=b"b" * 16, start_offset=0, end_offset=2**62, lost=True)
+    metadata = encode({"shop-a-changelog": COMMITTED, "shop-b-changelog": other})
+    assert [decode(metadata, f"shop-{store}-changelog") for store in "abc"] == [COMMITTED, other, None]
+
+
+def test_a_task_without_state_commits_no_metadata() -> None:
+    assert encode({}) == ""
+
+
+def test_the_metadata_fits_the_brokers_limit_however_many_stores_there_are() -> None:
+    topics = [f"{number}{'x' * 240}" for number in range(500)]
+    metadata = encode(dict.fromkeys(topics, COMMITTED))
+    assert len(metadata) <= METADATA_BYTES_MAX
+    assert CHECKPOINTS_MAX >= 80
+    assert decode(metadata, topics[CHECKPOINTS_MAX - 1]) == COMMITTED
+
+
+@pytest.mark.parametrize("metadata", ["", KAFKA_STREAMS, "ottla-changelogs-1:AAAA", "ottla-changelogs-1:é"])
+def test_foreign_metadata_has_no_checkpoint(metadata: str) -> None:
+    assert decode(metadata, "shop-a-changelog") is None
+
+
+@pytest.mark.parametrize(
+    ("change", "loss"),
+    [
+        ({}, None),
+        ({"end_offset": 200}, None),
+        ({"end_offset": 99}, "it ends at offset 99, but was committed up to offset 100"),
+        ({"topic_id": b"b" * 16, "end_offset": 200}, "the topic was deleted"),
+        ({"start_offset": 6}, "its records before offset 6 were deleted"),
+    ],
+)
+def test_a_changelog_must_cover_its_checkpoint(change: dict[str, Any], loss: str | None) -> None:
+    assert find_loss(COMMITTED, replace(COMMITTED, **change), may_expire=False) == loss
+
+
+def test_state_may_expire_where_the_topic_says_so() -> None:
+    assert find_loss(COMMITTED, replace(COMMITTED, start_offset=100), may_expire=True) is None
+    assert find_loss(COMMITTED, replace(COMMITTED, end_offset=99), may_expire=True) is not None
+
+
+def test_an_empty_changelog_has_nothing_to_lose() -> None:
+    empty = replace(COMMITTED, start_offset=0, end_offset=0)
+    assert find_loss(empty, replace(empty, topic_id=b"b" * 16), may_expire=False) is None
