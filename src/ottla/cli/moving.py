@@ -1,7 +1,7 @@
 """Moves of replicas for `ottla partition`: they are started, followed to their end, and cancelled.
 
-A throttle is set as Apache Kafka's own tool sets it: a rate on the brokers, and the throttled replicas on the topics.
-It is removed when no partition moves any more.
+A throttle is set as Apache Kafka's own tool sets it: a rate on the live brokers, and the throttled replicas on the
+topics. It is removed when no partition moves any more.
 """
 
 import asyncio
@@ -83,7 +83,7 @@ def rows_of(picture: Picture, plan: Plan) -> list[MoveRow]:
 async def start(admin: Admin, picture: Picture, plan: Plan, throttle: int | None) -> int:
     """Start the moves of a plan. Return the exit code."""
     if throttle is not None:
-        raise_first(await admin.alter_configs(_throttle(picture, plan, throttle)))
+        await _alter_throttles(admin, _throttle(picture, plan, throttle))
     if moving := [partition for partition in plan if partition in picture.moves]:
         # Apache Kafka 4.3.1 never ends a move whose new target is the old place, so the first move is taken back.
         await admin.alter_reassignments(dict.fromkeys(moving))
@@ -155,7 +155,7 @@ async def remove_throttle(admin: Admin) -> bool:
         return False
     changes = await throttles(admin)
     if changes:
-        raise_first(await admin.alter_configs(changes))
+        await _alter_throttles(admin, changes)
     return bool(changes)
 
 
@@ -174,6 +174,18 @@ async def throttles(admin: Admin) -> Changes:
                 continue
             changes |= _own(rates, "broker")
     return changes
+
+
+async def _alter_throttles(admin: Admin, changes: Changes) -> None:
+    """Make the changes. Only a broker itself can change its rate, so one that does not answer is left out."""
+    for resource, rates in changes.items():
+        if resource.kind == "broker":
+            try:
+                raise_first(await admin.alter_configs({resource: rates}))
+            except ConnectionError as error:
+                say(f"the throttle of broker {resource.name} is unchanged: {error}")
+    if topics := {resource: replicas for resource, replicas in changes.items() if resource.kind == "topic"}:
+        raise_first(await admin.alter_configs(topics))
 
 
 def _own(configs: Mapping[ConfigResource, list[ConfigValue] | KafkaError], source: str) -> Changes:
@@ -210,7 +222,8 @@ def _throttle(picture: Picture, plan: Plan, rate: int) -> Changes:
             brokers.update(before, new)
             sending.setdefault(partition.topic, []).extend(f"{partition.partition}:{one}" for one in before)
             receiving.setdefault(partition.topic, []).extend(f"{partition.partition}:{one}" for one in new)
-    changes: Changes = {ConfigResource("broker", str(one)): dict.fromkeys(RATES, str(rate)) for one in sorted(brokers)}
+    alive = sorted(brokers & picture.racks.keys())
+    changes: Changes = {ConfigResource("broker", str(broker)): dict.fromkeys(RATES, str(rate)) for broker in alive}
     for topic, senders in sending.items():
         changes[ConfigResource("topic", topic)] = {
             name: ConfigChange("append", ",".join(replicas))
