@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from harness.clusters import OttlaNode
 from harness.command import Ottla
 from harness.names import unique
 from harness.processes import wait_until
@@ -108,8 +109,9 @@ def test_a_move_that_cannot_end_is_cancelled(three: OttlaCluster, ottla: Ottla) 
 
 
 def test_a_broker_that_is_gone_is_replaced_and_forgotten(three: OttlaCluster, ottla: Ottla) -> None:
-    topic, alone = unique("two-left"), unique("alone")
+    topic, alone, slow = unique("two-left"), unique("alone"), unique("throttled")
     with Admin(three.bootstrap) as admin:
+        admin.create_topics([NewTopic(slow, assignment={0: (1, 2)})])
         admin.create_topics([NewTopic(topic, assignment={0: (1, 2), 1: (2, 3)}), NewTopic(alone, assignment={0: (2,)})])
         assert b"move --from 2" in ottla("cluster", "unregister", "2", "--yes", code=1).stderr
         three.nodes[2].kill()
@@ -118,7 +120,12 @@ def test_a_broker_that_is_gone_is_replaced_and_forgotten(three: OttlaCluster, ot
             faults = ["error", "error"]
             wait_until(lambda: severities(ottla, "partitions") == faults, seconds=SECONDS, what="node 2 to be missed")
             assert severities(ottla, "brokers") == ["error"]
-            left = ottla("partition", "move", "--from", "2", "--topic", topic, "--topic", alone, "--yes", code=1)
+            move = ("partition", "move", "--from", "2", "--throttle", "20M", "--yes")
+            ottla(*move, "--topic", slow, "--no-wait")
+            wait_until(lambda: throttled(admin, slow) == [slow, "1", "3"], seconds=SECONDS, what="the throttle")
+            assert b"removed the throttle" in ottla("partition", "wait").stderr
+            wait_until(lambda: throttled(admin, slow) == [], seconds=SECONDS, what="the removal of the throttle")
+            left = ottla(*move, "--topic", topic, "--topic", alone, code=1)
             assert f"no leader to copy from: {alone}-0".encode() in left.stderr
             assert replicas(ottla, topic) == [[1, 3], [1, 3]]
             ottla("topic", "delete", alone, "--yes")
@@ -128,6 +135,37 @@ def test_a_broker_that_is_gone_is_replaced_and_forgotten(three: OttlaCluster, ot
         finally:
             three.nodes[2].start()
         wait_until(lambda: len(ottla.json("cluster", "brokers")) == 3, seconds=SECONDS, what="node 2 to be back")
+
+
+def throttled(admin: Admin, topic: str) -> list[str]:
+    """Return which of a topic and the brokers 1 and 3 have throttle settings."""
+    resources = [ConfigResource("topic", topic), ConfigResource("broker", "1"), ConfigResource("broker", "3")]
+    return [
+        resource.name
+        for resource, entries in admin.describe_configs(resources).items()
+        if any("throttled" in entry.name and entry.source_name == resource.kind for entry in entries)
+    ]
+
+
+def test_every_broker_names_the_leader_of_the_quorum_as_controller(three: OttlaCluster, ottla: Ottla) -> None:
+    def agree() -> bool:
+        named = {ottla.json("cluster", "info", "-b", node.bootstrap)["controller"] for node in three.nodes.values()}
+        return named == {ottla.json("cluster", "quorum")["leader"]}
+
+    wait_until(agree, seconds=SECONDS, what="one controller")
+
+
+def test_a_node_of_another_cluster_fails_the_health_check(three: OttlaCluster, ottla: Ottla, tmp_path: Path) -> None:
+    stranger = OttlaNode(tmp_path / "stranger")
+    try:
+        stranger.start()
+        for command in (("cluster", "health"), ("doctor",)):
+            checks = ottla.json(*command, "-b", f"{three.bootstrap},{stranger.bootstrap}", code=1)["checks"]
+            (row,) = [row for row in checks if row["check"] == "cluster id"]
+            assert row["severity"] == "error"
+            assert stranger.bootstrap in row["finding"]
+    finally:
+        stranger.kill()
 
 
 def severities(ottla: Ottla, check: str) -> list[str]:

@@ -82,7 +82,7 @@ def info(*, connection: Connection, output: str) -> None:
     """Brokers of the cluster, and how many topics and partitions it has."""
     from ottla.cli.calls import cluster as calls
 
-    cluster: ClusterInfo = run_client(_with(connection, calls.describe_cluster))
+    cluster: ClusterInfo = run_client(_with(connection, calls.cluster_info))
     if output not in ("table", "wide"):
         _data(output, cluster)
         return
@@ -107,7 +107,7 @@ def brokers(*, connection: Connection, output: str) -> None:
     """List brokers, fenced ones too where the cluster tells of them."""
     from ottla.cli.calls import cluster as calls
 
-    show_all(output, run_client(_with(connection, calls.describe_cluster)).brokers, BROKERS)
+    show_all(output, run_client(_with(connection, calls.cluster_info)).brokers, BROKERS)
 
 
 @command.command()
@@ -117,7 +117,7 @@ def health(*, connection: Connection, output: str) -> int:
     """Judge the cluster. The exit code is 1 if something needs attention."""
     from ottla.cli.judging import judge_cluster
 
-    result: ClusterHealth = run_client(_with(connection, judge_cluster))
+    result: ClusterHealth = run_client(_with(connection, lambda admin: judge_cluster(admin, connection)))
     if output in ("table", "wide"):
         print_health(result)
     else:

@@ -32,6 +32,10 @@ class Connection(Struct, frozen=True, kw_only=True):
     def bootstrap(self) -> str:
         return self.config["bootstrap.servers"]
 
+    def at(self, address: str) -> "Connection":
+        """Return the same settings with ``address`` as the only bootstrap address."""
+        return Connection(config={**self.config, "bootstrap.servers": address})
+
     def check(self) -> None:
         """Raise ``ValueError`` for settings that a client would refuse."""
         from ottla.client import parse_bootstrap

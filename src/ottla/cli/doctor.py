@@ -36,7 +36,7 @@ def command(directory: Path | None, *, connection: Connection, output: str) -> i
 
         async def examine() -> ClusterHealth:
             async with connection.admin() as admin:
-                return await judge_cluster(admin, deep=True)
+                return await judge_cluster(admin, connection, deep=True)
 
         rows += run_client(examine()).checks
     health = verdict(rows)

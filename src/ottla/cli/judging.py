@@ -2,13 +2,14 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from ottla.cli.output import count_text
-from ottla.cli.rows import ClusterHealth, ClusterInfo, HealthRow, Quorum
+from ottla.cli.rows import ClusterHealth, ClusterInfo, HealthRow, Quorum, QuorumReplica
 
 if TYPE_CHECKING:
+    from ottla.cli.connection import Connection
     from ottla.client import Admin, TopicMetadata
     from ottla.model import TopicPartition
 
@@ -22,6 +23,7 @@ DISK_FREE_MIN: Final = 0.05
 TRANSACTION_AGE_MS: Final = 15 * 60_000
 NAMES_SHOWN: Final = 5
 REACH: Final = "see whether that broker runs and is reachable."
+TOO_OLD: Final = "the brokers are too old to tell"
 SPREAD: Final = "`ottla partition balance` spreads replicas and leaders."
 UPGRADED: Final = ("metadata.version", "group.version", "transaction.version")
 STUCK_STATES: Final = frozenset(("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"))
@@ -45,13 +47,14 @@ def verdict(rows: list[HealthRow]) -> ClusterHealth:
     return ClusterHealth(healthy=all(row.healthy for row in rows), checks=rows)
 
 
-async def judge_cluster(admin: "Admin", *, deep: bool = False) -> ClusterHealth:
+async def judge_cluster(admin: "Admin", connection: "Connection", *, deep: bool = False) -> ClusterHealth:
     """Check the whole cluster; with ``deep`` also versions, settings, timestamps, groups and transactions."""
     from ottla.cli.calls import cluster as calls
 
     info = await calls.describe_cluster(admin)
     topics = await admin.list_topics(internal=True)
-    rows = [_controller(info), *_brokers(info), *_partitions(topics, len(info.brokers)), *_racks(info, topics)]
+    rows = [_cluster_id(await calls.cluster_ids(connection, info.brokers), info), *_brokers(info)]
+    rows += [*_partitions(topics, len(info.brokers)), *_racks(info, topics)]
     silent: set[int] = set()
     rows += await _guarded("log directories", lambda: _directories(admin, silent))
     if deep:
@@ -68,7 +71,7 @@ async def judge_cluster(admin: "Admin", *, deep: bool = False) -> ClusterHealth:
         for name, check in checks:
             rows += await _guarded(name, check)
     # The last questions, because a broker without a controller holds them back, and with them all that follow.
-    rows += await _guarded("quorum", lambda: _quorum(admin))
+    rows += await _guarded("quorum", lambda: _quorum(admin, info))
     if deep and not any(row.check == "controller" and not row.healthy for row in rows):
         rows += await _guarded("moves", lambda: _moves(admin))
     # Brokers name the last controller and the other brokers that they knew, until they are told otherwise.
@@ -92,7 +95,7 @@ async def _guarded(name: str, check: Callable[[], Awaitable[list[HealthRow]]]) -
         return await check()
     except KafkaError as error:
         if error.code is ErrorCode.UNSUPPORTED_VERSION:
-            return [ok(name, "the brokers are too old to tell")]
+            return [ok(name, TOO_OLD)]
         if error.code is ErrorCode.NETWORK_EXCEPTION:
             return [problem(name, f"cannot be looked at: {error.message}", REACH)]
         fix = fix_of(error) or f"`ottla explain {error.code.name}` says what this means."
@@ -101,12 +104,26 @@ async def _guarded(name: str, check: Callable[[], Awaitable[list[HealthRow]]]) -
         return [problem(name, f"cannot be looked at: {error}", REACH)]
 
 
-def _controller(info: ClusterInfo) -> HealthRow:
-    if info.controller < 0:
+def _cluster_id(cluster_ids: Mapping[str, str], info: ClusterInfo) -> HealthRow:
+    """Find addresses that serve another cluster, such as a node that was wiped and then founded its own."""
+    strangers = [f"{address} has {found}" for address, found in cluster_ids.items() if found != info.cluster_id]
+    if not strangers:
+        return ok("cluster id", f"{info.cluster_id}, at every address that answers")
+    own = shown_names([address for address, found in cluster_ids.items() if found == info.cluster_id])
+    fix = (
+        "clients reach different clusters. Correct the bootstrap addresses; or stop the node with the wrong id, save "
+        "the records that it accepted, and start it with an empty directory while the others run."
+    )
+    return problem("cluster id", f"{own or 'this cluster'} has {info.cluster_id}, but {shown_names(strangers)}", fix)
+
+
+def _controller(node_id: int, info: ClusterInfo) -> HealthRow:
+    if min(node_id, info.controller) < 0:
         return problem(
             "controller", "there is none", "a majority of the controllers has to run: `ottla cluster quorum`."
         )
-    return ok("controller", f"broker {info.controller}")
+    is_broker = any(broker.node_id == node_id for broker in info.brokers)
+    return ok("controller", f"{'broker' if is_broker else 'node'} {node_id}")
 
 
 def _brokers(info: ClusterInfo) -> list[HealthRow]:
@@ -171,7 +188,8 @@ def _racks(info: ClusterInfo, topics: "Sequence[TopicMetadata]") -> list[HealthR
     return [ok("racks", "no partition has all its replicas in one")]
 
 
-async def _quorum(admin: "Admin") -> list[HealthRow]:
+async def _quorum(admin: "Admin", info: ClusterInfo) -> list[HealthRow]:
+    """Return the rows about the controller, which is the quorum's leader, and about the quorum."""
     from ottla.cli.calls.cluster import describe_quorum
     from ottla.client import ErrorCode, KafkaError
 
@@ -179,29 +197,45 @@ async def _quorum(admin: "Admin") -> list[HealthRow]:
         async with asyncio.timeout(QUORUM_SECONDS):
             quorum = await describe_quorum(admin)
     except (TimeoutError, KafkaError) as error:
+        if isinstance(error, KafkaError) and error.code is ErrorCode.UNSUPPORTED_VERSION:
+            # With ZooKeeper, brokers name the real controller.
+            return [_controller(info.controller, info), ok("quorum", TOO_OLD)]
         if isinstance(error, KafkaError) and error.code is not ErrorCode.REQUEST_TIMED_OUT:
             raise
         fix = "a majority of the voters has to run: start those that are missing. Nothing can be changed until then."
         return [problem("controller", "none answers", fix)]
     if quorum.leader < 0:
         return [problem("quorum", "no leader", "a majority of the voters has to run.")]
-    clock = _clock(quorum, int(time.time() * 1000))
+    return [_controller(quorum.leader, info), *_replicas(quorum, info), *_clock(quorum, int(time.time() * 1000))]
+
+
+def _replicas(quorum: Quorum, info: ClusterInfo) -> list[HealthRow]:
+    """Find voters and observers that do not keep up with the metadata log."""
     newest = max((one.last_fetch_ms or 0 for one in quorum.replicas), default=0)
-    voters = [one for one in quorum.replicas if one.role != "observer"]
+    fetching = {one.node_id for one in quorum.replicas if newest - (one.last_fetch_ms or 0) <= QUORUM_SILENCE_MS}
+    awaited = {broker.node_id for broker in info.brokers} - fetching
+
+    def has_left(replica: QuorumReplica) -> bool:
+        """The leader lists an observer for five minutes after it was unregistered, or came back with a new disk."""
+        is_silent = newest - (replica.last_fetch_ms or 0) > QUORUM_SILENCE_MS
+        return replica.role == "observer" and is_silent and replica.node_id not in awaited
+
+    replicas = [replica for replica in quorum.replicas if not has_left(replica)]
+    voters = [one for one in replicas if one.role != "observer"]
     silent = [
         f"{one.role} {one.node_id}"
-        for one in quorum.replicas
+        for one in replicas
         if one.role != "leader" and newest - (one.last_caught_up_ms or 0) > QUORUM_SILENCE_MS
     ]
     if silent:
         fix = "look at these nodes: they do not fetch the metadata log."
         behind = f"behind for more than {QUORUM_SILENCE_MS // 1000} s: {shown_names(silent)}"
-        return [problem("quorum", behind, fix), *clock]
-    counts = f"{count_text(len(voters), 'voter')}, {count_text(len(quorum.replicas) - len(voters), 'observer')}"
+        return [problem("quorum", behind, fix)]
+    counts = f"{count_text(len(voters), 'voter')}, {count_text(len(replicas) - len(voters), 'observer')}"
     rows = [ok("quorum", f"leader {quorum.leader}, {counts}")]
     if len(voters) == 2:
         rows.append(warning("quorum", "two voters survive no failure", "run one voter, or three."))
-    return [*rows, *clock]
+    return rows
 
 
 def _clock(quorum: Quorum, now_ms: int) -> list[HealthRow]:

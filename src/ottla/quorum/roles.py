@@ -1,11 +1,16 @@
 """The six roles of a node in its quorum, with their state. Deadlines are wall-clock milliseconds."""
 
+from typing import Final
+
 from msgspec import Struct, field
 
 from ottla.model import Uuid
 from ottla.quorum.effects import SnapshotId
 from ottla.quorum.progress import ReplicaProgress
 from ottla.quorum.voters import Voter, VoterSet
+
+OBSERVER_TIMEOUT_MS: Final = 300_000
+"""As in Apache Kafka."""
 
 
 class Unattached(Struct, kw_only=True):
@@ -91,6 +96,14 @@ class Leader(Struct, kw_only=True):
             self.voters[voter.node_id] = known
         for node_id, progress in before.items():
             self.observers[node_id, progress.directory_id] = progress
+
+    def forget_silent_observers(self, own: int, now_ms: int) -> None:
+        """Forget the observers that have not fetched for ``OBSERVER_TIMEOUT_MS``, except this node."""
+        self.observers = {
+            replica: progress
+            for replica, progress in self.observers.items()
+            if replica[0] == own or now_ms - progress.last_fetch_ms < OBSERVER_TIMEOUT_MS
+        }
 
     def count_alive(self, own: int, *, since: int) -> int:
         """Return the number of voters that have fetched after ``since``, with this node."""

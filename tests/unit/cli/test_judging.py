@@ -2,13 +2,16 @@
 
 import asyncio
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 from msgspec.structs import replace
 
 from ottla.cli import judging
+from ottla.cli.calls import cluster as calls
 from ottla.cli.judging import judge_cluster
 from ottla.cli.rows import HealthRow
 from ottla.client import ErrorCode, KafkaError, PartitionMetadata, Reassignment, TopicMetadata
@@ -51,15 +54,18 @@ def replica(node_id: int, at_ms: int) -> QuorumReplica:
 
 
 class Cluster:
-    """Answers as an ``Admin`` would: three brokers in good order, until a test changes something."""
+    """Answers as an ``Admin`` and its ``Connection`` would: three healthy brokers, until a test changes something."""
 
     def __init__(self) -> None:
         now_ms = int(time.time() * 1000)
         self.brokers = {
-            number: BrokerDescription(node_id=number, host="h", port=9092, rack=None, fenced=False)
+            number: BrokerDescription(node_id=number, host=f"h{number}", port=9092, rack=None, fenced=False)
             for number in (1, 2, 3)
         }
         self.controller = 1
+        self.bootstrap = "h1:9092"
+        self.cluster_ids = {f"h{number}:9092": "c" for number in self.brokers}
+        """The addresses that answer."""
         self.topics = [
             topic("orders", *(partition(number, number + 1, ring(number), (1, 2, 3)) for number in range(3)))
         ]
@@ -70,6 +76,7 @@ class Cluster:
             voters=tuple(replica(number, now_ms) for number in (1, 2, 3)),
             observers=(),
         )
+        self.quorum_error: KafkaError | None = None
         self.features = {"metadata.version": FeatureDescription(level=30, lowest=7, highest=30)}
         self.directories: dict[int, list[LogDirDescription] | KafkaError] = {
             number: self.directory("/data", 50) for number in self.brokers
@@ -84,6 +91,15 @@ class Cluster:
     def directory(path: str, free: int, error: KafkaError | None = None) -> list[LogDirDescription]:
         return [LogDirDescription(path=path, error=error, total_bytes=100, usable_bytes=free, replicas={})]
 
+    def at(self, address: str) -> SimpleNamespace:
+        @asynccontextmanager
+        async def connect() -> AsyncIterator[SimpleNamespace]:
+            if address not in self.cluster_ids:
+                raise ConnectionRefusedError
+            yield SimpleNamespace(cluster_id=self.cluster_ids[address])
+
+        return SimpleNamespace(cluster=connect)
+
     async def describe_cluster(self, *, fenced: bool = False) -> ClusterDescription:
         return ClusterDescription(cluster_id="c", controller=self.controller, brokers=tuple(self.brokers.values()))
 
@@ -92,6 +108,8 @@ class Cluster:
         return self.topics
 
     async def describe_quorum(self) -> QuorumDescription:
+        if self.quorum_error is not None:
+            raise self.quorum_error
         return self.quorum
 
     async def describe_log_dirs(self, *, brokers: object) -> Mapping[int, object]:
@@ -122,7 +140,7 @@ class Cluster:
 
 
 def judged(cluster: Cluster) -> list[HealthRow]:
-    return asyncio.run(judge_cluster(cast(Any, cluster), deep=True)).checks
+    return asyncio.run(judge_cluster(cast(Any, cluster), cast(Any, cluster), deep=True)).checks
 
 
 def found(cluster: Cluster) -> tuple[str, str]:
@@ -136,7 +154,7 @@ def found(cluster: Cluster) -> tuple[str, str]:
 def test_good_order() -> None:
     rows = judged(Cluster())
     assert {row.severity for row in rows} == {"ok"}, rows
-    assert len({row.check for row in rows}) == len(rows) == 13
+    assert len({row.check for row in rows}) == len(rows) == 14
 
 
 def test_brokers_and_controller() -> None:
@@ -170,6 +188,55 @@ def test_no_majority_of_the_controllers(monkeypatch: pytest.MonkeyPatch) -> None
     assert check == "error controller"
     assert text.startswith("none answers | a majority of the voters has to run")
     assert [row.severity for row in judged(cluster) if row.check == "controller"] == ["error"]
+
+
+@pytest.mark.parametrize(
+    ("leader", "error", "shown", "findings"),
+    [
+        (3, None, 3, ["broker 3"]),
+        (9, None, 9, ["node 9"]),
+        (3, ErrorCode.UNSUPPORTED_VERSION, 1, ["broker 1"]),
+        (3, ErrorCode.CLUSTER_AUTHORIZATION_FAILED, -1, []),
+        (3, ErrorCode.REQUEST_TIMED_OUT, -1, ["none answers"]),
+    ],
+)
+def test_the_controller_is_the_leader_of_the_quorum(
+    leader: int, error: ErrorCode | None, shown: int, findings: list[str]
+) -> None:
+    cluster = Cluster()
+    cluster.quorum = replace(cluster.quorum, leader=leader)
+    cluster.quorum_error = None if error is None else KafkaError(error)
+    assert [row.finding for row in judged(cluster) if row.check == "controller"] == findings
+    info = asyncio.run(calls.cluster_info(cast(Any, cluster)))
+    assert info.controller == shown
+    assert [broker.controller for broker in info.brokers] == [number == shown for number in (1, 2, 3)]
+
+
+def test_addresses_of_another_cluster() -> None:
+    cluster = Cluster()
+    cluster.bootstrap = "h1:9092,[::1]:9092,down:9092"
+    cluster.cluster_ids |= {"[::1]:9092": "x", "h3:9092": "y"}
+    check, text = found(cluster)
+    assert check == "error cluster id"
+    assert text.startswith("h1:9092, h2:9092 has c, but [::1]:9092 has x, h3:9092 has y | clients reach different")
+
+
+def test_a_silent_observer_counts_only_while_its_broker_is_awaited() -> None:
+    cluster = Cluster()
+    now_ms = cluster.quorum.voters[0].last_fetch_at
+    silent = replica(4, now_ms - 60_000)
+
+    def finding(*observers: QuorumReplica) -> str:
+        cluster.quorum = replace(cluster.quorum, observers=observers)
+        return next(f"{row.severity}: {row.finding}" for row in judged(cluster) if row.check == "quorum")
+
+    assert finding(silent) == "ok: leader 1, 3 voters, 0 observers"
+    # A controller that is not yet a voter is no broker either.
+    assert finding(replace(silent, last_fetch_at=now_ms)) == "error: behind for more than 10 s: observer 4"
+    cluster.brokers[4] = replace(cluster.brokers[3], node_id=4)
+    assert finding(silent) == "error: behind for more than 10 s: observer 4"
+    with_new_disk = replace(replica(4, now_ms), directory_id=Uuid(b"another-disk-001"))
+    assert finding(silent, with_new_disk) == "ok: leader 1, 3 voters, 1 observer"
 
 
 def test_racks() -> None:

@@ -3,6 +3,7 @@
 Behaviour:
 - Only partition 0 of ``__cluster_metadata`` can be described.
 - Only the leader knows the replicas. Other nodes answer NOT_LEADER_OR_FOLLOWER.
+- An observer that has not fetched for five minutes is forgotten.
 
 Versions:
 - v1: the answer contains the times at which each replica last fetched and was last caught up.
@@ -69,6 +70,7 @@ class DescribeQuorumHandler(Struct, frozen=True, kw_only=True):
             message = "This node does not lead the metadata quorum."
             return _refused(0, ErrorCode.NOT_LEADER_OR_FOLLOWER, message)
         own = raft.settings.node_id
+        leader.forget_silent_observers(own, now_ms)
         voters = [
             ReplicaState(
                 replica_id=voter,

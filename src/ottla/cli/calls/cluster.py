@@ -1,9 +1,36 @@
 """The cluster as a whole: brokers, the metadata quorum, log directories, features, versions of the APIs."""
 
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from ottla.cli.connection import Connection
 from ottla.cli.rows import ApiRow, BrokerRow, ClusterInfo, FeatureRow, LogDirRow, Quorum, QuorumReplica
-from ottla.client import Admin, KafkaError
+from ottla.client import Admin, ErrorCode, KafkaError, parse_bootstrap
 from ottla.client._cluster import Cluster
 from ottla.wire.apis import ApiKey
+
+ANSWER_SECONDS: Final = 5.0
+"""How long to wait for the quorum's leader, or for the cluster id at one address."""
+
+
+async def cluster_info(admin: Admin) -> ClusterInfo:
+    """As ``describe_cluster``, with the leader of the metadata quorum as the controller; -1 if it cannot be found.
+
+    Under KRaft a broker names any live broker as the controller, since all of them forward requests to the real one.
+    """
+    info = await describe_cluster(admin)
+    try:
+        async with asyncio.timeout(ANSWER_SECONDS):
+            leader = (await admin.describe_quorum()).leader
+    except (TimeoutError, KafkaError) as error:
+        if isinstance(error, KafkaError) and error.code is ErrorCode.UNSUPPORTED_VERSION:
+            return info  # With ZooKeeper, brokers name the real controller.
+        leader = -1
+    brokers = [replace(broker, controller=broker.node_id == leader) for broker in info.brokers]
+    return replace(info, controller=leader, brokers=brokers)
 
 
 async def describe_cluster(admin: Admin) -> ClusterInfo:
@@ -45,6 +72,22 @@ async def describe_cluster(admin: Admin) -> ClusterInfo:
         under_replicated=sum(len(one.isr) < len(one.replicas) for one in partitions),
         offline=sum(one.leader < 0 for one in partitions),
     )
+
+
+async def cluster_ids(connection: Connection, brokers: Sequence[BrokerRow]) -> dict[str, str]:
+    """Return the cluster id at each bootstrap address and at each broker's address, as far as they answer."""
+
+    async def cluster_id_at(address: str) -> str | None:
+        try:
+            async with asyncio.timeout(ANSWER_SECONDS), connection.at(address).cluster() as cluster:
+                return cluster.cluster_id
+        except (OSError, KafkaError):
+            return None
+
+    pairs = [*parse_bootstrap(connection.bootstrap), *((broker.host, broker.port) for broker in brokers)]
+    addresses = sorted({f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in pairs})
+    found = await asyncio.gather(*map(cluster_id_at, addresses))
+    return {address: cluster_id for address, cluster_id in zip(addresses, found, strict=True) if cluster_id}
 
 
 async def describe_quorum(admin: Admin) -> Quorum:
