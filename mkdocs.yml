@@ -39,6 +39,7 @@ nav:
       - Command line: cli.md
       - errors.md
       - configuration.md
+      - differences.md
 not_in_nav: |
   /decisions/*
   /maintaining.md

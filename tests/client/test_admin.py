@@ -44,9 +44,10 @@ def needs(cluster: Cluster) -> Callable[..., None]:
 
 
 @pytest.fixture
-def keeps_rules(cluster_kind: str, tmp_path: Path, needs: Callable[..., None]) -> Iterator[str]:
+def keeps_rules(cluster_kind: str, tmp_path: Path) -> Iterator[str]:
     """A cluster with an authorizer: without one a cluster stores no access rules."""
-    needs(ApiKey.CREATE_ACLS, ApiKey.DESCRIBE_ACLS, ApiKey.DELETE_ACLS)
+    if cluster_kind == "ottla":
+        pytest.skip("Ottla has no authorizer")
     config = {
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:ANONYMOUS",

@@ -10,6 +10,7 @@ import pytest
 
 from harness.processes import wait_until
 from harness.several import OttlaCluster, read_all, wait_in_sync
+from ottla.client import Acl, AclFilter, ErrorCode, KafkaError
 from ottla.client.sync import Admin, Producer
 
 SAFE = {"min.insync.replicas": "2"}
@@ -77,6 +78,17 @@ def test_a_topic_has_three_replicas_in_sync(three: OttlaCluster) -> None:
         (topic,) = admin.describe_topics(["plain"])
         assert {one.leader for one in topic.partitions.values()} == {1, 2, 3}
         assert admin.describe_quorum().leader in (1, 2, 3)
+
+
+def test_every_broker_answers_that_there_is_no_authorizer(three: OttlaCluster) -> None:
+    acl = Acl("topic", "orders", "User:alice", "read")
+    for node in three.nodes.values():
+        with Admin(node.bootstrap) as admin:
+            with pytest.raises(KafkaError) as described:
+                admin.describe_acls()
+            for result in (described.value, admin.create_acls([acl])[acl], *admin.delete_acls([AclFilter()])):
+                assert isinstance(result, KafkaError)
+                assert result.code is ErrorCode.SECURITY_DISABLED
 
 
 @pytest.mark.parametrize("how", ["killed", "stopped", "paused"])

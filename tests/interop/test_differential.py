@@ -24,6 +24,7 @@ AREAS = (
     "admin",
     "moves",
     "configs",
+    "acls",
 )
 CONFIG = {
     "offsets.topic.num.partitions": "3",
@@ -35,7 +36,10 @@ CONFIG = {
 
 
 class Deliberate(NamedTuple):
-    """A difference that is meant: all three are regular expressions that must match in full."""
+    """A difference that is meant: all three are regular expressions that must match in full.
+
+    `docs/differences.md` lists them for users.
+    """
 
     case: str
     label: str
@@ -78,6 +82,7 @@ DELIBERATE = (
     Deliberate(r"configs.topic_keys_tried", r"remote|two wrong|broker key", r"\[0\]", "only the wording differs"),
     Deliberate(r"configs.groups", r"broker key", r"\[0\]", "only the wording differs"),
     Deliberate(r"produce.damage", ".* null", "", "Apache Kafka fails inside and leaves the client waiting"),
+    Deliberate(r"acls\..*", "v. unknown", "", "Apache Kafka closes the connection; Ottla says SECURITY_DISABLED"),
 )
 
 

@@ -170,9 +170,23 @@ def _list_partition_reassignments(parts: ControllerParts) -> Handler:
     return ListPartitionReassignmentsHandler(image=parts.image)
 
 
+def _create_acls(_parts: ControllerParts) -> Handler:
+    from ottla.broker.handlers.create_acls import CreateAclsHandler
+
+    return CreateAclsHandler()
+
+
+def _delete_acls(_parts: ControllerParts) -> Handler:
+    from ottla.broker.handlers.delete_acls import DeleteAclsHandler
+
+    return DeleteAclsHandler()
+
+
 BUILDERS: Mapping[ApiKey, Build] = {
     ApiKey.CREATE_TOPICS: _create_topics,
     ApiKey.DELETE_TOPICS: _delete_topics,
+    ApiKey.CREATE_ACLS: _create_acls,
+    ApiKey.DELETE_ACLS: _delete_acls,
     ApiKey.ALTER_CONFIGS: _alter_configs,
     ApiKey.CREATE_PARTITIONS: _create_partitions,
     ApiKey.ELECT_LEADERS: _elect_leaders,

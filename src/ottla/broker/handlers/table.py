@@ -415,6 +415,24 @@ def _unregister_broker(parts: Parts) -> Handler:
     return UnregisterBrokerHandler(submit=parts.driver.submit)
 
 
+def _describe_acls(_parts: Parts) -> Handler:
+    from ottla.broker.handlers.describe_acls import DescribeAclsHandler
+
+    return DescribeAclsHandler()
+
+
+def _create_acls(_parts: Parts) -> Handler:
+    from ottla.broker.handlers.create_acls import CreateAclsHandler
+
+    return CreateAclsHandler()
+
+
+def _delete_acls(_parts: Parts) -> Handler:
+    from ottla.broker.handlers.delete_acls import DeleteAclsHandler
+
+    return DeleteAclsHandler()
+
+
 BUILDERS: Mapping[ApiKey, Build] = {
     ApiKey.PRODUCE: _produce,
     ApiKey.FETCH: _fetch,
@@ -444,6 +462,9 @@ BUILDERS: Mapping[ApiKey, Build] = {
     ApiKey.LIST_TRANSACTIONS: _list_transactions,
     ApiKey.OFFSET_FOR_LEADER_EPOCH: _offset_for_leader_epoch,
     ApiKey.DESCRIBE_CONFIGS: _describe_configs,
+    ApiKey.DESCRIBE_ACLS: _describe_acls,
+    ApiKey.CREATE_ACLS: _create_acls,
+    ApiKey.DELETE_ACLS: _delete_acls,
     ApiKey.ALTER_CONFIGS: _alter_configs,
     ApiKey.DESCRIBE_LOG_DIRS: _describe_log_dirs,
     ApiKey.ALTER_REPLICA_LOG_DIRS: _alter_replica_log_dirs,
