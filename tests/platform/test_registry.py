@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -101,6 +101,24 @@ def test_an_incompatible_schema_is_refused_with_the_reason(registry: Service) ->
     second = client.register(subject, order_with('{"name":"b","type":"int","default":0}'))
     assert second > first
     assert registry.ask(f"/subjects/{subject}/versions") == (200, [1, 2])
+
+
+def test_confluents_client_raises_errors_with_the_texts_that_programs_match_on(registry: Service) -> None:
+    client, subject = schema_registry.SchemaRegistryClient({"url": registry.url}), names.unique("orders")
+    order, number, broken = (schema_registry.Schema(text, "AVRO") for text in (ORDER, '"int"', "{"))
+    client.register_schema(subject, order)
+    calls: dict[str, Callable[[], object]] = {
+        "Schema being registered is incompatible with an earlier": lambda: client.register_schema(subject, number),
+        "Schema 987654 not found": lambda: client.get_schema(987654),
+        "Subject 'missing' not found": lambda: client.lookup_schema("missing", order),
+        "Invalid schema": lambda: client.lookup_schema(subject, broken),
+        "Version 2 not found": lambda: client.get_version(subject, 2),
+        "The specified version 'first' is not a valid version id": lambda: client.get_version(subject, "first"),
+        "Invalid compatibility level": lambda: client.set_compatibility(subject, "SOME"),
+    }
+    for phrase, call in calls.items():
+        with pytest.raises(schema_registry.SchemaRegistryError, match=f"^{phrase}"):
+            call()
 
 
 def test_what_was_registered_is_there_after_a_kill(

@@ -98,9 +98,8 @@ def _check(root: Any) -> None:
             raise JsonSchemaError(f"nested deeper than {DEPTH_MAX} levels")
         subschemas: dict[tuple[str | int, ...], dict[str, Any]] = {}
         shallow = {
-            keyword: _shallow(keyword, value, draft, subschemas)
+            keyword: _shallow(keyword, value, draft, subschemas) if is_keyword(keyword, draft) else value
             for keyword, value in schema.items()
-            if is_keyword(keyword, draft)
         }
         try:
             jsonschema_rs.meta.validate(shallow | header)

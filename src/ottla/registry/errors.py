@@ -11,6 +11,7 @@ from ottla.services.http import HttpError
 
 INVALID_SCHEMA: Final = 42201
 INVALID_RULE_SET: Final = 42210
+UNKNOWN_LEADER: Final = 50004
 
 
 class RegistryError(HttpError):
@@ -142,6 +143,14 @@ def invalid_config(explanation: str) -> RegistryError:
 
 def timed_out(explanation: str) -> RegistryError:
     return RegistryError(500, 50002, f"Operation timed out: {explanation}")
+
+
+def forwarding_failed(explanation: str) -> RegistryError:
+    return RegistryError(500, 50003, f"Error while forwarding the request to the leader: {explanation}")
+
+
+def unknown_leader(explanation: str) -> RegistryError:
+    return RegistryError(500, UNKNOWN_LEADER, f"Leader not known. {explanation}")
 
 
 def _target(subject: str, version: int | None) -> str:

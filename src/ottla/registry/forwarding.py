@@ -11,9 +11,9 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
+from ottla.registry import errors
 from ottla.registry.api import Handler
 from ottla.registry.election import Election
-from ottla.registry.errors import RegistryError
 from ottla.registry.group_protocol import Identity
 from ottla.runtime.http_client import Endpoint, HttpClient, TransportError
 
@@ -23,7 +23,6 @@ ANSWER_SECONDS: Final = 60.0
 AGAIN_SECONDS: Final = 0.2
 FORWARDED: Final = "x-forward"
 PASSED_ON: Final = ("content-type", "accept", "authorization")
-NO_PRIMARY: Final = 50004
 
 
 class Forwarding:
@@ -55,15 +54,15 @@ class Forwarding:
                 if self._election.is_primary:
                     return await handler(request)
                 if FORWARDED in request.headers:
-                    raise RegistryError(500, NO_PRIMARY, "this instance does not write any more; ask again")
+                    raise errors.unknown_leader("This instance is no longer the leader; retry the request.")
                 response = await self._forward(request, primary)
                 if response is not None:
                     await self._catch_up()
                     return response
                 if loop.time() >= deadline:
-                    raise RegistryError(500, NO_PRIMARY, f"{primary.url}, which writes for all, does not answer")
+                    raise errors.unknown_leader(f"{primary.url} was elected but does not respond.")
                 await asyncio.sleep(AGAIN_SECONDS)
-            raise RegistryError(500, NO_PRIMARY, "no instance of the registry writes now")
+            raise errors.unknown_leader("No instance of the registry has been elected.")
 
         return write
 
@@ -86,10 +85,10 @@ class Forwarding:
                 await self._election.remove_gone()
             # Registering or setting something twice is the same as once; a second deletion would be refused.
             elif error.sent and request.method == "DELETE":
-                raise RegistryError(
-                    500, 50003, f"{primary.url} was lost while it deleted; look whether it did: {error}"
+                raise errors.forwarding_failed(
+                    f"lost {primary.url}; check whether the deletion took effect: {error}"
                 ) from None
             return None
-        if f'"error_code":{NO_PRIMARY}'.encode() in response.body:
+        if f'"error_code":{errors.UNKNOWN_LEADER}'.encode() in response.body:
             return None
         return Response(response.body, response.status, media_type=response.headers.get("content-type"))

@@ -108,7 +108,7 @@ def _negation(schema: Schema, pair: Pair, path: str) -> Rule[None]:
     for known in pair.old.all("not"):
         if (yield Probe(Pair(pair.old.graph.conjunction(known), excluded, Policy.EXACT))):
             return
-    yield f"{path}/not: more is refused now; exclude no more than before"
+    yield f"{path}/not: it excludes values that were accepted; exclude no more than before"
 
 
 def _condition(keywords: Keywords, pair: Pair, path: str) -> Rule[None]:
@@ -122,7 +122,7 @@ def _condition(keywords: Keywords, pair: Pair, path: str) -> Rule[None]:
         if (yield Probe(Pair(condition, known, Policy.EXACT))) and (yield Probe(Pair(known, condition, Policy.EXACT))):
             equivalent.append(part)
     if not equivalent:
-        yield f"{path}/if: another condition has to be met now; keep the old one, or leave it out"
+        yield f"{path}/if: the condition is new or changed; keep the old one, or remove it"
         return
     for keyword in ("then", "else"):
         old = old_graph.conjunction(*(part.get(keyword, True) for part in equivalent))

@@ -96,8 +96,8 @@ class _Comparison:
             numbers = isinstance(now, str) and isinstance(before, str) and now not in TEXTS
             if numbers and len(labels) == 2 and "" not in labels and _group(str(now)) == _group(str(before)):
                 yield (
-                    f"{path}: FIELD_NUMERIC_LABEL_CHANGED: {old.label} became {new.label}, which numbers cannot; "
-                    "a new field with another number can have it"
+                    f"{path}: FIELD_NUMERIC_LABEL_CHANGED: {old.label} became {new.label}, and numeric fields "
+                    "cannot change their label; add a field with a new number instead"
                 )
             elif new.label == "required" != old.label:
                 yield f"{path}: REQUIRED_FIELD_ADDED: the field became required, and old values may lack it"
@@ -107,7 +107,7 @@ class _Comparison:
             if _group(new) != _group(old):
                 fitting = ", ".join(sorted(_group(old)))
                 yield (
-                    f"{path}: FIELD_SCALAR_KIND_CHANGED: {old} became {new}, which has other bytes; "
+                    f"{path}: FIELD_SCALAR_KIND_CHANGED: {old} became {new}, which is encoded differently; "
                     f"it may become any of {fitting}"
                 )
         elif isinstance(new, str) or isinstance(old, str):
@@ -184,9 +184,7 @@ def _gone(old: OneOf | None, now: Mapping[int, Field], path: str) -> Iterator[st
 
 
 def _other_kind(new: "str | Declared | _Map", old: "str | Declared | _Map", path: str) -> str:
-    return (
-        f"{path}: FIELD_KIND_CHANGED: {_label(old)} became {_label(new)}; a new field with another number can have it"
-    )
+    return f"{path}: FIELD_KIND_CHANGED: {_label(old)} became {_label(new)}; add a field with a new number instead"
 
 
 def _group(name: str) -> frozenset[str]:

@@ -113,11 +113,15 @@ PROPERTIES = [
     (thing({"additionalProperties": INTEGER}), thing({"additionalProperties": INTEGER}, b=INTEGER), ""),
     (thing({"additionalProperties": INTEGER}), thing({"additionalProperties": INTEGER}, b=TEXT), "refuses values that"),
     (thing({"additionalProperties": INTEGER}, b=INTEGER), thing({"additionalProperties": INTEGER}), ""),
-    (thing({"additionalProperties": INTEGER}, b=TEXT), thing({"additionalProperties": INTEGER}), "what covers it now"),
+    (
+        thing({"additionalProperties": INTEGER}, b=TEXT),
+        thing({"additionalProperties": INTEGER}),
+        "the schema that now applies to it",
+    ),
     (thing({"patternProperties": {"^b": INTEGER}, **CLOSED}), thing(b1=INTEGER), ""),
     (thing({"patternProperties": {"^b": INTEGER}, **CLOSED}), thing(b1=TEXT), "property 'b1' was added, and refuses"),
     # What covers the others
-    (thing(), thing(CLOSED), "#/additionalProperties: properties that are not named are not accepted"),
+    (thing(), thing(CLOSED), "#/additionalProperties: undeclared properties are not accepted"),
     (thing(CLOSED), thing(), ""),
     (thing(), thing({"additionalProperties": INTEGER}), "#/additionalProperties/type"),
     (thing({"additionalProperties": INTEGER}), thing({"additionalProperties": NUMBER}), ""),
@@ -143,7 +147,7 @@ PROPERTIES = [
     (thing({"dependencies": {"a": ["b"]}}), thing({"dependencies": {"a": ["b", "c"]}}), "#/dependencies/a: more"),
     (thing({"dependencies": {"a": ["b", "c"]}}), thing({"dependencies": {"a": ["b"]}}), ""),
     (thing({"dependencies": {"a": ["b", "c"]}}), thing(), ""),
-    (thing(), thing({"dependentSchemas": {"a": thing(b=TEXT)}}), "have to meet one more schema"),
+    (thing(), thing({"dependentSchemas": {"a": thing(b=TEXT)}}), "must satisfy an additional schema"),
     (thing({"dependentSchemas": {"a": thing(b=INTEGER)}}), thing({"dependentSchemas": {"a": thing(b=NUMBER)}}), ""),
 ]
 ARRAYS = [
@@ -156,20 +160,20 @@ ARRAYS = [
     (array(items=[INTEGER, TEXT]), array(items=[INTEGER]), ""),
     (array(items=[INTEGER, TEXT], additionalItems=False), array(items=[INTEGER], additionalItems=False), "#/items/1"),
     (array(prefixItems=[INTEGER], items=False), array(prefixItems=[INTEGER, TEXT], items=False), ""),
-    (array(), array(uniqueItems=True), "#/uniqueItems: items must be different now"),
+    (array(), array(uniqueItems=True), "#/uniqueItems: items must be unique now"),
     (array(uniqueItems=True), array(), ""),
     (array(maxItems=3), array(maxItems=4), ""),
     (array(minItems=3), array(minItems=4), "#/minItems"),
-    (array(), array(contains=INTEGER), "#/contains: a certain item is required"),
+    (array(), array(contains=INTEGER), "#/contains: a matching item is required"),
     (array(contains=INTEGER), array(contains=NUMBER), ""),
 ]
 COMBINATIONS = [
     (TEXT, {"oneOf": [TEXT, NULL]}, ""),
-    (TEXT, {"oneOf": [INTEGER, NULL]}, "what was accepted by this branch is accepted by none now"),
+    (TEXT, {"oneOf": [INTEGER, NULL]}, "no new branch accepts these documents"),
     ({"oneOf": [TEXT, NULL]}, TEXT, "#/oneOf/1"),
     ({"oneOf": [INTEGER, NUMBER]}, NUMBER, ""),
     ({"oneOf": [TEXT, NULL]}, {"oneOf": [NULL, TEXT, INTEGER]}, ""),
-    ({"oneOf": [TEXT, NULL]}, {"oneOf": [TEXT]}, "#/oneOf/1: what was accepted by this branch"),
+    ({"oneOf": [TEXT, NULL]}, {"oneOf": [TEXT]}, "#/oneOf/1: no new branch accepts"),
     # Only one way gives each old branch a new one of its own.
     ({"oneOf": [INTEGER, number(maximum=5)]}, {"oneOf": [NUMBER, INTEGER]}, ""),
     ({"oneOf": [INTEGER, number(maximum=5)]}, {"oneOf": [NUMBER, TEXT]}, "#/oneOf/1"),
@@ -184,16 +188,16 @@ COMBINATIONS = [
     (thing(a=TEXT), {"allOf": [thing(a=TEXT)]}, ""),
     ({"allOf": [TEXT, text(maxLength=3)]}, text(maxLength=3), ""),
     ({"allOf": [TEXT, text(maxLength=3)]}, text(maxLength=2), "#/maxLength: 2 refuses"),
-    ({"allOf": [TEXT, text(maxLength=3)]}, {"anyOf": [INTEGER, NULL]}, "#/anyOf: what was accepted by this"),
+    ({"allOf": [TEXT, text(maxLength=3)]}, {"anyOf": [INTEGER, NULL]}, "#/anyOf: no new branch accepts"),
     ({"oneOf": [TEXT, NULL], "title": "T"}, {"oneOf": [TEXT, NULL]}, ""),
     (thing({"oneOf": [thing(a=TEXT)]}, b=TEXT), thing({"oneOf": [thing(a=TEXT), TEXT]}, b=TEXT), ""),
-    ({"not": INTEGER}, {"not": NUMBER}, "#/not: more is refused now"),
+    ({"not": INTEGER}, {"not": NUMBER}, "#/not: it excludes values that were accepted"),
     ({"not": NUMBER}, {"not": INTEGER}, ""),
     ({"not": NUMBER}, {}, ""),
     ({"type": "string"}, {"type": "string", "not": {"const": "a"}}, "#/not"),
     ({"if": TEXT, "then": text(maxLength=3)}, {"if": TEXT, "then": text(maxLength=4)}, ""),
     ({"if": TEXT, "then": text(maxLength=3)}, {"if": TEXT, "then": text(maxLength=2)}, "#/then/maxLength"),
-    ({}, {"if": TEXT, "then": text(maxLength=2)}, "#/if: another condition"),
+    ({}, {"if": TEXT, "then": text(maxLength=2)}, "#/if: the condition is new or changed"),
 ]
 REFERENCES = [
     ({"$ref": "#/$defs/a", "$defs": {"a": INTEGER}}, NUMBER, ""),
@@ -253,7 +257,7 @@ SUBTLETIES = [
     ({"enum": [1]}, {"enum": [True]}, "#/enum: 1 is not accepted"),
     ({"enum": [1.0]}, {"enum": [1], **INTEGER}, ""),
     (number(maximum=5), number(maximum=5, exclusiveMaximum=5), "#/exclusiveMaximum"),
-    (conditional(INTEGER), conditional(NUMBER), "#/if: another condition"),
+    (conditional(INTEGER), conditional(NUMBER), "#/if: the condition is new or changed"),
     (NEGATED_SELF, {**NEGATED_SELF, "title": "T"}, ""),
     (NEGATED_SELF, {**NEGATED_SELF, "type": ["object", "null"]}, "#/properties/a/not"),
     ({"type": ["string", "null"]}, {"anyOf": [NULL, TEXT]}, ""),
@@ -336,6 +340,17 @@ def test_a_long_list_of_constants_can_be_extended_and_reordered(keyword: str) ->
     extended = [{"const": code} for code in range(2_000, -1, -1)]
     assert problems({keyword: codes}, {keyword: extended}) == []
     assert len(problems({keyword: extended}, {keyword: codes})) == 1
+
+
+def test_alternatives_that_share_definitions_take_polynomial_work() -> None:
+    def layered(leaf: Any) -> Any:
+        definitions = {"d40": leaf}
+        for depth in range(40):
+            below = {"$ref": f"#/$defs/d{depth + 1}"}
+            definitions[f"d{depth}"] = {"anyOf": [below, {**below, "minLength": depth}]}
+        return {**DRAFT_2020, "$defs": definitions, "$ref": "#/$defs/d0"}
+
+    assert problems(layered(INTEGER), layered(NUMBER)) == []
 
 
 def test_a_comparison_ends_with_its_budget(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -47,6 +47,7 @@ def store(ask: Asked, subject: str, schema: Schema) -> None:
     [
         ("AVRO", avro_link, "boolean", "resolved"),
         ("JSON", json_link, "boolean", "resolved"),
+        ("PROTOBUF", proto_link, "bool", "serialized"),
     ],
 )
 def test_a_chain_of_references_may_be_longer_than_the_recursion_limit(

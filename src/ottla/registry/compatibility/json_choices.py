@@ -10,19 +10,21 @@ from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import Final
 
+from msgspec import Struct
+
 from ottla.registry.compatibility.json_graph import Choice, Conjunction
 from ottla.registry.compatibility.json_pairs import Pair, Rule
 from ottla.registry.compatibility.walk import REASONS_MAX, Probe
 
-LOST: Final = "what was accepted by this branch is accepted by none now; keep a branch for it"
+LOST: Final = "no new branch accepts these documents; keep a branch for them"
 
 
 def compare_choice(choice: Choice, pair: Pair, path: str) -> Rule[None]:
     """Compare one choice of the new schema with the whole old schema."""
     old = pair.old
     if not old.choices:
-        if (yield from _Matching(choice, pair, [old]).unmatched()):
-            cases = [old.narrowed(schema) for schema in old.alternatives]
+        if (yield from _Matching(choice, pair, [_Case(old)]).unmatched()):
+            cases = [_Case(old.narrowed(schema)) for schema in old.alternatives]
             if len(cases) <= 1 or (yield from _Matching(choice, pair, cases).unmatched()):
                 yield f"{path}/{choice.keyword}: {LOST}"
         return
@@ -43,28 +45,37 @@ def _compare_with_split(choice: Choice, split: Choice, pair: Pair, path: str) ->
     if (choice.keyword, split.keyword) == ("oneOf", "anyOf") and len(split.branches) > 1:
         return [f"{path}/oneOf: documents that match several branches are not accepted any more; anyOf accepts them"]
     common = pair.old.without(pair.old.choices)
-    cases = [common.narrowed(branch) for branch in split.branches]
-    positions = pair.new.graph.positions(choice)
-    hints = [positions.get(pair.old.graph.fingerprint(branch)) for branch in split.branches]
-    unmatched = yield from _Matching(choice, pair, cases, hints).unmatched()
+    graph, positions = pair.old.graph, pair.new.graph.positions(choice)
+    cases = [
+        _Case(common.narrowed(branch), graph.conjunction(branch), positions.get(graph.fingerprint(branch)))
+        for branch in split.branches
+    ]
+    unmatched = yield from _Matching(choice, pair, cases, exclusive=choice.keyword == "oneOf").unmatched()
     return [f"{path}/{split.keyword}/{number}: {LOST}" for number in unmatched]
+
+
+class _Case(Struct, frozen=True):
+    """A part of the old documents, which one new branch has to accept."""
+
+    schema: Conjunction
+    branch: Conjunction | None = None
+    """The old branch that selects them, without the constraints beside its choice."""
+    hint: int | None = None
+    """The position of an equal new branch."""
 
 
 class _Matching:
     """Assigns a branch of a new choice to each of the old ``cases``: a bipartite matching, by augmenting paths.
 
     Whether a branch accepts a case is probed only when needed, and the likely branches come first. So a long list that
-    was extended or reordered takes linear time. ``hints`` has the position of an equal branch for each case, or None.
+    was extended or reordered takes linear time. If ``exclusive``, no two cases get the same branch.
     """
 
-    def __init__(
-        self, choice: Choice, pair: Pair, cases: Sequence[Conjunction], hints: Sequence[int | None] | None = None
-    ) -> None:
+    def __init__(self, choice: Choice, pair: Pair, cases: Sequence[_Case], *, exclusive: bool = False) -> None:
         self._choice = choice
         self._pair = pair
         self._cases = cases
-        self._hints = hints or [None] * len(cases)
-        self._exclusive = choice.keyword == "oneOf" and hints is not None
+        self._exclusive = exclusive
         self._case_of: dict[int, int] = {}
         self._branch_of: dict[int, int] = {}
         self._next_branch = 0
@@ -74,10 +85,10 @@ class _Matching:
         whole = self._pair.new.graph.of([self._choice])
         unmatched: list[int] = []
         for number, case in enumerate(self._cases):
-            if not case.types or (yield from self._augment(number)):
+            if not case.schema.types or (yield from self._augment(number)):
                 continue
             # The branches of a nested choice may be spread over several new branches.
-            if not (case.choices and (yield Probe(self._pair.of(whole, case)))):
+            if not (case.schema.choices and (yield Probe(self._pair.of(whole, case.schema)))):
                 unmatched.append(number)
             if len(unmatched) == REASONS_MAX:
                 break
@@ -90,8 +101,7 @@ class _Matching:
         while waiting:
             case = waiting.popleft()
             for branch in self._candidates(case):
-                accepting = self._pair.new.graph.conjunction(self._choice.branches[branch])
-                if (yield Probe(self._pair.of(accepting, self._cases[case]))) and branch not in reached_from:
+                if (yield from self._accepts(branch, self._cases[case])) and branch not in reached_from:
                     reached_from[branch] = case
                     if not self._exclusive or branch not in self._case_of:
                         self._assign(branch, reached_from)
@@ -99,8 +109,16 @@ class _Matching:
                     waiting.append(self._case_of[branch])
         return False
 
+    def _accepts(self, branch: int, case: _Case) -> Rule[bool]:
+        new = self._pair.new.graph.conjunction(self._choice.branches[branch])
+        # A verdict on the old branch alone is reused in all its contexts, which can be exponentially many.
+        # The lenient policy needs the context, which may declare a property.
+        if case.branch and not self._pair.lenient and (yield Probe(self._pair.of(new, case.branch))):
+            return True
+        return (yield Probe(self._pair.of(new, case.schema)))
+
     def _candidates(self, case: int) -> Iterator[int]:
-        hint, following = self._hints[case], self._next_branch
+        hint, following = self._cases[case].hint, self._next_branch
         return chain(() if hint is None else (hint,), range(following, len(self._choice.branches)), range(following))
 
     def _assign(self, free: int, reached_from: dict[int, int]) -> None:

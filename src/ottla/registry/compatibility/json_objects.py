@@ -132,7 +132,7 @@ class ObjectRules:
         if new.types:
             yield Descend(pair, place)
         elif not (yield Probe(pair)):
-            yield f"{place}: properties that are not named are not accepted any more, and old documents may have some"
+            yield f"{place}: undeclared properties are not accepted any more, and old documents may have some"
 
     def _old_patterns(self) -> list[str]:
         patterns = [pattern for patterns in self._old.all("patternProperties") for pattern in patterns]
@@ -165,17 +165,17 @@ class ObjectRules:
                 if schemas := [schema for schema in known if not isinstance(schema, list)]:
                     yield Descend(self._pair.of(new, self._old.graph.conjunction(*schemas)), place)
                 elif new.constraints:
-                    yield f"{place}: documents with {name!r} have to meet one more schema"
+                    yield f"{place}: documents with {name!r} must satisfy an additional schema"
 
 
 def _removed(name: str, pair: Pair, place: str) -> Rule[None]:
     if (pair.lenient and not pair.new.types) or (yield Probe(pair)):
         return
     if pair.new.types:
-        yield f"{place}: property {name!r} was removed, and what covers it now refuses some of its old values"
+        yield f"{place}: property {name!r} was removed, and the schema that now applies to it rejects old values"
     else:
         yield (
-            f"{place}: property {name!r} was removed, and the object accepts no properties that it does not name; "
+            f"{place}: property {name!r} was removed, and the object accepts no undeclared properties; "
             'keep it, or leave out "additionalProperties": false'
         )
 
