@@ -5,7 +5,7 @@ string.
 """
 
 from collections.abc import Callable, Iterator
-from itertools import islice
+from itertools import pairwise
 from typing import Any, Final, NoReturn, TypeVar, cast
 
 from ottla.formats.json_numbers import is_rounded_as_double
@@ -37,6 +37,7 @@ from ottla.sql.syntax import (
     Statement,
     Terminate,
     Type,
+    identical,
     parts,
 )
 
@@ -44,8 +45,6 @@ NESTING_MAX: Final = 50
 """How deep parentheses, CASE and types may be nested."""
 TREE_MAX: Final = 150
 """How deep an expression may become, by a chain of operators too."""
-SMALL_OPERAND_MAX: Final = 5
-"""Nodes of a CASE operand that is copied into each branch."""
 TYPES: Final = {
     "BOOLEAN": "BOOLEAN",
     "INT": "INTEGER",
@@ -460,7 +459,7 @@ class _Parser:
 
     def _expression(self) -> Expression:
         value = self._nested(lambda: self._chain("OR", lambda: self._chain("AND", self._not)))
-        if self._depth == 0 and max(_node_depths(value)) > TREE_MAX:
+        if self._depth == 0 and _depth_of(value) > TREE_MAX:
             self._fail(f"the expression is deeper than {TREE_MAX} operators")
         return value
 
@@ -595,25 +594,35 @@ class _Parser:
             self._fail("expected WHEN")
         otherwise = self._expression() if self._try("ELSE") else None
         self._need("END")
-        if operand is not None and _is_small(operand):
-            # Both spellings then are equal, as an expression of SELECT and that of GROUP BY have to be. Copies of large
-            # operands would grow exponentially with the nesting.
-            return Case(tuple((Call("=", (operand, value)), result) for value, result in branches), otherwise)
-        return Case(tuple(branches), otherwise, operand)
+        return _canonical(Case(tuple(branches), otherwise, operand))
 
 
 def _negated(value: Expression, *, negated: bool) -> Expression:
     return Call("NOT", (value,)) if negated else value
 
 
-def _is_small(expression: Expression) -> bool:
-    return next(islice(_node_depths(expression), SMALL_OPERAND_MAX, None), None) is None
+def _canonical(case: Case) -> Case:
+    """Return one form for ``CASE x WHEN 1 ...`` and ``CASE WHEN x = 1 ...``, so that GROUP BY finds them equal.
+
+    An operand that several branches compare is kept once: copies would grow exponentially with the nesting.
+    """
+    operand, branches = case.operand, case.branches
+    if operand is None:
+        equalities = [when.arguments for when, _ in branches if isinstance(when, Call) and when.name == "="]
+        if len(equalities) < len(branches) or not all(identical(a[0], b[0]) for a, b in pairwise(equalities)):
+            return case
+        operand = equalities[0][0]
+        branches = tuple((value, result) for (_, value), (_, result) in zip(equalities, branches, strict=True))
+    if len(branches) > 1 and parts(operand):
+        return Case(branches, case.otherwise, operand)
+    return Case(tuple((Call("=", (operand, value)), result) for value, result in branches), case.otherwise)
 
 
-def _node_depths(expression: Expression) -> Iterator[int]:
-    """Yield the depth of each node of an expression. Without recursion, which ``TREE_MAX`` protects."""
-    waiting = [(expression, 1)]
+def _depth_of(expression: Expression) -> int:
+    """Return how many operators stand within each other at most. Without recursion, which this limit protects."""
+    deepest, waiting = 0, [(expression, 1)]
     while waiting:
         node, depth = waiting.pop()
-        yield depth
+        deepest = max(deepest, depth)
         waiting += [(child, depth + 1) for child in parts(node)]
+    return deepest

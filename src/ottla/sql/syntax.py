@@ -81,6 +81,32 @@ def parts(expression: Expression) -> tuple[Expression, ...]:
             return ()
 
 
+def identical(first: Expression, second: Expression) -> bool:
+    """Return True if two expressions are the same. Unlike ``==`` this tells 2 from 2.0, and works at any depth."""
+    pairs = [(first, second)]
+    while pairs:
+        left, right = pairs.pop()
+        if _label(left) != _label(right):
+            return False
+        pairs += zip(parts(left), parts(right), strict=True)
+    return True
+
+
+def _label(expression: Expression) -> object:
+    """Return all that a node consists of, apart from its parts."""
+    match expression:
+        case Call(name=name, arguments=arguments):
+            return Call, name, len(arguments)
+        case Cast(type=kind):
+            return Cast, kind
+        case Field(name=name):
+            return Field, name
+        case Case(branches=branches, otherwise=otherwise, operand=operand):
+            return Case, len(branches), otherwise is None, operand is None
+        case _:
+            return repr(expression)
+
+
 def replaced(expression: Expression, replace: Callable[[Expression], Expression | None]) -> Expression:
     """Return an expression in which each part for which ``replace`` returns another one is that one."""
     found = replace(expression)

@@ -26,8 +26,6 @@ TYPES = {
 }
 SCOPE = Scope(TYPES, {"S": {name: name for name in TYPES}})
 MEGABYTE = "a" * 1_000_000
-LARGE_OPERAND = "i" + " + 0" * 20
-"""It has the value of ``i``, and is too large to be copied into the branches of a CASE."""
 
 
 def selected(items: str, *rows: dict[str, Any]) -> list[list[Any]]:
@@ -53,14 +51,23 @@ def test_the_operand_of_a_nested_case_is_computed_once() -> None:
     assert selected(swapped, {"I": 1}, {"I": 2}, {"I": 3}, {"I": None}) == [[2], [1], [None], [None]]
 
 
-@pytest.mark.parametrize("operand", ["i", LARGE_OPERAND])
+@pytest.mark.parametrize("operand", ["i", "i + 0"])
 def test_a_case_compares_its_operand_as_the_equals_sign_does(operand: str) -> None:
     case = f"CASE {operand} WHEN NULL THEN 'null' WHEN 1.0 THEN 'one' WHEN i THEN 'itself' ELSE 'else' END"
     assert selected(case, {"I": 1}, {"I": 2}, {"I": None}) == [["one"], ["itself"], ["else"]]
-    time = f"CASE CAST({operand} AS TIMESTAMP) WHEN '1970-01-01T00:00:01' THEN 1 END"
+    time = f"CASE CAST({operand} AS TIMESTAMP) WHEN '1970-01-01T00:00:01' THEN 1 WHEN NULL THEN 2 END"
     assert selected(time, {"I": 1000}, {"I": 1}) == [[1], [None]]
     with pytest.raises(SqlError, match="INTEGER and STRING do not go together"):
-        selected(f"CASE {operand} WHEN 'x' THEN 1 END")
+        selected(f"CASE {operand} WHEN 1 THEN 1 WHEN 'x' THEN 2 END")
+
+
+def test_conditions_share_an_operand_only_if_it_is_the_same() -> None:
+    assert selected("CASE WHEN i / 2 = 0 THEN 'int' WHEN i / 2.0 = 1.5 THEN 'double' END", {"I": 3}) == [["double"]]
+
+
+def test_a_condition_that_is_too_deep_is_rejected() -> None:
+    with pytest.raises(SqlError, match="deeper than 150"):
+        selected(f"CASE{(' WHEN i' + ' + 1' * 2000 + ' = 1 THEN 1') * 2} END")
 
 
 @pytest.mark.parametrize("count", [1000, 9900])
@@ -92,8 +99,8 @@ def test_a_stored_statement_is_replayed_whatever_its_size() -> None:
         f"CREATE STREAM s ({columns}) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');",
         # The two spellings of a CASE are the same expression.
         (
-            "CREATE TABLE t AS SELECT CASE c0 % 2 WHEN 0 THEN 'even' END AS k, COUNT(*) AS n FROM s "
-            "GROUP BY CASE WHEN c0 % 2 = 0 THEN 'even' END;"
+            "CREATE TABLE t AS SELECT CASE c0 % 2 WHEN 0 THEN 'a' WHEN 1 THEN 'b' END AS k, COUNT(*) AS n FROM s "
+            "GROUP BY CASE WHEN c0 % 2 = 0 THEN 'a' WHEN c0 % 2 = 1 THEN 'b' END;"
         ),
     ]
     metastore = Metastore()
