@@ -12,7 +12,7 @@ from ottla.cli.lines import Chunk
 from ottla.cli.ndjson import Header, NotARecord, decode_line
 from ottla.cli.options import Failure
 
-FIX_LINE: Final = "fix it and rerun without the acknowledged records, if any; `ottla produce --help` shows the formats."
+FIX_LINE: Final = "correct the input and rerun, without any acknowledged records; see `ottla produce --help`."
 PLAIN_JSON: Final = "this is for the output of `consume -f json`; to send JSON lines as they are, leave out -f."
 
 

@@ -30,8 +30,11 @@ _HINT: Final = "-type"
 
 
 def value_preparer(schema: AvroSchema) -> Prepare:
-    """Return the function that prepares the values of a schema."""
-    prepare = _compile(schema, {}) or (lambda value, _source: value)
+    """Return the function that prepares the values of a schema. Raises ``AvroError``."""
+    try:
+        prepare = _compile(schema, {}) or (lambda value, _source: value)
+    except RecursionError:
+        raise AvroError("", "the schema and its references are nested too deeply") from None
     if any(sum(branch.kind in RECORDS for branch in union.branches) > 1 for union in all_types(schema)):
         return prepare
     return lambda value, _source: prepare(value, None)  # No class has to be looked up.

@@ -1,7 +1,7 @@
 """Exact conversions of decimal numbers, for every format.
 
-Arithmetic on ``Decimal`` (``scaleb``, ``quantize``, even ``-x``) rounds to the 28 digits of the thread's context, so
-nothing here uses it. A number that does not fit is rejected, never rounded. Sizes are checked before a number is
+Arithmetic on ``Decimal`` (``scaleb``, ``quantize``, even ``-x``) rounds to the 28 digits of the thread's context, which
+nothing here depends on. A number that does not fit is rejected, never rounded. Sizes are checked before a number is
 expanded: ``1E+999999999`` is twelve characters, but a gigabyte of digits.
 """
 

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from harness.memory_registry import MemoryRegistry
 from ottla.formats import AvroSerializer, SchemaDeserializer
+from ottla.formats.avro import avro_writer
 from ottla.formats.json_numbers import decode_decimals
 from ottla.formats.registry_client import Reference
 from ottla.formats.texts import SchemaTexts, TextSerializer
@@ -71,6 +72,13 @@ def test_a_union_of_referenced_records_is_written_and_read(registry: Any) -> Non
     data = AvroSerializer(registry, subject="events")({"sum": {"cents": 3}})
     assert data == b"\0\0\0\0\3" + b"\2\6"
     assert SchemaDeserializer(registry)(data) == {"sum": {"cents": 3}}
+
+
+@pytest.mark.parametrize("links", [240, 900])
+def test_a_chain_of_references_that_is_too_deep_is_rejected(links: int) -> None:
+    chain = [record(f"T{link}", next=["null", f"T{link - 1}" if link else "int"]) for link in range(links)]
+    with pytest.raises(ValueError, match="nested too deeply"):
+        avro_writer(f'"shop.T{links - 1}"', {link["name"]: json.dumps(link) for link in chain})
 
 
 @pytest.mark.parametrize("value", [Deleted(1), ("shop.Deleted", {"id": 1}), {"-type": "shop.Deleted", "id": 1}])
