@@ -16,10 +16,12 @@ NAMES = ("bootstrap", "registry", "connect", "sql", "console")
 
 
 @contextmanager
-def started(directory: Path, *options: str, lines: int = len(NAMES)) -> Iterator[tuple[Any, dict[str, str]]]:
+def started(
+    directory: Path, *options: str, lines: int = len(NAMES), cwd: Path | None = None
+) -> Iterator[tuple[Any, dict[str, str]]]:
     """Run `ottla start`, and give the addresses that it prints."""
     command = [*ottla_command(), "start", "--port", "0", "--data", str(directory / "data"), *options]
-    process = spawn(command, stderr=directory / "log")
+    process = spawn(command, stderr=directory / "log", cwd=cwd)
     try:
         printed = [first_line(process, seconds=30).removeprefix("ready ") for _ in range(lines)]
         yield process, dict(line.split("=", 1) for line in printed)
@@ -27,7 +29,7 @@ def started(directory: Path, *options: str, lines: int = len(NAMES)) -> Iterator
         assert end(process) == 0, (directory / "log").read_text()
 
 
-def ask(url: str, body: Any = None) -> Any:
+def ask(url: str, body: Any = None, *, method: str | None = None) -> Any:
     data = None if body is None else json.dumps(body).encode()
-    with urlopen(Request(url, data, {"Content-Type": "application/json"}), timeout=60) as answer:
+    with urlopen(Request(url, data, {"Content-Type": "application/json"}, method=method), timeout=60) as answer:
         return json.load(answer)
