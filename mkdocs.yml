@@ -35,6 +35,7 @@ nav:
       - how-to/move-clients.md
       - how-to/pytest.md
       - how-to/move-to-apache.md
+      - upgrading.md
   - Reference:
       - Command line: cli.md
       - errors.md
