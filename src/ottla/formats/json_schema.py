@@ -240,7 +240,7 @@ class JsonResolver:
                 if any(keyword in schema for keyword in REFERENCE_KEYWORDS):
                     self._homes[id(schema)] = document, base
                     referring.append(schema)
-            members = schema.values() if isinstance(schema, dict) else schema if isinstance(schema, list) else ()
+            members = list(schema.values()) if isinstance(schema, dict) else schema if isinstance(schema, list) else []
             waiting += [(member, base, draft) for member in reversed(members) if isinstance(member, dict | list)]
         return referring
 
