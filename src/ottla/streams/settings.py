@@ -1,7 +1,8 @@
 """Turns the ``config`` of a program into the arguments of its clients and the settings of its internal topics.
 
-Names and meanings are those of Kafka Streams' ``StreamsConfig``. Where that overrides a setting, it is rejected here:
-each setting is either obeyed or raises ``ConfigError`` before the program touches the cluster.
+Names and meanings are those of Kafka Streams' ``StreamsConfig``. Each setting is obeyed or raises ``ConfigError``
+before the program touches the cluster, except the client settings that a program must choose itself. As in Kafka
+Streams, those are overridden with a warning, so that one configuration can serve programs and plain clients.
 """
 
 from collections.abc import Mapping
@@ -35,14 +36,15 @@ _OWN_ASSIGNOR: Final = "tasks are assigned by the program's own assignor, in a c
 _OWN_SERDES: Final = "pass types or a Serde as key= and value= of stream(), table() and to()"
 _UNSUPPORTED: Final = {
     **{name: f"pass the argument {argument} to App" for name, argument in _APP_ARGUMENTS.items()},
+    "topic.cleanup.policy": "changelog topics must be compacted, and repartition topics must not be",
+}
+_OVERRIDDEN: Final = {
     **dict.fromkeys(("key.serializer", "value.serializer", "key.deserializer", "value.deserializer"), _OWN_SERDES),
     **dict.fromkeys(("partition.assignment.strategy", "group.remote.assignor"), _OWN_ASSIGNOR),
     "transactional.id": "with exactly_once=True each process derives its own from the program's name",
-    "topic.cleanup.policy": "changelog topics must be compacted, and repartition topics must not be",
 }
-OWN_SETTINGS: Final = frozenset(
-    {*_UNSUPPORTED, "group.id", "group.protocol", "enable.auto.commit", "isolation.level", "auto.offset.reset"}
-)
+_CONSUMER_SETTINGS: Final = ("group.id", "group.protocol", "enable.auto.commit", "isolation.level", "auto.offset.reset")
+OWN_SETTINGS: Final = frozenset({*_UNSUPPORTED, *_OVERRIDDEN, *_CONSUMER_SETTINGS})
 """Settings that a program chooses for itself. A service does not pass its own values of them to its programs."""
 
 
@@ -65,6 +67,9 @@ def settings_of(app: "App") -> Settings:
     config = {name: value for name, value in app.config.items() if value is not None}
     for name in sorted(config.keys() & _UNSUPPORTED):
         raise ConfigError(f"{name} is not supported in a streams program: {_UNSUPPORTED[name]}")
+    for name in sorted(config.keys() & _OVERRIDDEN):
+        _warn_overridden(app, name, _OVERRIDDEN[name])
+        del config[name]
     replication_factor = _pop_integer(config, "replication.factor", default=-1)
     if replication_factor == 0:
         raise ConfigError("replication.factor=0: use at least 1, or -1 for the cluster's default")
@@ -114,16 +119,20 @@ def _main_consumer(app: "App", arguments: Mapping[str, Any]) -> Mapping[str, Any
         required.append(("isolation.level", "isolation_level", "read_committed", "exactly_once needs read_committed"))
     for name, argument, value, reason in required:
         if arguments.get(argument, value) != value:
-            raise ConfigError(f"{name}={arguments[argument]!r} is not supported in a streams program: {reason}")
+            _warn_overridden(app, name, reason)
     defaults = {"session_timeout_ms": SESSION_TIMEOUT_MS, "auto_offset_reset": "earliest"}
     return {**defaults, **arguments, **{argument: value for _, argument, value, _ in required}}
 
 
 def _restore_consumer(arguments: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the arguments of the consumer of changelogs. It joins no group, and must not skip a truncation."""
-    of_group = ("group", "group_protocol", "group_instance_id")
+    of_group = ("group", "group_protocol", "group_instance_id", "enable_auto_commit")
     shared = {argument: value for argument, value in arguments.items() if argument not in of_group}
     return shared | {"auto_offset_reset": "none", "isolation_level": "read_committed"}
+
+
+def _warn_overridden(app: "App", name: str, reason: str) -> None:
+    log.warning("the streams program overrides a setting", app=app.name, setting=name, reason=reason)
 
 
 def _pop_integer(config: dict[str, Any], name: str, *, default: int) -> int:

@@ -1,4 +1,4 @@
-"""Each setting of a program is obeyed or rejected. Covers: streams/settings."""
+"""Each setting of a program is obeyed, rejected, or overridden with a warning. Covers: streams/settings."""
 
 from __future__ import annotations
 
@@ -18,13 +18,6 @@ def settings(config: dict[str, Any], **options: Any) -> Settings:
 @pytest.mark.parametrize(
     ("config", "message"),
     [
-        ({"isolation.level": "read_uncommitted"}, "exactly_once needs read_committed"),
-        ({"group.id": "other"}, "group.id='other' is not supported"),
-        ({"group.protocol": "consumer"}, "group.protocol='consumer' is not supported"),
-        ({"enable.auto.commit": "true"}, "enable.auto.commit=True is not supported"),
-        ({"partition.assignment.strategy": "range"}, "own assignor"),
-        ({"transactional.id": "mine"}, "transactional.id is not supported"),
-        ({"value.serializer": str.encode}, "value.serializer is not supported"),
         ({"commit.interval.ms": 5}, "pass the argument commit_interval_ms to App"),
         ({"topic.cleanup.policy": "delete"}, "changelog topics must be compacted"),
         ({"transaction.timeout.ms": 100}, "transaction.timeout.ms=100 must exceed commit_interval_ms=100"),
@@ -39,11 +32,33 @@ def test_a_setting_that_cannot_be_obeyed_is_rejected(config: dict[str, Any], mes
         settings(config, exactly_once=True)
 
 
-def test_the_programs_own_values_may_be_repeated() -> None:
+@pytest.mark.parametrize(
+    ("name", "value", "reason"),
+    [
+        ("isolation.level", "read_uncommitted", "exactly_once needs read_committed"),
+        ("group.id", "other", "the group is named after the program"),
+        ("group.protocol", "consumer", "own assignor"),
+        ("enable.auto.commit", "true", "offsets are committed together"),
+        ("partition.assignment.strategy", "range", "own assignor"),
+        ("transactional.id", "mine", "derives its own"),
+        ("value.serializer", "org.apache.kafka.common.serialization.ByteArraySerializer", "pass types or a Serde"),
+    ],
+)
+def test_a_setting_that_the_program_must_choose_is_overridden_with_a_warning(
+    name: str, value: str, reason: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    assert settings({name: value}, exactly_once=True) == settings({}, exactly_once=True)
+    (warning,) = caplog.messages
+    assert f"setting={name}" in warning
+    assert reason in warning
+
+
+def test_the_programs_own_values_may_be_repeated(caplog: pytest.LogCaptureFixture) -> None:
     config = {"group.id": "shop", "enable.auto.commit": "false", "isolation.level": "read_committed"}
     repeated, plain = settings(config, exactly_once=True), settings({}, exactly_once=True)
     assert repeated.consumer == plain.consumer
     assert "group" not in repeated.restore_consumer
+    assert caplog.messages == []
 
 
 def test_the_transaction_timeout_is_obeyed_and_by_default_exceeds_the_commit_interval() -> None:
