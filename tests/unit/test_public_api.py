@@ -6,9 +6,21 @@ import pytest
 
 from public_api import PINNED, current_interface, incompatibilities, parse, render
 
+TELEMETRY = "ottla.client.telemetry."
 
-def test_everything_that_a_release_published_is_still_there() -> None:
-    assert incompatibilities(parse(PINNED.read_text()), current_interface()) == []
+
+@pytest.fixture(scope="module")
+def problems() -> list[str]:
+    return incompatibilities(parse(PINNED.read_text()), current_interface())
+
+
+def test_everything_that_a_release_published_is_still_there(problems: list[str]) -> None:
+    assert [problem for problem in problems if TELEMETRY not in problem] == []
+
+
+def test_the_names_of_the_opentelemetry_extra_are_still_there(problems: list[str]) -> None:
+    pytest.importorskip("opentelemetry.trace")
+    assert [problem for problem in problems if TELEMETRY in problem] == []
 
 
 def test_pinning_a_release_keeps_the_lines_of_earlier_ones() -> None:
