@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from pathlib import Path
 
 import pytest
@@ -81,6 +82,13 @@ def test_a_schema_as_people_save_it(text: str) -> None:
     assert parse_avro(text).kind == "string"
 
 
+TRAILING_COMMA = (
+    "Illegal trailing comma before end of object"
+    if sys.version_info >= (3, 13)
+    else "Expecting property name enclosed in double quotes"
+)
+
+
 @pytest.mark.parametrize(
     ("kind", "fault"),
     [
@@ -91,7 +99,7 @@ def test_a_schema_as_people_save_it(text: str) -> None:
         ('{"type": "fixed", "name": "F", "size": "4"}', "/fields/0/type: \"size\" of fixed 'F' must be a number"),
         ('"int", "default": "0"', '/fields/0/default: "0" is not a valid default'),
         ('"int", "default": 1.0', "/fields/0/default: 1.0 is not a valid default"),
-        ('"int",', "not valid JSON: Expecting property name enclosed in double quotes: line 2"),
+        ('"int",', f"not valid JSON: {TRAILING_COMMA}: line 2"),
     ],
 )
 def test_what_java_refuses_is_refused_with_its_place(kind: str, fault: str) -> None:
