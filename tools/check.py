@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parent.parent
-PYTHON_PATHS = ("src", "tests", "tools", "bench")
+PYTHON_PATHS = ("src", "tests", "tools", "bench", "examples")
 TESTS = "unit tests"
 UNIT_SUITES = ("tests/unit", "tests/chaos/test_rules.py", "tests/chaos/test_proxy.py")
 OUTPUT_LINES_MAX = 60
