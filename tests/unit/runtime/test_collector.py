@@ -10,8 +10,10 @@ from ottla.runtime import collector
 
 TOLD = """
 import gc
+gc.collect()
+immortal = gc.get_freeze_count()  # Python 3.12 counts its immortal objects as frozen
 {}
-print(gc.get_threshold(), gc.get_freeze_count() > 0)
+print(gc.get_threshold(), gc.get_freeze_count() > immortal)
 """
 
 
