@@ -28,6 +28,7 @@ nav:
   - How to:
       - how-to/serve-others.md
       - how-to/run-for-good.md
+      - how-to/containers.md
       - how-to/run-a-cluster.md
       - how-to/grow-a-cluster.md
       - how-to/replay.md
