@@ -6,7 +6,7 @@ from random import Random
 from msgspec import Struct
 
 from ottla.broker.dispatch import ServeRoutes
-from ottla.broker.format import FormatError, NodeIdentity, open_or_format
+from ottla.broker.format import FormatError, NodeIdentity, check_metadata_log_remains, open_or_format
 from ottla.broker.internal_topics import growing_topics
 from ottla.broker.metadata_loader import MetadataLoader
 from ottla.broker.metadata_log import MetadataLog, MetadataLogSettings
@@ -68,8 +68,11 @@ async def open_metadata(
         rng=rng,
         now_ms=now_ms,
     )
+    log_dirs = config.log_dirs if config.is_broker else (config.metadata_log_dir,)
+    if not identity.fresh and not _knows_other_controllers(config, incarnation):
+        check_metadata_log_remains(disk, config.metadata_log_dir, log_dirs)
     store = LogStore.open(
-        config.log_dirs if config.is_broker else (config.metadata_log_dir,),
+        log_dirs,
         cluster_id=identity.cluster_id,
         node_id=config.node_id,
         disk=disk,
@@ -81,6 +84,10 @@ async def open_metadata(
     except BaseException:
         store.close(clean=False)
         raise
+
+
+def _knows_other_controllers(config: BrokerConfig, incarnation: Incarnation) -> bool:
+    return config.has_other_voters or bool(contacts_of(config, incarnation.controller_endpoints))
 
 
 def _open_metadata_log(config: BrokerConfig, store: LogStore, disk: Disk, now_ms: int) -> MetadataLog:

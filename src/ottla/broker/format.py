@@ -158,11 +158,29 @@ def _read_bootstrap(disk: Disk, directory: str) -> tuple[MetadataRecord, ...]:
     return tuple(records)
 
 
+def check_metadata_log_remains(disk: Disk, metadata_dir: str, log_dirs: Sequence[str]) -> None:
+    """Refuse partitions without a metadata log. This is for the only voter, which has nowhere to fetch that log from:
+    it would begin an empty cluster, and all its logs would become strays. Blocking. Raises ``FormatError``."""
+    metadata_log = os.path.join(os.path.abspath(metadata_dir), str(CLUSTER_METADATA))
+    if disk.is_directory(metadata_log) and disk.entries(metadata_log):
+        return
+    for directory in filter(disk.is_directory, log_dirs):
+        if _has_partitions(disk, directory):
+            raise FormatError(
+                f"{metadata_log} is missing or empty, but {directory} has partitions, whose topics are known only "
+                "from that log. Restore it from a backup or from another node of the cluster"
+            )
+
+
+def _has_partitions(disk: Disk, directory: str) -> bool:
+    partitions = {parse_partition_directory(entry.name) for entry in disk.entries(directory) if entry.is_directory}
+    return bool(partitions - {None, CLUSTER_METADATA})
+
+
 def _check_topics_known(disk: Disk, directory: str) -> None:
     """Refuse a directory of a Kafka with ZooKeeper. Its topics are only known there, so all its logs would become
     strays."""
-    names = [entry.name for entry in disk.entries(directory) if entry.is_directory]
-    if str(CLUSTER_METADATA) in names or not any(map(parse_partition_directory, names)):
+    if disk.is_directory(os.path.join(directory, str(CLUSTER_METADATA))) or not _has_partitions(disk, directory):
         return
     raise FormatError(
         f"{directory}: was written by a Kafka with ZooKeeper, and the topics of its logs are known only there. "

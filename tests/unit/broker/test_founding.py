@@ -11,7 +11,7 @@ import pytest
 from harness.processes import free_port
 from ottla.broker.format import FormatError
 from ottla.broker.node import Node
-from ottla.client import Admin
+from ottla.client import Admin, Producer
 from ottla.config.broker import BrokerConfig
 
 QUICK = {
@@ -133,3 +133,31 @@ async def test_a_new_node_refuses_a_cluster_with_another_id_than_the_configured_
         nodes.start(1)
         with pytest.raises(FormatError, match=f"not {CLUSTER_ID}"):
             await nodes.ready(1)
+
+
+@pytest.mark.parametrize("emptied", [False, True], ids=["missing", "empty"])
+async def test_the_only_voter_refuses_partitions_without_their_metadata_log(tmp_path: Path, emptied: bool) -> None:
+    config = BrokerConfig.parse({"listeners": "PLAINTEXT://127.0.0.1:0", "log.dirs": str(tmp_path / "data")})
+    metadata_log, backup = tmp_path / "data" / "__cluster_metadata-0", tmp_path / "backup"
+
+    @asynccontextmanager
+    async def running() -> AsyncIterator[Node]:
+        node = Node(config)
+        try:
+            await node.start()
+            yield node
+        finally:
+            await node.stop()
+
+    async with running() as node, Producer(node.bootstrap) as producer:
+        await producer.send("orders", value=b"tea")
+    metadata_log.rename(backup)
+    (tmp_path / "data" / "recovery-point-offset-checkpoint").unlink()  # As after a crash in the node's first minute.
+    if emptied:
+        metadata_log.mkdir()
+    with pytest.raises(FormatError, match="__cluster_metadata-0 is missing or empty"):
+        async with running():
+            pass
+    backup.rename(metadata_log)
+    async with running() as node, Producer(node.bootstrap) as producer:
+        assert (await producer.send("orders", value=b"rice")).offset == 1
