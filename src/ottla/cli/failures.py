@@ -1,5 +1,6 @@
 """Error messages for people: the cause, and what to do about it."""
 
+import os
 import sys
 from collections.abc import Mapping
 from typing import Any, Final
@@ -82,6 +83,11 @@ def explain(error: Exception) -> tuple[str | None, int]:
 
 def _fix_of_directory(error: Exception) -> str | None:
     match error:
+        case LogDirectoryFailed() if not os.path.exists(error.path):
+            return (
+                "the directory is gone: mount or restore it. A node of a cluster may also start with an empty one, and "
+                "copies its replicas from the others."
+            )
         case LogDirectoryFailed():
             return "look at the disk; what was acknowledged is found again at the next start."
         case LogDirectoryError():

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from ottla.cli.failures import explain
 from ottla.cli.meanings import MEANINGS
 from ottla.client import ErrorCode, KafkaError
+from ottla.storage.errors import LogDirectoryFailed
 
 
 def test_every_error_has_a_meaning_of_its_own() -> None:
@@ -31,3 +34,12 @@ def test_the_fix_for_a_large_record_names_the_limit_that_was_hit() -> None:
     assert by_topic is not None
     assert "-X max.request.size=BYTES" in by_client
     assert "-c max.message.bytes=N" in by_topic
+
+
+def test_a_deleted_log_directory_is_not_promised_to_return(tmp_path: Path) -> None:
+    failed, _ = explain(LogDirectoryFailed(str(tmp_path), "failed"))
+    deleted, _ = explain(LogDirectoryFailed(str(tmp_path / "deleted"), "failed"))
+    assert failed is not None
+    assert deleted is not None
+    assert "found again at the next start" in failed
+    assert "fix: the directory is gone" in deleted
