@@ -122,7 +122,9 @@ def test_a_deleted_changelog_is_reported_until_the_program_is_reset_as_the_error
     run(main())
 
 
-def test_a_changelog_that_comes_back_empty_is_reported(node: OttlaNode | ApacheNode, name: str, tmp_path: Path) -> None:
+def test_a_changelog_that_comes_back_empty_is_reported(
+    node: OttlaNode | ApacheNode, name: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     async def main() -> None:
         program = Counting(name, node.bootstrap, exactly_once=True, state_dir=tmp_path)
         await create(node.bootstrap, {f"{name}-in": 1})
@@ -132,6 +134,7 @@ def test_a_changelog_that_comes_back_empty_is_reported(node: OttlaNode | ApacheN
             await restarted.assert_lost("it ends at offset 0, but was committed up to offset 1")
 
     run(main())
+    assert "lost data" not in caplog.text, "the caller reports the error, and SQL with advice of its own"
 
 
 def test_a_loss_under_a_running_program_is_reported_although_its_next_write_hides_it(

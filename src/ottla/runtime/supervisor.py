@@ -16,7 +16,9 @@ log = get_logger(__name__)
 class Supervisor:
     """Owns a set of tasks on the running event loop."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, log_failure: bool = True) -> None:
+        """``log_failure=False`` is for an owner that raises ``failure``, so that it is reported once."""
+        self._log_failure = log_failure
         self._tasks: dict[asyncio.Task[Any], None] = {}
         """In the order of their start, so that a stop is the same in every run of a simulation."""
         self._stopping = False
@@ -45,7 +47,8 @@ class Supervisor:
     def fail(self, error: BaseException) -> None:
         """Report an error from outside a task, for example a broken invariant in a callback."""
         if not self.failure.done():
-            log.error("node failed", error=repr(error), exc_info=error)
+            if self._log_failure:
+                log.error("node failed", error=repr(error), exc_info=error)
             self.failure.set_result(error)
 
     async def stop(self) -> None:

@@ -132,7 +132,7 @@ class Worker(RebalanceListener):
             self._directory = StateDirectory(app.state_dir / app.name)
         instance = str(uuid4()) if self._directory is None else self._directory.instance
         self._writer = Writer(self._settings.producer, f"{app.name}-{instance}" if app.exactly_once else None)
-        supervisor = Supervisor()
+        supervisor = Supervisor(log_failure=False)
         try:
             self._consumer = self._make_consumer()
             self._committer = Committer(app, self._settings, self._writer, self._consumer, self._restorer.extents)
