@@ -32,6 +32,10 @@ SHUTDOWN_TIMEOUT_S: Final = 5.0
 SHUTDOWN_RETRY_S: Final = 0.05
 NO_CONTROLLER_S: Final = 1.0
 """A shutdown goes on without a controller after this time: all nodes of the cluster may be stopping."""
+NODE_ID_IN_USE: Final = (
+    "another broker has this node.id, or the session of this broker's previous run has not expired yet "
+    "(broker.session.timeout.ms)"
+)
 
 
 class ControllerChannel(Protocol):
@@ -306,6 +310,7 @@ class BrokerLifecycle:
             log.warning(trouble, node=self.settings.node_id)
 
     async def _retried(self, attempt: Callable[[], Awaitable[None]]) -> None:
+        cause = "no controller answered"
         try:
             async with asyncio.timeout(self.settings.registration_timeout_ms / 1000):
                 while True:
@@ -315,7 +320,9 @@ class BrokerLifecycle:
                     except KafkaError as error:
                         if error.code not in (ErrorCode.NOT_CONTROLLER, ErrorCode.DUPLICATE_BROKER_REGISTRATION):
                             raise
-                        self._report(f"registration put off: {error}")
+                        cause = str(error) if error.code is ErrorCode.NOT_CONTROLLER else NODE_ID_IN_USE
+                        self._report(f"waiting to register: {cause}")
                     await asyncio.sleep(RETRY_S)
         except TimeoutError:
-            raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, "no controller registered this broker in time") from None
+            message = f"broker {self.settings.node_id} was not registered in time: {cause}"
+            raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, message) from None

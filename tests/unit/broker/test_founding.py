@@ -11,7 +11,7 @@ import pytest
 from harness.processes import free_port
 from ottla.broker.format import FormatError
 from ottla.broker.node import Node
-from ottla.client import Admin, Producer
+from ottla.client import Admin, KafkaError, Producer
 from ottla.config.broker import BrokerConfig
 
 QUICK = {
@@ -161,3 +161,23 @@ async def test_the_only_voter_refuses_partitions_without_their_metadata_log(tmp_
     backup.rename(metadata_log)
     async with running() as node, Producer(node.bootstrap) as producer:
         assert (await producer.send("orders", value=b"rice")).offset == 1
+
+
+async def test_a_second_broker_with_the_same_node_id_says_why_it_is_not_registered(tmp_path: Path) -> None:
+    controller = f"127.0.0.1:{free_port()}"
+    shared = {"node.id": "1", "controller.quorum.voters": f"1@{controller}", "listeners": "PLAINTEXT://127.0.0.1:0"}
+
+    def node(directory: str, settings: Mapping[str, str]) -> Node:
+        return Node(BrokerConfig.parse({**shared, "log.dirs": str(tmp_path / directory), **settings}))
+
+    broker = {"node.id": "2", "process.roles": "broker"}
+    voter = node("voter", {"listeners": f"PLAINTEXT://127.0.0.1:0,CONTROLLER://{controller}"})
+    first, second = node("first", broker), node("second", broker | {"initial.broker.registration.timeout.ms": "1500"})
+    try:
+        await voter.start()
+        await first.start()
+        with pytest.raises(KafkaError, match=r"broker 2 was not registered in time: another broker has this node\.id"):
+            await second.start()
+    finally:
+        for started in (second, first, voter):
+            await started.stop()
