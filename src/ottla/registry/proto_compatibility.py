@@ -1,17 +1,19 @@
 """Whether values that were written with one Protobuf schema can be read with another: Confluent's rules, with reasons.
 
 Fields are compared by number, so names do not matter. A scalar may become another one with the same bytes.
+The features of an edition count as what they replace in proto2: ``required`` and groups.
 """
 
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Final
 
 from msgspec import Struct
 
+from ottla.formats.proto.features import Features, features_by_origin
 from ottla.formats.proto.names import Declared, Names
-from ottla.formats.proto.schema import SCALARS, Enum, Field, Message, OneOf
+from ottla.formats.proto.schema import SCALARS, Enum, Field, Message, OneOf, ProtoFile, qualified
 from ottla.registry.compatibility.walk import REASONS_MAX, shortened
 
 GROUPS: Final = (
@@ -33,12 +35,35 @@ def problems(new: Names, old: Names) -> list[str]:
     return list(islice(_Comparison(new, old).files(), REASONS_MAX))
 
 
+class _Scope(Struct, frozen=True):
+    """The full name of a package or a message, and the features of the file that declares it."""
+
+    name: str
+    features: Features
+
+    def inner(self, name: str) -> "_Scope":
+        return _Scope(qualified(self.name, name), self.features)
+
+    def label(self, field: Field) -> str:
+        """Return a field's label, which an edition may give as a feature."""
+        return "required" if field.label != "repeated" and self.features.is_required(field) else field.label
+
+    def encoding(self, field: Field) -> str:
+        """Return how a message field is encoded."""
+        return "delimited" if self.features.is_delimited(field) else "length-prefixed"
+
+
+_Scopes = tuple[_Scope, _Scope]
+"""The new scope and the old one."""
+
+
 class _Comparison:
     def __init__(self, new: Names, old: Names) -> None:
         self._new = new
         self._old = old
+        self._new_features, self._old_features = features_by_origin(new), features_by_origin(old)
         self._begun: set[tuple[str, str]] = set()
-        self._imported: deque[tuple[Message, Message, tuple[str, str], str]] = deque()
+        self._imported: deque[tuple[Message, Message, _Scopes, str]] = deque()
         """Imported messages that are still to be compared. Their chains can be longer than the recursion limit."""
 
     def files(self) -> Iterator[str]:
@@ -48,43 +73,47 @@ class _Comparison:
                 f"/package: PACKAGE_CHANGED: {old.package or 'none'} became {new.package or 'none'}; "
                 "it has to stay the same"
             )
-        yield from self._messages(new.messages, old.messages, (new.package, old.package), "")
+        scopes = _Scope(new.package, self._new_features[""]), _Scope(old.package, self._old_features[""])
+        yield from self._messages(new, old, scopes, "")
         while self._imported:
             yield from self._message(*self._imported.popleft())
 
     def _messages(
-        self, new: Sequence[Message], old: Sequence[Message], scopes: tuple[str, str], path: str
+        self, new: Message | ProtoFile, old: Message | ProtoFile, scopes: _Scopes, path: str
     ) -> Iterator[str]:
-        now = {one.name: one for one in new}
-        for message in old:
+        now = {message.name: message for message in new.inner}
+        # The message of a map or a group goes away with its field.
+        permanent = {message.name for message in old.messages if not message.is_map_entry}
+        for message in old.inner:
             place = f"{path}/{message.name}"
             if message.name in now:
-                inner = _inner(scopes[0], message.name), _inner(scopes[1], message.name)
+                inner = scopes[0].inner(message.name), scopes[1].inner(message.name)
                 yield from self._message(now[message.name], message, inner, place)
-            elif not message.is_map_entry:
+            elif message.name in permanent:
                 yield (
                     f"{place}: MESSAGE_REMOVED: message {message.name!r} is gone; keep it, even if no field has this "
                     "type any more"
                 )
 
-    def _message(self, new: Message, old: Message, scopes: tuple[str, str], path: str) -> Iterator[str]:
-        if scopes in self._begun:
+    def _message(self, new: Message, old: Message, scopes: _Scopes, path: str) -> Iterator[str]:
+        pair = scopes[0].name, scopes[1].name
+        if pair in self._begun:
             return
-        self._begun.add(scopes)
+        self._begun.add(pair)
         now, before = ({field.number: field for field in one.every_field} for one in (new, old))
         yield from _oneofs(new, old, now, path)
         for number in sorted(now.keys() | before.keys()):
             field, known = now.get(number), before.get(number)
             if field is not None and known is not None:
                 yield from self._field(field, known, scopes, f"{path}/{field.name}")
-            elif field is not None and field.label == "required":
+            elif field is not None and scopes[0].label(field) == "required":
                 yield f"{path}/{field.name}: REQUIRED_FIELD_ADDED: old values lack it; an optional field is readable"
-            elif known is not None and known.label == "required":
+            elif known is not None and scopes[1].label(known) == "required":
                 yield f"{path}/{known.name}: REQUIRED_FIELD_REMOVED: a required field has to stay"
-        yield from self._messages(new.messages, old.messages, scopes, path)
+        yield from self._messages(new, old, scopes, path)
 
-    def _field(self, new: Field, old: Field, scopes: tuple[str, str], path: str) -> Iterator[str]:
-        now, before = _type(new, self._new, scopes[0]), _type(old, self._old, scopes[1])
+    def _field(self, new: Field, old: Field, scopes: _Scopes, path: str) -> Iterator[str]:
+        now, before = _type(new, self._new, scopes[0].name), _type(old, self._old, scopes[1].name)
         if isinstance(now, _Map) and isinstance(before, _Map):
             for part, (one, other) in {"key": (now.key, before.key), "value": (now.value, before.value)}.items():
                 yield from self._types(one, other, f"{path}/{part}")
@@ -92,14 +121,21 @@ class _Comparison:
             yield _other_kind(now, before, path)
         else:
             yield from self._types(now, before, path)
-            labels = {new.label, old.label}
+            new_encoding, old_encoding = scopes[0].encoding(new), scopes[1].encoding(old)
+            if isinstance(now, Declared) and isinstance(before, Declared) and new_encoding != old_encoding:
+                yield (
+                    f"{path}: FIELD_KIND_CHANGED: a {old_encoding} message became {new_encoding}, and parsers skip "
+                    "the other encoding; add a field with a new number instead"
+                )
+            new_label, old_label = scopes[0].label(new), scopes[1].label(old)
+            labels = {new_label, old_label}
             numbers = isinstance(now, str) and isinstance(before, str) and now not in TEXTS
             if numbers and len(labels) == 2 and "" not in labels and _group(str(now)) == _group(str(before)):
                 yield (
-                    f"{path}: FIELD_NUMERIC_LABEL_CHANGED: {old.label} became {new.label}, and numeric fields "
+                    f"{path}: FIELD_NUMERIC_LABEL_CHANGED: {old_label} became {new_label}, and numeric fields "
                     "cannot change their label; add a field with a new number instead"
                 )
-            elif new.label == "required" != old.label:
+            elif new_label == "required" != old_label:
                 yield f"{path}: REQUIRED_FIELD_ADDED: the field became required, and old values may lack it"
 
     def _types(self, new: "str | Declared", old: "str | Declared", path: str) -> Iterator[str]:
@@ -120,7 +156,8 @@ class _Comparison:
         elif new.origin or old.origin:
             assert isinstance(new.type, Message)
             assert isinstance(old.type, Message)
-            self._imported.append((new.type, old.type, (new.name, old.name), shortened(path)))
+            scopes = _Scope(new.name, self._new_features[new.origin]), _Scope(old.name, self._old_features[old.origin])
+            self._imported.append((new.type, old.type, scopes, shortened(path)))
 
 
 class _Map(Struct, frozen=True):
@@ -195,7 +232,3 @@ def _label(kind: "str | Declared | _Map") -> str:
     if isinstance(kind, _Map):
         return f"a map of {_label(kind.key)} to {_label(kind.value)}"
     return kind if isinstance(kind, str) else f"message {kind.local_name!r}"
-
-
-def _inner(scope: str, name: str) -> str:
-    return f"{scope}.{name}" if scope else name

@@ -94,6 +94,55 @@ def test_a_message_may_follow_another_or_not(old: str, new: str, reason: str) ->
     assert reason in "".join(found)
 
 
+EDITION = 'edition = "2023";'
+REQUIRE = "[features.field_presence = LEGACY_REQUIRED]"
+DELIMIT = "[features.message_encoding = DELIMITED]"
+ALL_DELIMITED = f"{EDITION} option features.message_encoding = DELIMITED;"
+GROUP = "message A { optional group G = 1 { optional int32 x = 1; } }"
+NESTED = "message A { G g = 1; message G { int32 x = 1; } }"
+SCALARS_AND_MAPS = "message A { int32 a = 1; map<string, A> b = 2; }"
+
+
+def in_edition(fields: str) -> str:
+    return f"{EDITION} message A {{ {fields} }}"
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "reason"),
+    [
+        (in_edition(""), in_edition(f"int32 a = 1 {REQUIRE};"), "/A/a: REQUIRED_FIELD_ADDED"),
+        (in_edition("int32 a = 1;"), in_edition(f"int32 a = 1 {REQUIRE};"), "/A/a: REQUIRED_FIELD_ADDED"),
+        (in_edition(f"int32 a = 1 {REQUIRE};"), in_edition(""), "/A/a: REQUIRED_FIELD_REMOVED"),
+        ("message A { required int32 a = 1; }", in_edition(f"int32 a = 1 {REQUIRE};"), ""),
+        (in_edition(f"int32 a = 1 {REQUIRE};"), "message A { required int32 a = 1; }", ""),
+        (in_edition("A a = 1;"), in_edition(f"A a = 1 {DELIMIT};"), "/A/a: FIELD_KIND_CHANGED: a length-prefixed"),
+        (in_edition(f"A a = 1 {DELIMIT};"), in_edition("A a = 1;"), "/A/a: FIELD_KIND_CHANGED: a delimited"),
+        (EDITION + NESTED, ALL_DELIMITED + NESTED, "/A/g: FIELD_KIND_CHANGED"),
+        (EDITION + SCALARS_AND_MAPS, ALL_DELIMITED + SCALARS_AND_MAPS, ""),
+        (GROUP, ALL_DELIMITED + NESTED, ""),
+        (ALL_DELIMITED + NESTED, GROUP, ""),
+        (GROUP, EDITION + NESTED, "/A/g: FIELD_KIND_CHANGED"),
+        (GROUP, GROUP.replace("int32", "string"), "/A/G/x: FIELD_SCALAR_KIND_CHANGED"),
+        (GROUP, "message A {}", ""),
+    ],
+)
+def test_features_and_groups_are_compared_by_their_encoding(old: str, new: str, reason: str) -> None:
+    found = problems(old, new)
+    assert len(found) == bool(reason), found
+    assert reason in "".join(found)
+
+
+def test_an_imported_message_has_the_features_of_its_own_file() -> None:
+    def importing(imported: str, header: str = EDITION) -> Names:
+        file = parse_proto(f'{header} import "a.proto"; message B {{ map<string, A> a = 1; }}')
+        return Names(file, {"a.proto": parse_proto(imported)})
+
+    old = importing(EDITION + NESTED)
+    assert proto_compatibility.problems(importing(EDITION + NESTED, ALL_DELIMITED), old) == []
+    (reason,) = proto_compatibility.problems(importing(ALL_DELIMITED + NESTED), old)
+    assert reason.startswith("/B/a/value/g: FIELD_KIND_CHANGED")
+
+
 def test_the_package_has_to_stay() -> None:
     assert problems("package a; message A {}", "package b; message A {}")[0].startswith("/package: PACKAGE_CHANGED: a")
 

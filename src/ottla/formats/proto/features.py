@@ -7,6 +7,7 @@ field or on its file, and have the same defaults in editions 2023 and 2024.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from ottla.formats.proto.names import Names
 from ottla.formats.proto.schema import Field, Option, ProtoFile, Word, is_true, option
 
 _NUMBERED: Final[Mapping[str, Sequence[str]]] = {
@@ -50,6 +51,11 @@ class Features:
 
     def _resolve(self, field: Field, feature: str) -> str | None:
         return dict(_settings(field.options)).get(feature) or self._inherited.get(feature)
+
+
+def features_by_origin(names: Names) -> Mapping[str, Features]:
+    """Return the features of a file and of its imports, by ``Declared.origin``."""
+    return {origin: Features(file) for origin, file in (*names.files.items(), ("", names.file))}
 
 
 def _settings(options: Sequence[Option]) -> Iterator[tuple[str, str]]:

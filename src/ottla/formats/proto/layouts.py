@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.formats.proto.features import Features
+from ottla.formats.proto.features import Features, features_by_origin
 from ottla.formats.proto.names import Declared, Extension, Names
 from ottla.formats.proto.schema import SCALARS, Enum, Field, Message, ProtoError, is_true, json_name, option
 
@@ -58,7 +58,7 @@ class _Resolver:
         self._layouts: list[Layout] = []
         self._by_name: dict[str, Layout] = {}
         self._unresolved: list[tuple[Layout, Message, Features]] = []
-        self._features = {origin: Features(file) for origin, file in (*names.files.items(), ("", names.file))}
+        self._features = features_by_origin(names)
 
     def resolve(self, root: Declared) -> list[Layout]:
         self._layout(root)
