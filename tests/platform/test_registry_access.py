@@ -223,6 +223,23 @@ def test_a_persistent_query_skips_only_ids_that_do_not_exist(
     assert rows(sql, f"{payments}_COPY", 3) == [[250], [2], [3]]
 
 
+def test_a_persistent_query_reports_an_outage_until_it_ends(
+    sql: SqlClient, gateway: Stub, payments: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def status() -> tuple[str, str | None]:
+        queries = sql.run("SHOW QUERIES;", {})[0]["queries"]
+        return next((query["state"], query["failure"]) for query in queries if f"{payments}_COPY" in query["sinks"])
+
+    create_stream(sql, payments)
+    with monkeypatch.context() as outage:
+        outage.setattr(gateway, "default", Reply(503, b"down for maintenance"))
+        sql.run(f"CREATE STREAM {payments}_COPY WITH (VALUE_FORMAT='JSON') AS SELECT cents FROM {payments};", {})
+        wait_until(lambda: status()[0] == "ERROR", seconds=30, what="the query reports the outage")
+        assert "down for maintenance" in str(status()[1])
+    assert rows(sql, f"{payments}_COPY", 1) == [[250]]
+    assert status() == ("RUNNING", None)
+
+
 def test_an_insert_registers_a_deleted_subject_again(
     cluster: clusters.Cluster, sql: SqlClient, registry: RegistryClient, topic: str
 ) -> None:

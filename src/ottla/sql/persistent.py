@@ -27,6 +27,7 @@ from ottla.sql.planner import STORE, Planned, plan, write
 from ottla.sql.reading import Context
 from ottla.sql.schemas import SchemaMissing, Schemas, avro_schema, subject_of
 from ottla.streams.app import App
+from ottla.streams.assigning import TaskId
 from ottla.streams.checkpoints import ChangelogLostError
 from ottla.streams.settings import OWN_SETTINGS
 from ottla.streams.task import Task
@@ -61,6 +62,13 @@ class StateWorker(Worker):
         super().__init__(app)
         self._schemas = schemas
         self._avro_topics = avro_topics
+        self._lookup_failures: dict[TaskId, str] = {}
+        """Why the schemas of a task's next records could not be fetched."""
+
+    @property
+    def stall(self) -> str | None:
+        """The registry's failure that keeps a task of this worker from processing, or None."""
+        return next((reason for task_id, reason in self._lookup_failures.items() if task_id in self._tasks), None)
 
     def partitions(self, store: str) -> set[int]:
         """Return the partitions of a store that are here, and read back to their end."""
@@ -79,7 +87,13 @@ class StateWorker(Worker):
     async def _prepare(self, batches: Iterable[RecordBatch]) -> None:
         for batch in batches:
             if batch.topic in self._avro_topics:
-                await self._schemas.fetch_for(batch.topic, batch.values)
+                task_id = self._part_of[batch.topic].number, batch.partition
+                try:
+                    await self._schemas.fetch_for(batch.topic, batch.values)
+                except Exception as error:
+                    self._lookup_failures[task_id] = _described(error)
+                    raise
+                self._lookup_failures.pop(task_id, None)
 
     def _ready(self, store: str) -> list[Task]:
         return [intake.task for intake in self._running.values() if store in intake.task.stores]
@@ -91,7 +105,7 @@ class RunningQuery:
     def __init__(self, query: Query, program: str, cluster: Cluster) -> None:
         self.query = query
         self.program = program
-        self.failure: str | None = None
+        self._failure: str | None = None
         """Why the query ended last, if it did."""
         self._changelog_lost = False
         """Whether that was because its state cannot be restored."""
@@ -113,9 +127,16 @@ class RunningQuery:
         """When the state was read back."""
 
     @property
+    def failure(self) -> str | None:
+        """Why the query is stalled, or else why it ended last, if it did."""
+        return (self._worker.stall if self._worker else None) or self._failure
+
+    @property
     def state(self) -> str:
         """RUNNING or ERROR, as ksqlDB calls it."""
         worker = self._worker
+        if worker is not None and worker.stall:
+            return "ERROR"
         settled = worker is not None and worker.is_restored and time.monotonic() - self.started >= SETTLED_SECONDS
         return "RUNNING" if self.failure is None or settled else "ERROR"
 
@@ -247,13 +268,13 @@ class RunningQuery:
         self._changelog_lost = isinstance(cause, ChangelogLostError)
         if isinstance(cause, ChangelogLostError):
             sink = self.query.sink
-            self.failure = (
+            self._failure = (
                 f"{cause.loss}. To compute the result again from its sources, run "
                 f"DROP {sink.kind} {sink.name} DELETE TOPIC and create it again"
             )
-            log.error("query failed", query=self.query.id, reason=self.failure)
+            log.error("query failed", query=self.query.id, reason=self._failure)
         else:
-            self.failure = f"{type(cause).__name__}: {cause}" if str(cause) else type(cause).__name__
+            self._failure = _described(cause)
             log.error("query failed", query=self.query.id, exc_info=error)
 
     def _skip(self, topic: str, reason: str) -> None:
@@ -348,3 +369,7 @@ async def check_join(copartition: Copartition, admin: Admin) -> None:
             f"topic {copartition.left!r} has {left} partitions and {copartition.right!r} has {right}: a join needs "
             f"equal ones. Copy one of them with CREATE ... WITH (PARTITIONS={right}) AS SELECT"
         )
+
+
+def _described(error: BaseException) -> str:
+    return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
