@@ -141,6 +141,17 @@ def test_keys_and_tombstones() -> None:
     ]
 
 
+def test_columns_without_a_name_can_be_dropped() -> None:
+    indexed = ",a,b\n0,x,y\n1,z,w\n"  # As pandas and R write their index.
+    with pytest.raises(Failure, match="--drop-column '' omits"):
+        values(indexed)
+    assert values(indexed, drop_column=("",)) == [{"a": "x", "b": "y"}, {"a": "z", "b": "w"}]
+    with pytest.raises(Failure, match="line 3: the row has 4 cells"):
+        values(",a,b\n0,x,y\n1,z,w,v\n2,x,y\n", drop_column=("",))
+    with pytest.raises(Failure, match="there is no column ''"):
+        values("a,b\nx,y\n", drop_column=("",))
+
+
 @pytest.mark.parametrize(
     ("data", "message"),
     [

@@ -109,7 +109,8 @@ class _Table:
             raise ValueError(f"there is more than one column {repeated[0]!r}")
         self._key_columns = self._find_key(indexes, csv.key_column)
         self._key_indexes = {index for index, _ in self._key_columns.values()}
-        dropped = [_column_named(name, indexes) for name in csv.drop_column or ()]
+        self._drops_unnamed = "" in self._names and "" in (csv.drop_column or ())
+        dropped = [_column_named(name, indexes) for name in csv.drop_column or () if name or not self._drops_unnamed]
         self._value_columns = self._find_value({name: index for name, index in indexes.items() if name not in dropped})
 
     def is_header(self, cells: Sequence[str]) -> bool:
@@ -117,14 +118,14 @@ class _Table:
         return self._has_header and len(cells) > 1 and [cell.strip("\ufeff ") for cell in cells] == self._names
 
     def checked(self, cells: list[str]) -> list[str]:
-        """Return the cells of a row that has one for each named column, and no text in any other."""
+        """Return the cells of a row that has one for each named column, and no text in any other that is kept."""
         width = len(self._names)
         if any(self._names[len(cells) :]) or any(map(str.strip, cells[width:])):
             raise ValueError(f"the row has {len(cells)} cells, but there are {width} columns: {_listed(self._names)}")
-        if "" in self._names:
+        if "" in self._names and not self._drops_unnamed:
             for index, (name, cell) in enumerate(zip(self._names, cells, strict=False), 1):
                 if not name and cell.strip():
-                    raise ValueError(f"column {index} has a value, but no name")
+                    raise ValueError(f"column {index} has a value, but no name; --drop-column '' omits such columns")
         return cells
 
     def key(self, cells: Sequence[str]) -> bytes | None:
