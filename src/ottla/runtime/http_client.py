@@ -55,7 +55,10 @@ def parse_endpoint(url: str) -> Endpoint:
     except ValueError:
         valid = False
     if not valid:
-        raise ValueError(f"{url.rpartition('@')[2]!r} is not a valid URL: use http://HOST:PORT or https://HOST:PORT")
+        _, at, address = url.rpartition("@")
+        shown = f"...@{address}" if at else url
+        hint = ", and percent-encode / ? # [ ] in a user name or password (/ is %2F)" if at else ""
+        raise ValueError(f"{shown!r} is not a valid URL: use http://HOST:PORT or https://HOST:PORT{hint}")
     authorization = basic_auth(unquote(parts.username), unquote(parts.password or "")) if parts.username else None
     return Endpoint(urlunsplit(parts._replace(netloc=parts.netloc.rpartition("@")[2], fragment="")), authorization)
 

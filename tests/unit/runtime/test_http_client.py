@@ -34,6 +34,13 @@ def test_an_invalid_url_is_rejected_without_its_password(url: str) -> None:
     assert "secret" not in str(raised.value)
 
 
+@pytest.mark.parametrize("password", ["sec/ret", "sec?ret", "sec#ret", "[secret"])
+def test_a_password_that_breaks_a_url_is_named_as_the_cause(password: str) -> None:
+    with pytest.raises(ValueError, match="percent-encode") as raised:
+        parse_endpoint(f"https://me:{password}@host:8081")
+    assert "sec" not in str(raised.value)
+
+
 @pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
 def test_a_redirect_is_not_followed(status: int) -> None:
     with http_stub(Reply(200)) as other, http_stub(Reply(status, headers={"Location": other.url})) as server:
