@@ -78,6 +78,18 @@ def test_what_is_not_supported_is_refused_by_its_name(key: str, value: str) -> N
     assert list(wrong({**JDBC, key: value})) == [key]
 
 
+@pytest.mark.parametrize(
+    ("url", "reason"),
+    [
+        ("jdbc:mysql://db/shop", "this database is not supported"),
+        ("jdbc:sqlite:shop.db?mode=ro", "parameters in a SQLite URL are not supported"),
+        ("jdbc:sqlite::memory:", "an in-memory database"),
+    ],
+)
+def test_an_unsupported_database_url_is_rejected_with_its_cause(url: str, reason: str) -> None:
+    assert reason in wrong({**JDBC, "connection.url": url})["connection.url"]
+
+
 def test_a_sink_needs_topics_or_a_pattern() -> None:
     assert wrong(SINK) == {}
     assert wrong({**SINK, "topics.regex": "b.*"}).keys() == {"topics"}

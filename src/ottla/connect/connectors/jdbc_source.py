@@ -85,11 +85,19 @@ def check(config: Mapping[str, str]) -> list[ConfigError]:
             connect_options(url.removeprefix("jdbc:"))
         except ConfigError as error:
             errors.append(error)
-    elif url and (not url.startswith("jdbc:sqlite:") or "?" in url or url.endswith(":memory:")):
-        errors.append(
-            ConfigError("connection.url", "there are jdbc:sqlite:FILE and jdbc:postgresql://HOST:PORT/DATABASE")
-        )
+    elif url and (reason := _sqlite_url_fault(url)):
+        errors.append(ConfigError("connection.url", reason))
     return errors
+
+
+def _sqlite_url_fault(url: str) -> str | None:
+    if not url.startswith("jdbc:sqlite:"):
+        return "this database is not supported; use jdbc:sqlite:FILE or jdbc:postgresql://HOST:PORT/DATABASE"
+    if "?" in url:
+        return "parameters in a SQLite URL are not supported; use jdbc:sqlite:FILE"
+    if url.endswith(":memory:"):
+        return "an in-memory database has no tables to read; use jdbc:sqlite:FILE"
+    return None
 
 
 def files(config: Mapping[str, str]) -> list[tuple[str, str]]:
