@@ -23,7 +23,7 @@ from ottla.net.peer import Peer
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.fetch_response import FetchResponse
-from ottla.wire.mold import Filled
+from ottla.wire.template import Filled
 
 if TYPE_CHECKING:
     from ottla.client._fetcher import Fetcher

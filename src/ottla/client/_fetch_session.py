@@ -1,7 +1,7 @@
 """The fetch session with one broker (KIP-227): a request names only the partitions that changed since the last one.
 
 Most often only the offset of one partition changed. Such a request differs from the one before in two numbers, and its
-answer in three numbers and the records. So each partition has a template for both (``wire.mold``).
+answer in three numbers and the records. So each partition has a template for both (``wire.template``).
 """
 
 from collections import defaultdict
@@ -13,10 +13,10 @@ from msgspec import Struct
 from ottla.model import TopicPartition, Uuid
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode
-from ottla.wire.fetch_mold import fetch_mold
+from ottla.wire.fetch_template import fetch_mold
 from ottla.wire.frame import RequestHeader
 from ottla.wire.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic, ForgottenTopic
-from ottla.wire.mold import Filled, NumbersMold
+from ottla.wire.template import Filled, NumbersTemplate
 
 TOPIC_ID_VERSION: Final = 13
 """From this version on, Fetch names topics by id."""
@@ -56,7 +56,7 @@ Read = Callable[[bytes], Filled | None]
 
 
 class _Molds(NamedTuple):
-    request: NumbersMold
+    request: NumbersTemplate
     read: Read | None
     """``None`` below ``TOPIC_ID_VERSION``."""
 
@@ -120,7 +120,7 @@ class FetchSession:
         def moved(epoch: int, offset: int) -> FetchRequest:
             return self._request({partition: want._replace(offset=offset)}, (), epoch)
 
-        request = NumbersMold(RequestHeader(ApiKey.FETCH, version, 0, client_id), "iq", moved)
+        request = NumbersTemplate(RequestHeader(ApiKey.FETCH, version, 0, client_id), "iq", moved)
         if version < TOPIC_ID_VERSION:
             return _Molds(request, None)
         answer = fetch_mold(

@@ -33,7 +33,7 @@ from ottla.records.errors import CorruptRecord
 from ottla.runtime.futures import wait_for
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.fetch_response import FetchResponse, PartitionData
-from ottla.wire.mold import Filled
+from ottla.wire.template import Filled
 
 logger: Final = logging.getLogger("ottla.client")
 

@@ -1,7 +1,7 @@
 """Turns batches into Produce requests.
 
 Requests for a single batch of one partition differ only in their records. They are written by a template
-(``wire.mold``), and their answers are read by one.
+(``wire.template``), and their answers are read by one.
 """
 
 from collections.abc import Callable
@@ -17,7 +17,7 @@ from ottla.wire.apis import ApiKey
 from ottla.wire.frame import RequestHeader
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
 from ottla.wire.messages.produce_response import PartitionProduceResponse, ProduceResponse, TopicProduceResponse
-from ottla.wire.mold import AnswerMold, Filled, RecordsMold
+from ottla.wire.template import Filled, RecordsTemplate, ResponseTemplate
 
 if TYPE_CHECKING:
     from ottla.client._sender import SenderSettings, Transaction
@@ -36,7 +36,7 @@ class Form(Struct, eq=False):
     peer: Peer
     generation: int
     version: int
-    mold: RecordsMold
+    mold: RecordsTemplate
     read: Callable[[bytes], Filled | None] | None
     """Reads the usual answer; ``None`` if there is no template for the version."""
 
@@ -78,7 +78,7 @@ class ProduceRequests:
         """Return the template for requests with a single batch of this partition."""
         version, request = self.request(peer, [batch])
         request.topic_data[0].partition_data[0].records = b""
-        mold = RecordsMold(RequestHeader(ApiKey.PRODUCE, version, 0, peer.client_id), request)
+        mold = RecordsTemplate(RequestHeader(ApiKey.PRODUCE, version, 0, peer.client_id), request)
         read = _answers(version, request).read if version >= LOG_START_VERSION else None
         return Form(peer, self._cluster.generation, version, mold, read)
 
@@ -88,7 +88,7 @@ class ProduceRequests:
         return Uuid.ZERO if topic is None else topic.topic_id
 
 
-def _answers(version: int, request: ProduceRequest) -> AnswerMold:
+def _answers(version: int, request: ProduceRequest) -> ResponseTemplate:
     """Return the template for an answer that acknowledges the only batch of ``request``."""
     topic = request.topic_data[0]
 
@@ -102,4 +102,4 @@ def _answers(version: int, request: ProduceRequest) -> AnswerMold:
         results = TopicProduceResponse(name=topic.name, topic_id=topic.topic_id, partition_responses=[result])
         return ProduceResponse(responses=[results])
 
-    return AnswerMold(ApiKey.PRODUCE, version, "qqq", has_it, records=False)
+    return ResponseTemplate(ApiKey.PRODUCE, version, "qqq", has_it, records=False)

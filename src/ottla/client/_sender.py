@@ -33,7 +33,7 @@ from ottla.runtime.turn import of_running_loop
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.produce_response import PartitionProduceResponse, ProduceResponse
-from ottla.wire.mold import Filled
+from ottla.wire.template import Filled
 
 logger: Final = logging.getLogger("ottla.client")
 

@@ -21,7 +21,7 @@ from ottla.wire.messages.offset_for_leader_epoch_response import (
     OffsetForLeaderEpochResponse,
     OffsetForLeaderTopicResult,
 )
-from ottla.wire.mold import AnswerMold
+from ottla.wire.template import ResponseTemplate
 
 PARTITION = TopicPartition(scripted.TOPIC, 0)
 
@@ -158,9 +158,9 @@ def test_a_request_that_changes_only_an_offset_uses_the_template(
 def test_an_answer_in_the_mold_that_comes_too_late_is_dropped(monkeypatch: pytest.MonkeyPatch, change: str) -> None:
     """The partition moves, or rests, while the request that only reads on is at the broker."""
     read: list[int] = []
-    read_of = AnswerMold.read
+    read_of = ResponseTemplate.read
 
-    def noted(self: AnswerMold, frame: bytes) -> Any:
+    def noted(self: ResponseTemplate, frame: bytes) -> Any:
         found = read_of(self, frame)
         if found is not None and found.records is not None:
             read.append(len(found.records))
@@ -201,7 +201,7 @@ def test_an_answer_in_the_mold_that_comes_too_late_is_dropped(monkeypatch: pytes
                 epochs = [one.session_epoch for one in cluster.asked(ApiKey.FETCH)]
                 assert epochs == list(range(len(epochs)))
 
-    monkeypatch.setattr(AnswerMold, "read", noted)
+    monkeypatch.setattr(ResponseTemplate, "read", noted)
     run(main())
 
 

@@ -29,7 +29,7 @@ from ottla.wire.messages.api_versions_response import (
     FinalizedFeatureKey,
     SupportedFeatureKey,
 )
-from ottla.wire.mold import FixedAnswer
+from ottla.wire.template import FixedAnswer
 
 Versions = Mapping[int, tuple[int, int]]
 """The lowest and highest version by API key."""

@@ -15,7 +15,7 @@ from ottla.wire.messages.fetch_request import FetchPartition, FetchRequest, Fetc
 from ottla.wire.messages.fetch_response import FetchableTopicResponse, FetchResponse, LeaderIdAndEpoch, PartitionData
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
 from ottla.wire.messages.produce_response import PartitionProduceResponse, ProduceResponse, TopicProduceResponse
-from ottla.wire.mold import AnswerMold, NumbersMold, RecordsMold
+from ottla.wire.template import NumbersTemplate, RecordsTemplate, ResponseTemplate
 
 INT32 = st.integers(-(2**31), 2**31 - 1)
 CLIENT_ID = st.none() | st.text(max_size=200)
@@ -45,7 +45,7 @@ def test_a_fetch_that_moves_on(
 
     codes = "iq" if version >= 7 else "q"
     make = request if version >= 7 else lambda offset: request(-1, offset)
-    mold = NumbersMold(RequestHeader(ApiKey.FETCH, version, 99, client_id), codes, make)
+    mold = NumbersTemplate(RequestHeader(ApiKey.FETCH, version, 99, client_id), codes, make)
     for correlation_id, epoch, offset in again:
         header = RequestHeader(ApiKey.FETCH, version, correlation_id, client_id)
         numbers = (correlation_id, epoch, offset) if version >= 7 else (correlation_id, offset)
@@ -57,7 +57,7 @@ def test_a_number_that_lies_in_two_places_is_refused() -> None:
         return FetchRequest(min_bytes=number, max_bytes=number)
 
     with pytest.raises(AssertionError, match="one place"):
-        NumbersMold(RequestHeader(ApiKey.FETCH, 18, 0, None), "i", request)
+        NumbersTemplate(RequestHeader(ApiKey.FETCH, 18, 0, None), "i", request)
 
 
 @settings(max_examples=60, deadline=None, derandomize=True)
@@ -78,7 +78,7 @@ def test_a_produce_of_one_partition(
         topic.partition_data = [PartitionProduceData(index=3, records=records)]
         return ProduceRequest(transactional_id=transactional_id, acks=acks, timeout_ms=30_000, topic_data=[topic])
 
-    mold = RecordsMold(RequestHeader(ApiKey.PRODUCE, version, 99, client_id), request(b""))
+    mold = RecordsTemplate(RequestHeader(ApiKey.PRODUCE, version, 99, client_id), request(b""))
     for correlation_id, size in again:
         records = b"r" * size
         header = RequestHeader(ApiKey.PRODUCE, version, correlation_id, client_id)
@@ -93,7 +93,7 @@ def test_records_that_do_not_come_last_are_refused() -> None:
         TopicProduceData(topic_id=TOPIC_ID),
     ]
     with pytest.raises(AssertionError, match="come last"):
-        RecordsMold(RequestHeader(ApiKey.PRODUCE, 13, 0, None), ProduceRequest(topic_data=topics))
+        RecordsTemplate(RequestHeader(ApiKey.PRODUCE, 13, 0, None), ProduceRequest(topic_data=topics))
 
 
 def fetched(numbers: tuple[int, ...], records: bytes, *, session_id: int = 5, **other: Any) -> FetchResponse:
@@ -118,7 +118,7 @@ OFFSETS = st.tuples(INT64, INT64, INT64)
     size=st.sampled_from((0, 1, 126, 127, 128, 16_382, 16_383, 70_000)),
 )
 def test_a_fetch_is_read_as_the_decoder_reads_it(version: int, numbers: tuple[int, ...], size: int) -> None:
-    mold = AnswerMold(ApiKey.FETCH, version, "qqq", lambda *ends: fetched(ends, b""), records=True)
+    mold = ResponseTemplate(ApiKey.FETCH, version, "qqq", lambda *ends: fetched(ends, b""), records=True)
     frame = frame_of(ApiKey.FETCH, version, fetched(numbers, b"r" * size))
     read = mold.read(frame)
     assert read is not None
@@ -140,12 +140,12 @@ OTHERWISE = (
 
 @pytest.mark.parametrize("number", range(len(OTHERWISE)))
 def test_an_answer_of_another_shape_is_left_to_the_decoder(number: int) -> None:
-    mold = AnswerMold(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
+    mold = ResponseTemplate(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
     assert mold.read(frame_of(ApiKey.FETCH, 18, OTHERWISE[number])) is None
 
 
 def test_null_records_are_left_to_the_decoder() -> None:
-    mold = AnswerMold(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
+    mold = ResponseTemplate(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
     nothing = fetched((1, 2, 3), b"")
     nothing.responses[0].partitions[0].records = None
     assert mold.read(frame_of(ApiKey.FETCH, 18, nothing)) is None
@@ -155,7 +155,7 @@ def test_null_records_are_left_to_the_decoder() -> None:
 @given(data=st.data())
 def test_a_damaged_answer_is_read_right_or_not_at_all(data: st.DataObject) -> None:
     """Cut or with bytes changed: either it still has the shape, and the decoder agrees, or it is not read."""
-    mold = AnswerMold(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
+    mold = ResponseTemplate(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
     frame = bytearray(frame_of(ApiKey.FETCH, 18, fetched((7, 8, 9), b"r" * 200)))
     for _ in range(data.draw(st.integers(0, 3))):
         frame[data.draw(st.integers(0, len(frame) - 1))] = data.draw(st.integers(0, 255))
@@ -181,7 +181,7 @@ def test_an_acknowledgement(version: int, numbers: tuple[int, ...]) -> None:
             topic.name = "orders"
         return ProduceResponse(responses=[topic])
 
-    mold = AnswerMold(ApiKey.PRODUCE, version, "qqq", acknowledged, records=False)
+    mold = ResponseTemplate(ApiKey.PRODUCE, version, "qqq", acknowledged, records=False)
     read = mold.read(frame_of(ApiKey.PRODUCE, version, acknowledged(*numbers)))
     assert read is not None
     assert (read.numbers, read.records) == (numbers, None)

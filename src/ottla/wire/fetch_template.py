@@ -3,10 +3,12 @@
 from ottla.model import Uuid
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages.fetch_response import FetchableTopicResponse, FetchResponse, PartitionData
-from ottla.wire.mold import AnswerMold
+from ottla.wire.template import ResponseTemplate
 
 
-def fetch_mold(version: int, session_id: int, topic_id: Uuid, partition: int, *, looks_for_aborted: bool) -> AnswerMold:
+def fetch_mold(
+    version: int, session_id: int, topic_id: Uuid, partition: int, *, looks_for_aborted: bool
+) -> ResponseTemplate:
     """Return the mold; its numbers are high watermark, last stable offset and log start offset.
 
     It needs version 13 or higher, which has topic ids. ``looks_for_aborted`` is set for consumers with read_committed:
@@ -25,4 +27,4 @@ def fetch_mold(version: int, session_id: int, topic_id: Uuid, partition: int, *,
         topic = FetchableTopicResponse(topic_id=topic_id, partitions=[data])
         return FetchResponse(session_id=session_id, responses=[topic])
 
-    return AnswerMold(ApiKey.FETCH, version, "qqq", answer, records=True)
+    return ResponseTemplate(ApiKey.FETCH, version, "qqq", answer, records=True)

@@ -1,10 +1,10 @@
 """Molds: templates for messages that are repeated with other numbers or other records.
 
-A mold encodes the message once and then only replaces the bytes that differ. An ``AnswerMold`` reads an answer by its
-few variable bytes.
+A mold encodes the message once and then only replaces the bytes that differ. An ``ResponseTemplate`` reads an answer by
+its few variable bytes.
 
 The positions of the numbers are not listed anywhere. The mold encodes the message twice with different numbers and
-compares the bytes, so it is correct for every version of the ordinary encoder. ``tests/unit/wire/test_mold.py``
+compares the bytes, so it is correct for every version of the ordinary encoder. ``tests/unit/wire/test_template.py``
 compares the results of both.
 """
 
@@ -28,7 +28,7 @@ _pack_int32 = Packer(">i").pack
 _pack_length_and_id = Packer(">ii").pack
 
 
-class NumbersMold:
+class NumbersTemplate:
     """A request with variable numbers; ``codes`` has their ``struct`` formats (``"i"``, ``"q"``)."""
 
     __slots__ = ("_frame", "_positions")
@@ -55,7 +55,7 @@ class NumbersMold:
         return bytes(frame)
 
 
-class RecordsMold:
+class RecordsTemplate:
     """A request that ends with records: Produce for one partition."""
 
     __slots__ = ("_flexible", "_head", "_key", "_tail", "_version")
@@ -105,13 +105,13 @@ class FixedAnswer:
 
 
 class Filled(Struct, frozen=True):
-    """The variable parts of an answer that an ``AnswerMold`` has read."""
+    """The variable parts of an answer that an ``ResponseTemplate`` has read."""
 
     numbers: tuple[Any, ...]
     records: memoryview | None
 
 
-class AnswerMold:
+class ResponseTemplate:
     """A template to read answers in which only some adjacent numbers and the records at the end change.
 
     A frame consists of the correlation id, ``_head``, the numbers, ``_rest``, and, with records, their length, the
