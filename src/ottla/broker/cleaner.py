@@ -30,8 +30,8 @@ from ottla.broker.partitions import Partitions
 from ottla.config.cleaner import CleanerConfig
 from ottla.model import TopicPartition
 from ottla.runtime.clock import Clock
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.storage.cleanable import Cleanable, cleanable, cleaning_job, swap_in
 from ottla.storage.cleaning_orders import Cleaned, CleaningOrder, Failed, Finished
 from ottla.storage.errors import SHORTAGES

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from ottla.runtime.children import module_command
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.cleaning_orders import GO, STOP, Cleaned, CleaningOrder, Failed, Finished, Reply
 
 log = get_logger(__name__)

@@ -23,7 +23,7 @@ from ottla.metadata.image import ClusterImage, Endpoint
 from ottla.net.peer import PeerLost
 from ottla.quorum.voter_changes import HIGHEST_KRAFT_VERSION
 from ottla.quorum.voters import QuorumRecords, Voter, VoterEndpoint, VoterSet
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.checkpoints import read_meta_properties
 from ottla.storage.disk import Disk
 from ottla.wire import DecodeError

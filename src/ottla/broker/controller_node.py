@@ -22,8 +22,8 @@ from ottla.metadata.features import controller_features
 from ottla.metadata.image import ControllerRegistration
 from ottla.model import Uuid
 from ottla.runtime.clock import Clock, SteadyClock, SystemClock
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.storage.disk import Disk
 from ottla.storage.errors import LogDirectoryFailed
 from ottla.storage.log_directory import LogDirectory

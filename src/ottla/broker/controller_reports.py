@@ -9,8 +9,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from typing import Final, Generic, TypeVar
 
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from ottla.broker.coordinator_logs import CoordinatorLog, StoredRecord
 from ottla.broker.machine_driver import NO_PRODUCER
 from ottla.groups.partitioning import partition_for, partition_in_format_1
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.transactions.records import TransactionRecord, decode_record, encode_record
 from ottla.transactions.transaction import OPEN, Transaction, TransactionState
 from ottla.wire import DecodeError

@@ -15,8 +15,8 @@ from msgspec import Struct
 from ottla.broker.machine_driver import DrivenPartition, DriverState, MachineDriver
 from ottla.groups.partitioning import partition_for
 from ottla.metadata.image import ClusterImage, TopicImage
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)

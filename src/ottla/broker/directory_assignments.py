@@ -6,8 +6,8 @@ from typing import Final
 from ottla.broker.controller_reports import ControllerReports
 from ottla.metadata.controller.directories import DirectoryAssignment
 from ottla.model import Uuid
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.wire.errors import ErrorCode
 
 log = get_logger(__name__)

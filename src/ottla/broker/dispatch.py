@@ -16,7 +16,7 @@ from ottla.broker.context import RequestContext
 from ottla.net.connection import LENGTH_BYTES, Answer, CloseConnection, Connection, Overlapping, Segments
 from ottla.net.deferred import Deferred
 from ottla.runtime.clock import Clock
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.wire import DecodeError, EncodeError, decode, encode_segments
 from ottla.wire.apis import API_SPECS, ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError

@@ -13,7 +13,7 @@ from ottla.config.dynamic import in_force
 from ottla.config.key import ConfigError
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.image import CLUSTER_DEFAULT, ClusterImage, ConfigResource, ResourceType
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
 

@@ -14,7 +14,7 @@ from ottla.broker.partition import Partition
 from ottla.records.batch import BatchHeader, iter_headers, verify_crc
 from ottla.records.errors import CorruptRecord
 from ottla.replication.fetch_session import FetchPartition
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.errors import storage_error
 
 log = get_logger(__name__)

@@ -23,7 +23,7 @@ from ottla.broker.controller_channel import ClusterController
 from ottla.broker.dispatch import Handler, Route
 from ottla.broker.envelopes import FORWARDED, principal_data, results_with
 from ottla.net.connection import LENGTH_BYTES, CloseConnection
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.wire import DecodeError, decode
 from ottla.wire.apis import API_SPECS, ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError

@@ -14,8 +14,8 @@ from ottla.broker.partitions import Partitions
 from ottla.config.broker import StorageConfig
 from ottla.model import TopicPartition
 from ottla.runtime.clock import Clock, ClockJumps
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.storage.log import Log
 from ottla.storage.log_store import LogStore
 from ottla.wire.errors import KafkaError

@@ -11,8 +11,8 @@ from ottla.broker.partition import Partition
 from ottla.metadata.controller.isr import IsrOutcome, IsrProposal
 from ottla.model import TopicPartition
 from ottla.replication.leader import IsrChange, LeaderRecoveryState
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.wire.errors import ErrorCode
 
 log = get_logger(__name__)

@@ -21,8 +21,8 @@ from ottla.metadata.controller.topics import CreateTopics, TopicCreation
 from ottla.metadata.features import broker_features, controller_features
 from ottla.metadata.image import ControllerRegistration, Endpoint
 from ottla.model import Uuid
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)

@@ -37,7 +37,7 @@ from ottla.records.origin import Origin
 from ottla.records.reader import read_body, records_of
 from ottla.replication.durability import ACKS_ALL
 from ottla.runtime.clock import Clock, SteadyClock
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.region import FileRegion
 from ottla.transactions.verification import Guard
 from ottla.wire import DecodeError

@@ -58,8 +58,8 @@ from ottla.model import Uuid
 from ottla.replication.durability import FlushPolicy
 from ottla.replication.fetch_session import FetchSessionCache
 from ottla.runtime.clock import Clock, ClockJumps, SteadyClock, SystemClock
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.storage.disk import Disk
 from ottla.storage.errors import LogDirectoryFailed
 from ottla.storage.group_commit import GroupCommit

@@ -34,7 +34,7 @@ from ottla.replication import durability
 from ottla.replication.durability import ACKS_ALL, FlushPolicy
 from ottla.replication.leader import Eligibility, IsrChange, LeaderLedger, LeaderRecoveryState, PartitionState
 from ottla.runtime.futures import settle
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.log import Log
 from ottla.storage.region import FileRegion
 from ottla.transactions.producer_state import Duplicate

@@ -15,7 +15,7 @@ from ottla.metadata.image import ClusterImage, PartitionImage, ResourceType, Top
 from ottla.model import TopicPartition, Uuid
 from ottla.replication.leader import NO_BROKER_EPOCH
 from ottla.runtime.clock import Clock
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.log_store import LogStore
 from ottla.wire.errors import ErrorCode, KafkaError
 

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from ottla.metadata.controller.producer_ids import ProducerIdBlock
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)

@@ -42,8 +42,8 @@ from ottla.quorum.events import (
 )
 from ottla.quorum.voters import VoterSet
 from ottla.records.batch import CorruptRecord, iter_headers, verify_crc
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.wire import DecodeError
 from ottla.wire.apis import ApiKey
 from ottla.wire.codec import Message

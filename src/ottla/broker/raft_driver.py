@@ -36,8 +36,8 @@ from ottla.quorum.raft import Raft, RaftSettings
 from ottla.quorum.roles import Follower
 from ottla.quorum.voters import Voter, VoterSet
 from ottla.runtime.clock import Clock
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.storage.region import FileRegion
 from ottla.wire.errors import ErrorCode, KafkaError
 

@@ -9,8 +9,8 @@ from ottla.broker.machine_driver import ProducerMarker
 from ottla.broker.other_brokers import OtherBrokers, Rounds
 from ottla.broker.transaction_markers import MarkerErrors
 from ottla.model import TopicPartition
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.write_txn_markers_request import (

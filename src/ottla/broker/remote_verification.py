@@ -9,8 +9,8 @@ from collections.abc import Mapping
 
 from ottla.broker.other_brokers import OtherBrokers, Rounds
 from ottla.model import TopicPartition
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.transactions.commands import AddPartitions
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError

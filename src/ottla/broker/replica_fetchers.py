@@ -30,8 +30,8 @@ from ottla.metadata.image import ClusterImage, PartitionImage
 from ottla.net.peer import PeerLost
 from ottla.replication.follower_session import FollowerSession, Key, SessionRequest
 from ottla.runtime.clock import Clock
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState

@@ -18,8 +18,8 @@ from ottla.broker.partitions import Partitions
 from ottla.model import TopicPartition
 from ottla.records.batch import iter_headers, read_header
 from ottla.runtime.clock import Clock
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.storage.errors import storage_error
 from ottla.storage.log import Log
 from ottla.storage.log_directory import LogDirectory

@@ -24,8 +24,8 @@ from ottla.model.internal_topics import TRANSACTION_STATE
 from ottla.records.batch import Codec
 from ottla.records.control import EndTransaction
 from ottla.runtime.clock import Clock
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.transactions.settings import TransactionSettings
 from ottla.transactions.transaction import PREPARED, Transaction
 from ottla.wire.errors import ErrorCode, KafkaError

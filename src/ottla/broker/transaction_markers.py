@@ -20,8 +20,8 @@ from ottla.metadata.image import NO_LEADER, ClusterImage
 from ottla.model import TopicPartition
 from ottla.model.internal_topics import CONSUMER_OFFSETS
 from ottla.runtime.clock import Clock
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)

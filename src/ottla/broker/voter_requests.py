@@ -8,7 +8,7 @@ from ottla.net.peer import PeerLost
 from ottla.quorum.effects import SendAddVoter, SendRemoveVoter, SendUpdateVoter, SendVersionsQuery, VoterRequest
 from ottla.quorum.events import Event, VersionsAnswered, VoterUpdated
 from ottla.quorum.voters import Voter
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.wire import DecodeError
 from ottla.wire.apis import ApiKey
 from ottla.wire.codec import Message

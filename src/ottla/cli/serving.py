@@ -178,7 +178,7 @@ def _child(text: str) -> None:
     import socket
 
     from ottla.runtime import loop
-    from ottla.runtime.telemetry import log_to_stderr
+    from ottla.runtime.logging import log_to_stderr
     from ottla.services.access import access_rules
 
     log_to_stderr("warning")

@@ -67,7 +67,7 @@ def without_access_settings(config: Mapping[str, str]) -> dict[str, str]:
 def run_standalone(name: str, config: Mapping[str, str], host: str, port: int) -> None:
     """Serve one service until SIGTERM or SIGINT."""
     from ottla.runtime import loop
-    from ottla.runtime.telemetry import log_to_stderr
+    from ottla.runtime.logging import log_to_stderr
     from ottla.services.access import access_rules
 
     try:

@@ -78,15 +78,15 @@ def command(
     `ready registry=http://HOST:PORT`. A service takes no memory before its first client connects. A node that is only
     a controller has no clients, and prints `ready controller=HOST:PORT`.
     """
-    from ottla.runtime import collector
+    from ottla.runtime import garbage_collector
 
-    collector.relax()
+    garbage_collector.relax()
     import shutil
     import tempfile
 
     from ottla.config.broker import BrokerConfig
     from ottla.runtime import loop
-    from ottla.runtime.telemetry import log_to_stderr
+    from ottla.runtime.logging import log_to_stderr
 
     if ephemeral and data is not None:
         raise click.UsageError("--data and --ephemeral exclude each other")
@@ -149,7 +149,7 @@ def read_settings(
 def _drop_unknown(settings: "Settings") -> None:
     """Remove unknown keys with a warning, because a file may have been written for another broker."""
     from ottla.config.without_effect import explain_unknown
-    from ottla.runtime.telemetry import get_logger
+    from ottla.runtime.logging import get_logger
 
     for name, origin in tuple(settings.origins.items()):
         reason = explain_unknown(name)
@@ -160,7 +160,7 @@ def _drop_unknown(settings: "Settings") -> None:
 
 def _warn_without_effect(settings: "Settings") -> None:
     from ottla.config.without_effect import find_without_effect
-    from ottla.runtime.telemetry import get_logger
+    from ottla.runtime.logging import get_logger
 
     for name, reason in find_without_effect(settings.values):
         get_logger(__name__).warning("setting without effect", key=name, source=settings.origins[name], reason=reason)
@@ -218,7 +218,7 @@ def _plan_services(services: str | None, config: "BrokerConfig") -> "ServicesPla
 
 
 def _warn_without_services(config: "BrokerConfig") -> None:
-    from ottla.runtime.telemetry import get_logger
+    from ottla.runtime.logging import get_logger
 
     reason = f"on another port than {DEFAULT_PORT} there are no services without --services"
     for name in config.properties:
@@ -233,7 +233,7 @@ async def _serve(
 
     from ottla.broker.node import Node
     from ottla.config.addresses import explain_reach
-    from ottla.runtime import collector
+    from ottla.runtime import garbage_collector
     from ottla.runtime.limits import raise_open_files_limit
 
     chosen = _plan_services(services, config)
@@ -247,7 +247,7 @@ async def _serve(
     status = await _start(node, stop)
     if status is not None:
         return status
-    collector.settle()
+    garbage_collector.settle()
     try:
         _greet(node.bootstrap)
         hint = explain_reach(config.broker_listeners, config.advertised_listeners, node.bootstrap)

@@ -18,7 +18,7 @@ from ottla.client._config import admin_options
 from ottla.client._errors import error_of
 from ottla.client._group_coordinator import GROUP_CONNECTION, GroupCoordinator
 from ottla.client._retry import Backoff
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.heartbeat_request import HeartbeatRequest

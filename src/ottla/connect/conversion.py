@@ -14,7 +14,7 @@ from ottla.connect.converters import converter_of
 from ottla.connect.data import SinkRecord, SourceRecord
 from ottla.connect.settings import converter_name, is_true
 from ottla.formats.registry_client import RegistryClientError
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.services.errors import is_bad_record
 
 log = get_logger(__name__)

@@ -17,8 +17,8 @@ from ottla.connect.sink_run import run_sink
 from ottla.connect.source_run import run_source
 from ottla.connect.task_thread import CALL_SECONDS, TaskThread
 from ottla.runtime.futures import wait_for
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.services.errors import Backoff, is_rejection
 
 log = get_logger(__name__)

@@ -14,8 +14,8 @@ from ottla.connect.state import Configs, Offsets, Status, Statuses, write_offset
 from ottla.connect.worker import Worker
 from ottla.connect.worker_settings import WorkerSettings, worker_settings
 from ottla.model.machine import Decision
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.services.http import application
 from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicMachine
 

@@ -9,7 +9,7 @@ from queue import SimpleQueue
 from threading import Thread
 from typing import Any, Final, TypeVar
 
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
 

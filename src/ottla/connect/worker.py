@@ -24,8 +24,8 @@ from ottla.connect.run import WorkerParts
 from ottla.connect.runner import Runner
 from ottla.connect.state import Configs
 from ottla.connect.worker_settings import WorkerSettings
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 
 log = get_logger(__name__)
 

@@ -12,7 +12,7 @@ import msgspec
 from ottla.client import Admin, Consumer, ConsumerRecord, KafkaError, TopicMetadata, TopicPartition
 from ottla.console.masking import masked
 from ottla.console.shown import Shown, show
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 
 if TYPE_CHECKING:
     from ottla.console.registered import RegisteredValues

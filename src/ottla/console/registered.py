@@ -10,7 +10,7 @@ from ottla.console.shown import Shown, show_text
 from ottla.formats.framing import Part
 from ottla.formats.registry_client import RegistryClient, RegistryClientError
 from ottla.formats.texts import SchemaTexts, schema_named
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
 

@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from ottla.net.deferred import Deferred
 from ottla.net.outbox import Outbox, Segment
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.runtime.turn import of_running_loop
 
 log = get_logger(__name__)

@@ -11,7 +11,7 @@ from msgspec import Struct, field
 
 from ottla.net.accept_rate import AcceptRate
 from ottla.net.connection import Answer, Connection, ConnectionLimits
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
 

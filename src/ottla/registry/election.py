@@ -22,8 +22,8 @@ from ottla.registry.group_protocol import (
 )
 from ottla.registry.instance_settings import InstanceSettings
 from ottla.runtime.futures import wait_for
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 
 log = get_logger(__name__)
 

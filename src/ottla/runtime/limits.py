@@ -3,7 +3,7 @@
 import resource
 from typing import Final
 
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
 

@@ -13,8 +13,8 @@ import socket
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 
 log = get_logger(__name__)
 

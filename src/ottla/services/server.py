@@ -15,7 +15,7 @@ from typing import Final, Protocol
 import uvicorn
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.services.access import AccessRules
 from ottla.services.guard import Guard
 from ottla.services.http import HttpLimits, WriteError

@@ -28,8 +28,8 @@ from ottla.client import (
 )
 from ottla.model.machine import Decision
 from ottla.runtime.futures import wait_for
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.services.replication import replication_factor
 
 log = get_logger(__name__)

@@ -15,8 +15,8 @@ from starlette.routing import Route
 
 from ottla import __version__
 from ottla.client import KafkaError
+from ottla.runtime.logging import get_logger
 from ottla.runtime.slicing import time_sliced
-from ottla.runtime.telemetry import get_logger
 from ottla.services.http import HttpError, json_response, read_json
 from ottla.sql import entities
 from ottla.sql.answers import DELIMITED, STREAMED, Form, Header, RowsResponse, form_of

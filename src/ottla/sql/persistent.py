@@ -16,8 +16,8 @@ from typing import Any, Final
 from msgspec import Struct
 
 from ottla.client import Admin, ErrorCode, OffsetAndMetadata, RecordBatch, TopicMetadata, TopicPartition
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.services.errors import Backoff, causes
 from ottla.sql.catalog import Relation
 from ottla.sql.errors import SqlError

@@ -7,7 +7,7 @@ is put together and written under the directory's lock ``checkpointing``. ``chec
 from collections.abc import Callable, Mapping, Sequence
 
 from ottla.model import TopicPartition
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.errors import SHORTAGES
 from ottla.storage.held_logs import HeldLogs
 from ottla.storage.log import Log

@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from ottla.config.log import LogConfig
 from ottla.model import TopicPartition
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.checkpointing import Checkpointing
 from ottla.storage.checkpoints import MalformedFile, read_topic_id, write_topic_id
 from ottla.storage.errors import storage_error

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.checkpoints import MalformedFile, decode_lines, encode_lines
 from ottla.storage.disk import Disk
 from ottla.storage.errors import SHORTAGES

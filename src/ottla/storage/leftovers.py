@@ -8,7 +8,7 @@ above are removed too: the replacement had not begun.
 import os
 
 from ottla.records.batch import BATCH_OVERHEAD, read_header
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.disk import Disk
 from ottla.storage.names import (
     CLEANED_SUFFIX,

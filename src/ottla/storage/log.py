@@ -21,7 +21,7 @@ from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import BatchHeader
 from ottla.records.control import read_end_transaction
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.deleted_files import DeletedFiles
 from ottla.storage.disk import Disk
 from ottla.storage.errors import SHORTAGES, storage_error

@@ -6,7 +6,7 @@ from random import Random
 from threading import Lock
 
 from ottla.model import TopicPartition, Uuid
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.checkpoints import (
     MalformedFile,
     MetaProperties,

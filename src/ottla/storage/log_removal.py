@@ -9,7 +9,7 @@ from collections.abc import Callable
 from random import Random
 
 from ottla.model import TopicPartition
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.checkpointing import Checkpointing
 from ottla.storage.errors import SHORTAGES, storage_error
 from ottla.storage.held_logs import HeldLogs

@@ -21,7 +21,7 @@ from typing import Final, Self
 
 from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.checkpointing import Checkpointing
 from ottla.storage.checkpoints import MalformedFile, read_topic_id, write_topic_id
 from ottla.storage.disk import Disk

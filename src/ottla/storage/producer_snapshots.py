@@ -8,7 +8,7 @@ import os
 from bisect import bisect_right, insort
 from collections.abc import Iterable
 
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.disk import Disk
 from ottla.storage.names import SNAPSHOT_SUFFIX, segment_file
 from ottla.transactions.producer_state import (

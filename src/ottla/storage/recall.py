@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ottla.records.batch import BatchHeader
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.errors import CorruptLogError
 from ottla.storage.segment import Segment
 from ottla.transactions.producer_state import BATCHES_RETAINED

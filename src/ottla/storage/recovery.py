@@ -35,7 +35,7 @@ from ottla.records.batch import (
     verify_crc,
 )
 from ottla.records.control import EndTransaction, read_end_transaction
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.storage.checkpoints import MalformedFile
 from ottla.storage.disk import Disk
 from ottla.storage.errors import CorruptLogError

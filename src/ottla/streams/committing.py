@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from ottla.client import Admin, Consumer, ErrorCode, KafkaError, OffsetAndMetadata, TopicPartition
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.streams import checkpoints
 from ottla.streams.checkpoints import ChangelogLostError, Checkpoint
 from ottla.streams.intake import Intake

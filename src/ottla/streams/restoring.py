@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from typing import Final, TypeVar
 
 from ottla.client import Admin, Consumer, ErrorCode, KafkaError, TopicMetadata, TopicPartition, UnknownTopicError
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.services.errors import Backoff, is_retriable
 from ottla.streams import checkpoints
 from ottla.streams.checkpoints import ChangelogLostError, Checkpoint

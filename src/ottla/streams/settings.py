@@ -13,7 +13,7 @@ from msgspec import Struct
 from ottla.client import ConfigError
 from ottla.client._config import Kind, applicable, client_arguments
 from ottla.client._config_keys import COMMON, COMPANIONS, whole
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 
 if TYPE_CHECKING:
     from ottla.streams.app import App

@@ -7,7 +7,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.client import Admin, AuthorizationError, ConfigResource, ErrorCode, KafkaError, NewTopic, TopicPartition
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.streams.partitioning import internal_partitions
 from ottla.streams.settings import Settings
 from ottla.streams.topology import Topology

@@ -22,8 +22,8 @@ from ottla.client import (
     TopicPartition,
     UnknownTopicError,
 )
+from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.runtime.telemetry import get_logger
 from ottla.services.errors import Backoff, is_retriable
 from ottla.streams.assigning import TaskId, task_assignor
 from ottla.streams.committing import Committer

@@ -17,7 +17,7 @@ from ottla.client import (
     Receipt,
     TopicPartition,
 )
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 from ottla.streams.stores import Changes
 from ottla.streams.task import Output
 

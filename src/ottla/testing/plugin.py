@@ -37,7 +37,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.fixture(scope="session")
 def kafka(request: pytest.FixtureRequest) -> "Iterator[KafkaBroker]":
     """A running broker: ``kafka.bootstrap_servers`` is its address, ``kafka.topic()`` makes a topic for one test."""
-    from ottla.runtime.collector import paused  # noqa: PLC0415 - only for runs that use the fixture
+    from ottla.runtime.garbage_collector import paused  # noqa: PLC0415 - only for runs that use the fixture
 
     with paused():
         from ottla.config.sources import parse_assignments  # noqa: PLC0415 - as above

@@ -15,7 +15,8 @@ import pytest
 from ottla.cli import beside, standalone, start
 from ottla.cli.main import run
 from ottla.config.broker import BrokerConfig
-from ottla.runtime import loop, telemetry
+from ottla.runtime import logging as telemetry
+from ottla.runtime import loop
 
 PORTS = {"registry": 8081, "connect": 8083, "sql": 8088, "console": 8080}
 EVERYWHERE = {"listeners": "PLAINTEXT://0.0.0.0:9092", "advertised.listeners": "PLAINTEXT://kafka.example.org:9092"}

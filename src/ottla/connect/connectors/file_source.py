@@ -16,7 +16,7 @@ from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.connect.connectors import required
 from ottla.connect.data import ConfigError, Schema, SourceRecord
 from ottla.connect.settings import Rule, anything, number
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
 

@@ -15,7 +15,7 @@ from ottla.connect.connectors.sqlite_database import SqliteDatabase
 from ottla.connect.connectors.tables import Database, Table, TableName
 from ottla.connect.data import ConfigError, SourceRecord
 from ottla.connect.settings import Rule, anything, boolean, is_true, number, only, unsupported
-from ottla.runtime.telemetry import get_logger
+from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
 

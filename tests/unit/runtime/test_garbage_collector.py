@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from ottla.runtime import collector
+from ottla.runtime import garbage_collector
 
 TOLD = """
 import gc
@@ -23,7 +23,7 @@ def output_of(program: str) -> str:
 
 
 def test_collections_are_rare_from_the_start_and_permanent_objects_are_frozen() -> None:
-    program = "from ottla.runtime import collector; collector.relax()"
+    program = "from ottla.runtime import garbage_collector as collector; collector.relax()"
     assert output_of(program) == "(50000, 20, 50) False"
     assert output_of(f"{program}; collector.settle()") == "(50000, 20, 50) True"
 
@@ -42,7 +42,7 @@ def test_a_pause_leaves_the_collector_as_it_was(enabled: bool) -> None:
     before = gc.isenabled()
     try:
         (gc.enable if enabled else gc.disable)()
-        with collector.paused():
+        with garbage_collector.paused():
             assert not gc.isenabled()
         assert gc.isenabled() is enabled
     finally:
