@@ -15,7 +15,7 @@ from ottla.console.live import LiveView, known_offsets
 from ottla.services.http import HttpError, json_response, path_value
 
 if TYPE_CHECKING:
-    from ottla.console.registered import RegisteredValues
+    from ottla.console.schema_values import RegisteredValues
 
 NEWEST_DEFAULT, NEWEST_MAX = 50, 1_000
 GROUPS_AT_ONCE: Final = 16

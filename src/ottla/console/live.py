@@ -11,11 +11,11 @@ import msgspec
 
 from ottla.client import Admin, Consumer, ConsumerRecord, KafkaError, TopicMetadata, TopicPartition
 from ottla.console.masking import masked
-from ottla.console.shown import Shown, show
+from ottla.console.rendering import Shown, show
 from ottla.runtime.logging import get_logger
 
 if TYPE_CHECKING:
-    from ottla.console.registered import RegisteredValues
+    from ottla.console.schema_values import RegisteredValues
 
 log = get_logger(__name__)
 

@@ -22,7 +22,7 @@ class Console:
         self._admin = Admin.from_config(clients)
         registered = None
         if registry is not None:
-            from ottla.console.registered import RegisteredValues  # noqa: PLC0415 - Avro, only needed with a registry
+            from ottla.console.schema_values import RegisteredValues  # noqa: PLC0415 - Avro, only needed with a registry
 
             registered = RegisteredValues(registry)
         self.app = application(ConsoleApi(self._admin, clients, registered).routes(), write_error)

@@ -23,7 +23,7 @@ from ottla.connect.avro_schemas import avro_schema
 from ottla.connect.connectors.tables import numeric_field
 from ottla.connect.converters import JsonConverter, StringConverter
 from ottla.connect.data import Schema
-from ottla.console.shown import show
+from ottla.console.rendering import show
 from ottla.formats import JSON, AvroSerializer, JsonSerializer, ProtobufSerializer, SchemaDeserializer, serde_of
 from ottla.formats.decimals import DIGITS_MAX
 from ottla.formats.deserializer import SchemaReaders

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ottla.console.shown import TEXT_MAX, show
+from ottla.console.rendering import TEXT_MAX, show
 
 
 @pytest.mark.parametrize("text", ["10\u00a0000 Kč", "\ufefffirst", "👩\u200d🚀", "\x1b[31mred\x1b[0m", "a\tb\r\nc"])

@@ -1,4 +1,4 @@
-"""Values with a registered schema, as the page shows them. Covers: console/registered."""
+"""Values with a registered schema, as the page shows them. Covers: console/schema_values."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import cast
 
 import pytest
 
-from ottla.console.registered import RegisteredValues
+from ottla.console.schema_values import RegisteredValues
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError
 
 DAY = '{"type":"record","name":"R","fields":[{"name":"day","type":{"type":"int","logicalType":"date"}}]}'

@@ -6,7 +6,7 @@ not know, and everything while it does not answer, is shown as bytes.
 
 from collections.abc import Iterable
 
-from ottla.console.shown import Shown, show_text
+from ottla.console.rendering import Shown, show_text
 from ottla.formats.framing import Part
 from ottla.formats.registry_client import RegistryClient, RegistryClientError
 from ottla.formats.texts import SchemaTexts, schema_named
