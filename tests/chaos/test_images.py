@@ -1,6 +1,6 @@
 """A whole node after a power cut: it starts on every possible image of its directory, with all acknowledged records.
 
-More: `--chaos-images 1000`. The storage layer alone is cut in `tests/unit/storage/test_power_cuts.py`.
+More: `--chaos-images 1000`. The storage layer alone is cut in `tests/unit/storage/recovery/test_power_cuts.py`.
 """
 
 from __future__ import annotations

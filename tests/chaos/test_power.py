@@ -13,7 +13,7 @@ from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import iter_headers
 from ottla.records.builder import build_batch
-from ottla.storage.checkpoints import read_topic_id, write_topic_id
+from ottla.storage.directories.checkpoint_files import read_topic_id, write_topic_id
 from ottla.storage.disk import Disk
 from ottla.storage.log import Log
 from ottla.testing.crash_images import PowerCut, RecordingDisk

@@ -34,7 +34,7 @@ from ottla.replication.fetch_session import FetchSessionCache
 from ottla.replication.leader import IsrChange
 from ottla.runtime.clock import SystemClock
 from ottla.runtime.supervisor import Supervisor
-from ottla.storage.group_commit import GroupCommit
+from ottla.storage.flush.group_commit import GroupCommit
 from ottla.storage.log_store import LogStore
 from ottla.wire.apis import API_SPECS, ApiKey
 

@@ -30,8 +30,8 @@ from ottla.groups.partitioning import partition_for, partition_in_format_1
 from ottla.model import TopicPartition
 from ottla.model.internal_topics import CONSUMER_OFFSETS, TRANSACTION_STATE
 from ottla.storage.disk import Disk
+from ottla.storage.file_names import FORMAT_2
 from ottla.storage.log import Log
-from ottla.storage.names import FORMAT_2
 from ottla.wire.messages.consumer_group_heartbeat_request import ConsumerGroupHeartbeatRequest
 
 TOPIC, PARTITIONS = "handed", 3

@@ -8,7 +8,7 @@ from harness.apache_brokers import bootstrap, make_brokers, make_ottla_broker, m
 from harness.clusters import java
 from harness.exact_copy import COPY, SOURCE, ExactCopy
 from harness.processes import wait_until
-from ottla.storage.names import FILLER
+from ottla.storage.file_names import FILLER
 
 pytest.importorskip("confluent_kafka", reason="confluent-kafka is not installed (extra `interop`)")
 

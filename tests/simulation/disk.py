@@ -13,7 +13,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from ottla.storage.disk import Bytes, Disk, FileEntry
-from ottla.storage.kernel_sync import Synced
+from ottla.storage.flush.aio_fsync import Synced
 from ottla.testing.crash_images import Change, Content, choose_keep, rename, surviving_names, survivors
 
 if TYPE_CHECKING:
@@ -298,7 +298,7 @@ class SimulatedDisk(Disk):
 
 
 class SimulatedKernelSync:
-    """A queue of syncs in the kernel, as ``ottla.storage.kernel_sync`` has it."""
+    """A queue of syncs in the kernel, as ``ottla.storage.flush.aio_fsync`` has it."""
 
     def __init__(self, disk: SimulatedDisk) -> None:
         self._disk = disk

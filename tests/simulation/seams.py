@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, Any
 from harness import raw
 from ottla.metadata import hosts
 from ottla.net import dial, listener, outbox
-from ottla.storage import group_commit
+from ottla.storage.flush import group_commit
 from simulation.disk import SimulatedDisk
 from simulation.network import Network, SocketModule
 from simulation.world import SimulatedClock, World
 
 if TYPE_CHECKING:
     from ottla.runtime.turn import Turn
-    from ottla.storage.group_commit import FlushRequest
+    from ottla.storage.flush.group_commit import FlushRequest
 
 
 @contextmanager

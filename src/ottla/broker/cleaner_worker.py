@@ -14,7 +14,7 @@ import msgspec
 
 from ottla.runtime.children import module_command
 from ottla.runtime.logging import get_logger
-from ottla.storage.cleaning_orders import GO, STOP, Cleaned, CleaningOrder, Failed, Finished, Reply
+from ottla.storage.compaction.cleaner_protocol import GO, STOP, Cleaned, CleaningOrder, Failed, Finished, Reply
 
 log = get_logger(__name__)
 
@@ -60,7 +60,7 @@ class CleanerWorker:
         loop = asyncio.get_running_loop()
         # Starting the process takes one or two milliseconds. A thread for that would continue after a cancelled caller.
         process = self._process = subprocess.Popen(  # noqa: ASYNC220
-            module_command("ottla.storage.cleaner_process"),
+            module_command("ottla.storage.compaction.cleaner_process"),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             bufsize=0,

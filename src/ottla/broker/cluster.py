@@ -19,8 +19,8 @@ from ottla.quorum.raft import RaftSettings
 from ottla.quorum.voters import VoterEndpoint
 from ottla.runtime.clock import Clock
 from ottla.storage.disk import Disk
+from ottla.storage.file_names import CLUSTER_METADATA
 from ottla.storage.log_store import LogStore
-from ottla.storage.names import CLUSTER_METADATA
 
 IDLE_INTERVAL_KEY = "metadata.max.idle.interval.ms"
 

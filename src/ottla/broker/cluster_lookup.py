@@ -24,7 +24,7 @@ from ottla.net.peer import PeerLost
 from ottla.quorum.voter_changes import HIGHEST_KRAFT_VERSION
 from ottla.quorum.voters import QuorumRecords, Voter, VoterEndpoint, VoterSet
 from ottla.runtime.logging import get_logger
-from ottla.storage.checkpoints import read_meta_properties
+from ottla.storage.directories.checkpoint_files import read_meta_properties
 from ottla.storage.disk import Disk
 from ottla.wire import DecodeError
 from ottla.wire.apis import API_SPECS, ApiKey

@@ -24,9 +24,9 @@ from ottla.model import Uuid
 from ottla.runtime.clock import Clock, SteadyClock, SystemClock
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
+from ottla.storage.directories.log_directory import LogDirectory
 from ottla.storage.disk import Disk
 from ottla.storage.errors import LogDirectoryFailed
-from ottla.storage.log_directory import LogDirectory
 from ottla.wire.errors import KafkaError
 
 log = get_logger(__name__)

@@ -14,7 +14,7 @@ from ottla.broker.partitions import Partitions
 from ottla.model import Uuid
 from ottla.net.deferred import Deferred
 from ottla.runtime.turn import of_running_loop
-from ottla.storage.region import FileRegion
+from ottla.storage.segments.file_region import FileRegion
 from ottla.wire.errors import ErrorCode, KafkaError
 
 UNKNOWN_OFFSET = -1

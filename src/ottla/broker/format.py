@@ -23,10 +23,10 @@ from ottla.metadata.record import MetadataRecord
 from ottla.model import Uuid
 from ottla.quorum.effects import SnapshotId
 from ottla.quorum.voters import QuorumRecords
-from ottla.storage.checkpoints import MetaProperties, read_meta_properties, write_meta_properties
+from ottla.storage.directories.checkpoint_files import MetaProperties, read_meta_properties, write_meta_properties
+from ottla.storage.directories.log_directory import new_directory_id
 from ottla.storage.disk import Disk
-from ottla.storage.log_directory import new_directory_id
-from ottla.storage.names import CLUSTER_METADATA, parse_partition_directory
+from ottla.storage.file_names import CLUSTER_METADATA, parse_partition_directory
 from ottla.wire.messages.feature_level_record import FeatureLevelRecord
 
 BOOTSTRAP_CHECKPOINT: Final = "bootstrap.checkpoint"

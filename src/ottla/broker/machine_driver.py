@@ -38,7 +38,7 @@ from ottla.records.reader import read_body, records_of
 from ottla.replication.durability import ACKS_ALL
 from ottla.runtime.clock import Clock, SteadyClock
 from ottla.runtime.logging import get_logger
-from ottla.storage.region import FileRegion
+from ottla.storage.segments.file_region import FileRegion
 from ottla.transactions.verification import Guard
 from ottla.wire import DecodeError
 from ottla.wire.errors import ErrorCode, KafkaError

@@ -30,11 +30,11 @@ from ottla.quorum.voters import BOOTSTRAP_OFFSET, QuorumRecords, VoterHistory
 from ottla.records.batch import BatchHeader, CorruptRecord, iter_headers, verify_crc
 from ottla.records.builder import BatchBuilder
 from ottla.records.control import ControlMessage, control_batch
-from ottla.storage.checkpoints import write_topic_id
+from ottla.storage.directories.checkpoint_files import write_topic_id
 from ottla.storage.disk import Disk
 from ottla.storage.errors import CorruptLogError
+from ottla.storage.file_names import CLUSTER_METADATA, LOG_SUFFIX, PARTITION_METADATA, segment_file
 from ottla.storage.log import Log
-from ottla.storage.names import CLUSTER_METADATA, LOG_SUFFIX, PARTITION_METADATA, segment_file
 from ottla.wire.messages.leader_change_message import LeaderChangeMessage, Voter
 
 QUORUM_STATE: Final = "quorum-state"

@@ -60,10 +60,10 @@ from ottla.replication.fetch_session import FetchSessionCache
 from ottla.runtime.clock import Clock, ClockJumps, SteadyClock, SystemClock
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
+from ottla.storage.directories.log_directory import LogDirectory
 from ottla.storage.disk import Disk
 from ottla.storage.errors import LogDirectoryFailed
-from ottla.storage.group_commit import GroupCommit
-from ottla.storage.log_directory import LogDirectory
+from ottla.storage.flush.group_commit import GroupCommit
 from ottla.storage.log_store import LogStore
 
 if TYPE_CHECKING:

@@ -36,7 +36,7 @@ from ottla.replication.leader import Eligibility, IsrChange, LeaderLedger, Leade
 from ottla.runtime.futures import settle
 from ottla.runtime.logging import get_logger
 from ottla.storage.log import Log
-from ottla.storage.region import FileRegion
+from ottla.storage.segments.file_region import FileRegion
 from ottla.transactions.producer_state import Duplicate
 from ottla.transactions.verification import Asker, Guard, Verifications
 from ottla.wire.errors import ErrorCode, KafkaError

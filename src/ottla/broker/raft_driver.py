@@ -38,7 +38,7 @@ from ottla.quorum.voters import Voter, VoterSet
 from ottla.runtime.clock import Clock
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.storage.region import FileRegion
+from ottla.storage.segments.file_region import FileRegion
 from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)

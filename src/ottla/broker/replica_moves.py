@@ -20,12 +20,12 @@ from ottla.records.batch import iter_headers, read_header
 from ottla.runtime.clock import Clock
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
+from ottla.storage.directories.log_directory import LogDirectory
 from ottla.storage.errors import storage_error
+from ottla.storage.file_names import FUTURE_DIRECTORY_SUFFIX, NAME_BYTES_MAX
 from ottla.storage.log import Log
-from ottla.storage.log_directory import LogDirectory
 from ottla.storage.log_store import LogStore
-from ottla.storage.names import FUTURE_DIRECTORY_SUFFIX, NAME_BYTES_MAX
-from ottla.storage.region import FileRegion
+from ottla.storage.segments.file_region import FileRegion
 from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)

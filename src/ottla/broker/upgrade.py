@@ -11,8 +11,8 @@ from ottla.model import TopicPartition
 from ottla.model.internal_topics import CONSUMER_OFFSETS, TRANSACTION_STATE
 from ottla.records.batch import CorruptRecord
 from ottla.storage.errors import LogDirectoryFailed
+from ottla.storage.file_names import FORMAT_2
 from ottla.storage.log_store import LogStore
-from ottla.storage.names import FORMAT_2
 from ottla.wire.errors import KafkaError
 
 

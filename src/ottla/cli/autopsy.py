@@ -14,9 +14,9 @@ from ottla.cli.judging import NAMES_SHOWN, ok, problem, shown_names, warning
 from ottla.cli.output import Progress, count_text
 from ottla.cli.rows import CheckpointRow, HealthRow, IndexRow
 from ottla.records.batch import BATCH_OVERHEAD, MAGIC, read_header
-from ottla.storage import names
-from ottla.storage.checkpoints import MalformedFile, parse_properties
-from ottla.storage.recovery import finds_good_batch
+from ottla.storage import file_names
+from ottla.storage.directories.checkpoint_files import MalformedFile, parse_properties
+from ottla.storage.recovery.log_loader import finds_good_batch
 from ottla.transactions.producer_state import CorruptSnapshot
 
 DISK_FREE_MIN: Final = 0.05
@@ -29,7 +29,10 @@ ANEW: Final = "the next start cuts a torn end, and makes broken or missing index
 
 def judge_directory(directory: Path) -> list[HealthRow]:
     """Check identity, use, shutdown, free space, permissions, checkpoints, every batch of all segments, other files."""
-    if names.parse_partition_directory(directory.name) is not None and not (directory / names.META_PROPERTIES).exists():
+    if (
+        file_names.parse_partition_directory(directory.name) is not None
+        and not (directory / file_names.META_PROPERTIES).exists()
+    ):
         return [*_rights(directory), _partition(directory)]
     use = _use(directory)
     shutdown = _shutdown(directory) if use.severity == "ok" else ok("shutdown", "not yet: a broker is at work")
@@ -43,7 +46,7 @@ def judge_directory(directory: Path) -> list[HealthRow]:
 
 
 def _judged(partitions: list[Path]) -> Iterator[HealthRow]:
-    sizes = [sum(log.stat().st_size for log in one.glob(f"*{names.LOG_SUFFIX}")) for one in partitions]
+    sizes = [sum(log.stat().st_size for log in one.glob(f"*{file_names.LOG_SUFFIX}")) for one in partitions]
     progress = Progress("checked", unit="partition", total=sum(sizes))
     for one, size in zip(partitions, sizes, strict=True):
         yield _partition(one)
@@ -53,25 +56,27 @@ def _judged(partitions: list[Path]) -> Iterator[HealthRow]:
 
 def _identity(directory: Path) -> HealthRow:
     try:
-        properties = parse_properties((directory / names.META_PROPERTIES).read_text(encoding="utf-8"))
+        properties = parse_properties((directory / file_names.META_PROPERTIES).read_text(encoding="utf-8"))
     except FileNotFoundError:
         fix = "if it is a data directory, meta.properties has to come back from a copy; if not, name another."
-        return problem("identity", f"{directory} has no {names.META_PROPERTIES}: no broker has used it", fix)
+        return problem("identity", f"{directory} has no {file_names.META_PROPERTIES}: no broker has used it", fix)
     except (OSError, ValueError) as error:
-        return problem("identity", f"{names.META_PROPERTIES} cannot be read: {error}", "restore it from a copy.")
+        return problem("identity", f"{file_names.META_PROPERTIES} cannot be read: {error}", "restore it from a copy.")
     missing = [key for key in ("cluster.id", "node.id", "version") if key not in properties]
     if missing:
-        return problem("identity", f"{names.META_PROPERTIES} lacks {', '.join(missing)}", "restore it from a copy.")
+        return problem(
+            "identity", f"{file_names.META_PROPERTIES} lacks {', '.join(missing)}", "restore it from a copy."
+        )
     if properties["version"] != FORMAT_VERSION:
         fix = "it was written by another generation of Kafka: open it with that one, and migrate from there."
-        return problem("identity", f"{names.META_PROPERTIES} is of version {properties['version']}", fix)
+        return problem("identity", f"{file_names.META_PROPERTIES} is of version {properties['version']}", fix)
     return ok("identity", f"node {properties['node.id']} of cluster {properties['cluster.id']}")
 
 
 def _use(directory: Path) -> HealthRow:
     """Check for a lock. A held lock means that a broker is running, and that incomplete writes may be found."""
     try:
-        descriptor = os.open(directory / names.LOCK, os.O_RDONLY)
+        descriptor = os.open(directory / file_names.LOCK, os.O_RDONLY)
     except OSError:
         return ok("in use", "by no broker")
     try:
@@ -85,7 +90,7 @@ def _use(directory: Path) -> HealthRow:
 
 
 def _shutdown(directory: Path) -> HealthRow:
-    if (directory / names.CLEAN_SHUTDOWN).exists():
+    if (directory / file_names.CLEAN_SHUTDOWN).exists():
         return ok("shutdown", "clean")
     fix = "nothing by hand: the next start checks the ends of the logs, and takes longer for it."
     return warning("shutdown", "not clean", fix)
@@ -151,7 +156,7 @@ def _checkpoints(directory: Path) -> Iterator[HealthRow]:
         if gone:
             fix = "if they were not moved or deleted on purpose, bring their directories back before a broker starts."
             yield warning("checkpoints", f"{path.name} names partitions that are not here: {shown_names(gone)}", fix)
-        if path.name == names.RECOVERY_POINT_CHECKPOINT:
+        if path.name == file_names.RECOVERY_POINT_CHECKPOINT:
             yield from _lost_ends(directory, rows)
 
 
@@ -172,7 +177,7 @@ def _lost_ends(directory: Path, rows: list[CheckpointRow]) -> Iterator[HealthRow
 
 
 def _quorum_state(directory: Path) -> Iterator[HealthRow]:
-    path = directory / str(names.CLUSTER_METADATA) / QUORUM_STATE
+    path = directory / str(file_names.CLUSTER_METADATA) / QUORUM_STATE
     try:
         if path.exists():
             list(files.read_file(path, records=False))
@@ -193,7 +198,7 @@ def _partition_read(directory: Path) -> HealthRow:
     flaws, expected = [], None
     segments = list(files.segments(directory))
     for index, segment in enumerate(segments):
-        name = names.segment_file(segment.base_offset, names.LOG_SUFFIX)
+        name = file_names.segment_file(segment.base_offset, file_names.LOG_SUFFIX)
         if segment.flaw is not None:
             torn = index == len(segments) - 1 and _is_torn(directory / name)
             flaws.append((f"{name}: {segment.flaw}", torn))
@@ -229,9 +234,9 @@ def _is_torn(log: Path) -> bool:
 
 def _indexes(directory: Path, base: int, log_size: int) -> list[str]:
     flaws = []
-    log = directory / names.segment_file(base, names.LOG_SUFFIX)
-    for suffix, entry in ((names.OFFSET_INDEX_SUFFIX, 8), (names.TIME_INDEX_SUFFIX, 12)):
-        path = directory / names.segment_file(base, suffix)
+    log = directory / file_names.segment_file(base, file_names.LOG_SUFFIX)
+    for suffix, entry in ((file_names.OFFSET_INDEX_SUFFIX, 8), (file_names.TIME_INDEX_SUFFIX, 12)):
+        path = directory / file_names.segment_file(base, suffix)
         if not path.exists():
             flaws.append(f"{path.name} is missing")
             continue
@@ -241,9 +246,9 @@ def _indexes(directory: Path, base: int, log_size: int) -> list[str]:
         offsets = [row.offset for row in rows]
         if offsets != sorted(offsets):
             flaws.append(f"{path.name} is not in order")
-        elif suffix == names.OFFSET_INDEX_SUFFIX and any(row.position >= max(log_size, 1) for row in rows):
+        elif suffix == file_names.OFFSET_INDEX_SUFFIX and any(row.position >= max(log_size, 1) for row in rows):
             flaws.append(f"{path.name} points behind the end of its log")
-        elif suffix == names.OFFSET_INDEX_SUFFIX and not _points_at_batches(log, base, rows):
+        elif suffix == file_names.OFFSET_INDEX_SUFFIX and not _points_at_batches(log, base, rows):
             flaws.append(f"{path.name} points where no batch begins")
     return flaws
 
@@ -268,8 +273,8 @@ def _beside(directory: Path) -> Iterator[str]:
     """Find other files of the partition that cannot be read."""
     for path in sorted(directory.iterdir()):
         suffix = "".join(path.suffixes)
-        kinds = (names.SNAPSHOT_SUFFIX, names.TXN_INDEX_SUFFIX)
-        if path.name != names.LEADER_EPOCH_CHECKPOINT and suffix not in kinds:
+        kinds = (file_names.SNAPSHOT_SUFFIX, file_names.TXN_INDEX_SUFFIX)
+        if path.name != file_names.LEADER_EPOCH_CHECKPOINT and suffix not in kinds:
             continue
         try:
             list(files.read_file(path, records=False))
@@ -279,16 +284,16 @@ def _beside(directory: Path) -> Iterator[str]:
 
 def _end(directory: Path) -> int | None:
     """Return the offset after the last valid batch."""
-    last = max(directory.glob(f"*{names.LOG_SUFFIX}"), default=None)
+    last = max(directory.glob(f"*{file_names.LOG_SUFFIX}"), default=None)
     if last is None:
         return None
     whole = [row for row in files.read_batches(last) if row.flaw is None]
-    return whole[-1].last_offset + 1 if whole else int(last.name.removesuffix(names.LOG_SUFFIX))
+    return whole[-1].last_offset + 1 if whole else int(last.name.removesuffix(file_names.LOG_SUFFIX))
 
 
 def _leftovers(directory: Path) -> list[HealthRow]:
-    marked = [one.name for one in directory.iterdir() if one.is_dir() and names.parse_marked_directory(one.name)]
-    strays = [name for name in marked if name.endswith(names.STRAY_DIRECTORY_SUFFIX)]
+    marked = [one.name for one in directory.iterdir() if one.is_dir() and file_names.parse_marked_directory(one.name)]
+    strays = [name for name in marked if name.endswith(file_names.STRAY_DIRECTORY_SUFFIX)]
     if strays:
         fix = "they belong to no topic the cluster knows; look at them with `ottla dump`, then remove them."
         return [warning("leftovers", f"stray partitions: {shown_names(strays)}", fix)]

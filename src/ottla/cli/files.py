@@ -30,9 +30,9 @@ from ottla.records.batch import BATCH_OVERHEAD, MAGIC, BatchHeader, read_header,
 from ottla.records.control import control_type, read_control_messages, read_end_transaction
 from ottla.records.errors import CorruptRecord
 from ottla.records.reader import Record, read_records
-from ottla.storage import names
-from ottla.storage.checkpoints import decode_lines, parse_properties
-from ottla.storage.txn_index import ENTRY as ABORTED
+from ottla.storage import file_names
+from ottla.storage.directories.checkpoint_files import decode_lines, parse_properties
+from ottla.storage.segments.txn_index import ENTRY as ABORTED
 from ottla.wire import DecodeError
 
 _INDEX: Final = Packing(">ii")
@@ -46,30 +46,30 @@ class NotADataFile(Exception):
 def read_file(path: Path, *, records: bool) -> Iterator[Any]:
     """Yield the rows of a file of any kind; for a log its batches, or with ``records`` their records."""
     name = path.name
-    parsed = names.parse_segment_file(name)
-    suffix = "" if parsed is None else parsed[1].removesuffix(names.DELETED_SUFFIX)
-    if suffix == names.LOG_SUFFIX or name.endswith(".checkpoint"):
+    parsed = file_names.parse_segment_file(name)
+    suffix = "" if parsed is None else parsed[1].removesuffix(file_names.DELETED_SUFFIX)
+    if suffix == file_names.LOG_SUFFIX or name.endswith(".checkpoint"):
         return read_log_records(path) if records or name.endswith(".checkpoint") else read_batches(path)
     base = 0 if parsed is None else parsed[0]
     readers: dict[str, Callable[[], Iterator[Any]]] = {
-        names.OFFSET_INDEX_SUFFIX: lambda: _read_index(path, base),
-        names.TIME_INDEX_SUFFIX: lambda: _read_time_index(path, base),
-        names.TXN_INDEX_SUFFIX: lambda: _read_aborted(path),
-        names.SNAPSHOT_SUFFIX: lambda: _read_producers(path),
+        file_names.OFFSET_INDEX_SUFFIX: lambda: _read_index(path, base),
+        file_names.TIME_INDEX_SUFFIX: lambda: _read_time_index(path, base),
+        file_names.TXN_INDEX_SUFFIX: lambda: _read_aborted(path),
+        file_names.SNAPSHOT_SUFFIX: lambda: _read_producers(path),
     }
     if suffix in readers:
         return readers[suffix]()
-    if name == names.LEADER_EPOCH_CHECKPOINT:
+    if name == file_names.LEADER_EPOCH_CHECKPOINT:
         return iter([EpochRow(epoch=int(a), start_offset=int(b)) for a, b in _lines(path)])
     if name.endswith("-offset-checkpoint"):
         return iter([CheckpointRow(topic=t, partition=int(p), offset=int(o)) for t, p, o in _lines(path)])
-    if name == names.PARTITION_METADATA:
+    if name == file_names.PARTITION_METADATA:
         pairs = (line.partition(":") for line in path.read_text(encoding="utf-8").splitlines() if ":" in line)
         return iter([PropertyRow(name=key.strip(), value=value.strip()) for key, _, value in pairs])
-    if name == names.META_PROPERTIES:
+    if name == file_names.META_PROPERTIES:
         properties = parse_properties(path.read_text(encoding="utf-8"))
         return iter([PropertyRow(name=key, value=value) for key, value in properties.items()])
-    if name in ("quorum-state", names.CLEAN_SHUTDOWN):
+    if name in ("quorum-state", file_names.CLEAN_SHUTDOWN):
         document = msgspec.json.decode(path.read_bytes())
         return iter([PropertyRow(name=key, value=value) for key, value in document.items()])
     raise NotADataFile(f"{path} is not a file of a data directory")
@@ -101,8 +101,8 @@ def segments(directory: Path) -> Iterator[SegmentRow]:
 
 def is_log(path: Path) -> bool:
     """Return True if the file contains the batches of a segment."""
-    parsed = names.parse_segment_file(path.name)
-    return parsed is not None and parsed[1] == names.LOG_SUFFIX
+    parsed = file_names.parse_segment_file(path.name)
+    return parsed is not None and parsed[1] == file_names.LOG_SUFFIX
 
 
 def partitions(directory: Path) -> list[Path]:
@@ -110,7 +110,7 @@ def partitions(directory: Path) -> list[Path]:
     return [
         path
         for path in sorted(directory.iterdir())
-        if path.is_dir() and names.parse_partition_directory(path.name) is not None
+        if path.is_dir() and file_names.parse_partition_directory(path.name) is not None
     ]
 
 
@@ -133,7 +133,7 @@ def read_log_records(path: Path) -> Iterator[StoredRecord]:
     """Yield the records of a segment or a metadata snapshot. The records of Kafka's internal topics are decoded."""
     topic = path.parent.name.rpartition("-")[0]
     if path.name.endswith(".checkpoint"):
-        topic = names.CLUSTER_METADATA.topic
+        topic = file_names.CLUSTER_METADATA.topic
     with _mapped(path) as content:
         for position, header, flaw in _headers(content):
             if header is None or flaw is not None:
@@ -152,7 +152,7 @@ def _headers(content: memoryview) -> Iterator[tuple[int, BatchHeader | None, str
     while position < len(content):
         left = len(content) - position
         start = bytes(content[position : position + BATCH_OVERHEAD])
-        if start == names.FILLER * len(start):
+        if start == file_names.FILLER * len(start):
             # Space that a running broker has reserved for the next batches.
             return
         if left < BATCH_OVERHEAD:
@@ -248,7 +248,7 @@ def _control(position: int, batch: bytes) -> Iterator[StoredRecord]:
 def _record(position: int, record: Record, topic: str) -> StoredRecord:
     kind, key, value = "record", _text(record.key), _text(record.value)
     try:
-        if topic == names.CLUSTER_METADATA.topic and record.value is not None:
+        if topic == file_names.CLUSTER_METADATA.topic and record.value is not None:
             from ottla.metadata.record import decode_record
 
             metadata = decode_record(record.value)

@@ -14,9 +14,9 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-from ottla.storage.checkpoints import read_meta_properties
+from ottla.storage.directories.checkpoint_files import read_meta_properties
 from ottla.storage.disk import Disk
-from ottla.storage.names import CLUSTER_METADATA, LOCK
+from ottla.storage.file_names import CLUSTER_METADATA, LOCK
 
 VOTERS: Final = 3
 QUORUM_STATE: Final = "quorum-state"

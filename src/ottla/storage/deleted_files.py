@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from ottla.storage.disk import Disk
-from ottla.storage.names import DELETED_SUFFIX
+from ottla.storage.file_names import DELETED_SUFFIX
 
 
 class _RenamedFiles(NamedTuple):

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from ottla.runtime.boot import boot_id
 from ottla.runtime.fsync import sync_fully
-from ottla.storage.kernel_sync import KernelSync
+from ottla.storage.flush.aio_fsync import KernelSync
 
 Bytes: TypeAlias = bytes | bytearray | memoryview
 

@@ -11,10 +11,10 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from ottla.runtime.logging import get_logger
-from ottla.storage.checkpoints import MalformedFile, decode_lines, encode_lines
+from ottla.storage.directories.checkpoint_files import MalformedFile, decode_lines, encode_lines
 from ottla.storage.disk import Disk
 from ottla.storage.errors import SHORTAGES
-from ottla.storage.names import LEADER_EPOCH_CHECKPOINT
+from ottla.storage.file_names import LEADER_EPOCH_CHECKPOINT
 
 _log = get_logger("ottla.storage.log")
 

@@ -25,18 +25,18 @@ from ottla.runtime.logging import get_logger
 from ottla.storage.deleted_files import DeletedFiles
 from ottla.storage.disk import Disk
 from ottla.storage.errors import SHORTAGES, storage_error
-from ottla.storage.fill_ahead import FillAhead
+from ottla.storage.file_names import SWAP_SUFFIX
+from ottla.storage.flush.preallocation import FillAhead
 from ottla.storage.leader_epochs import LeaderEpochCache
-from ottla.storage.lookup import TimestampOffset, find_region, first_from, latest_of
-from ottla.storage.names import SWAP_SUFFIX
-from ottla.storage.producer_snapshots import ProducerSnapshots
-from ottla.storage.recall import earlier_batches
-from ottla.storage.recovery import LoadedLog, LogHints, load_log, replay_up_to
-from ottla.storage.region import FileHandle, FileRegion
+from ottla.storage.recovery.log_loader import LoadedLog, LogHints, load_log, replay_up_to
+from ottla.storage.recovery.producer_history import earlier_batches
+from ottla.storage.recovery.producer_snapshots import ProducerSnapshots
 from ottla.storage.retention import expired_segments
-from ottla.storage.rolling import RollPolicy
-from ottla.storage.segment import Segment
-from ottla.storage.txn_index import AbortedTransaction
+from ottla.storage.segments.file_region import FileHandle, FileRegion
+from ottla.storage.segments.lookup import TimestampOffset, find_region, first_from, latest_of
+from ottla.storage.segments.rolling import RollPolicy
+from ottla.storage.segments.segment import Segment
+from ottla.storage.segments.txn_index import AbortedTransaction
 from ottla.transactions.producer_state import CompletedTransaction, ProducerStateTable
 from ottla.wire.errors import ErrorCode, KafkaError
 

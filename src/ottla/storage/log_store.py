@@ -7,8 +7,8 @@ point is written with those of its directory, because one file holds them all.
 If the disk of a directory fails, the directory goes offline with all its logs. If the files of one partition are
 damaged, or its topic id cannot be read, only that partition goes offline, and its files stay as they are.
 
-``held_logs`` has the tables, ``checkpointing`` writes the checkpoints, ``log_removal`` deletes, and ``future_logs``
-moves replicas between directories.
+``storage/directories/log_table`` has the tables, ``checkpointing`` writes the checkpoints, ``log_removal`` deletes, and
+``future_logs`` moves replicas between directories.
 """
 
 import os
@@ -22,16 +22,15 @@ from typing import Final, Self
 from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
 from ottla.runtime.logging import get_logger
-from ottla.storage.checkpointing import Checkpointing
-from ottla.storage.checkpoints import MalformedFile, read_topic_id, write_topic_id
+from ottla.storage.directories.checkpoint_files import MalformedFile, read_topic_id, write_topic_id
+from ottla.storage.directories.checkpoint_writer import Checkpointing
+from ottla.storage.directories.future_logs import FutureLogs
+from ottla.storage.directories.log_directory import LogDirectory
+from ottla.storage.directories.log_removal import LogRemoval
+from ottla.storage.directories.log_table import LogTable
 from ottla.storage.disk import Disk
 from ottla.storage.errors import SHORTAGES, CorruptLogError, LogDirectoryError, storage_error
-from ottla.storage.future_logs import FutureLogs
-from ottla.storage.held_logs import HeldLogs
-from ottla.storage.log import Log
-from ottla.storage.log_directory import LogDirectory
-from ottla.storage.log_removal import LogRemoval
-from ottla.storage.names import (
+from ottla.storage.file_names import (
     CLUSTER_METADATA,
     DELETE_DIRECTORY_SUFFIX,
     FUTURE_DIRECTORY_SUFFIX,
@@ -39,6 +38,7 @@ from ottla.storage.names import (
     parse_marked_directory,
     parse_partition_directory,
 )
+from ottla.storage.log import Log
 from ottla.wire.errors import KafkaError
 
 _log = get_logger("ottla.storage.store")
@@ -70,7 +70,7 @@ class LogStore:
         rng: Random,
         metadata_directory: LogDirectory | None = None,
     ) -> None:
-        self._held = HeldLogs(disk, directories, metadata_directory)
+        self._held = LogTable(disk, directories, metadata_directory)
         self._checkpoints = Checkpointing(self._held)
         self._removal = LogRemoval(self._held, self._checkpoints, rng, self.fail_directory)
         self.disk = disk

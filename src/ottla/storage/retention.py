@@ -6,7 +6,7 @@ The rules and their order are those of Apache Kafka.
 from collections.abc import Callable, Sequence
 
 from ottla.config.log import LogConfig
-from ottla.storage.segment import Segment
+from ottla.storage.segments.segment import Segment
 
 
 def expired_segments(

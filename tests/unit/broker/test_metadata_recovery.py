@@ -11,7 +11,7 @@ from ottla.broker.node import Node
 from ottla.config.broker import BrokerConfig
 from ottla.metadata.controller.topics import CreateTopics, NewTopic
 from ottla.storage.errors import CorruptLogError, LogDirectoryError
-from ottla.storage.names import CLUSTER_METADATA
+from ottla.storage.file_names import CLUSTER_METADATA
 
 CHECKPOINT = "recovery-point-offset-checkpoint"
 

@@ -6,7 +6,7 @@ import os
 from ottla.broker import new_logs
 from ottla.broker.new_logs import NewLogs
 from ottla.model import TopicPartition
-from ottla.storage.fill_ahead import AHEAD_BYTES_FIRST
+from ottla.storage.flush.preallocation import AHEAD_BYTES_FIRST
 from ottla.wire.errors import ErrorCode, KafkaError
 
 

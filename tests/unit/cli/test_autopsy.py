@@ -15,8 +15,8 @@ from ottla.cli import autopsy
 from ottla.cli.files import read_batches
 from ottla.cli.judging import verdict
 from ottla.client.sync import Admin, Producer
-from ottla.storage.names import FILLER
-from ottla.storage.recovery import MAGIC_OFFSET
+from ottla.storage.file_names import FILLER
+from ottla.storage.recovery.log_loader import MAGIC_OFFSET
 
 RECORDS = 200
 

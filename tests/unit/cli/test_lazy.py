@@ -81,6 +81,9 @@ def test_a_start_loads_what_it_needs_until_there_are_groups_transactions_or_some
     deciding = {name for name in modules if name.startswith(("ottla.groups.", "ottla.transactions."))}
     deferred = {"ottla.groups.shard", "ottla.groups.records", "ottla.groups.assignors", "ottla.transactions.shard"}
     assert deciding & deferred == set()
-    assert modules & {"ottla.storage.cleaning", "ottla.records.offset_map", "ottla.re2", "hashlib", "ctypes"} == set()
+    assert (
+        modules & {"ottla.storage.compaction.cleaner", "ottla.records.offset_map", "ottla.re2", "hashlib", "ctypes"}
+        == set()
+    )
     assert not {name for name in modules if name.startswith("ottla.wire.messages.consumer_group")}
     assert "encodings.idna" not in modules, "no name of an address needs it"

@@ -16,7 +16,7 @@ PACKAGE = Path(ottla.__file__).parent
 
 @pytest.mark.parametrize(
     "command",
-    [module_command("ottla.storage.cleaner_process"), [sys.executable, "-m", "ottla", "--version"]],
+    [module_command("ottla.storage.compaction.cleaner_process"), [sys.executable, "-m", "ottla", "--version"]],
     ids=["child process", "python -m ottla"],
 )
 def test_modules_in_the_working_directory_shadow_nothing(command: list[str], tmp_path: Path) -> None:

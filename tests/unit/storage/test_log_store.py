@@ -14,7 +14,7 @@ import pytest
 from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import iter_headers
-from ottla.storage.description import describe_directories
+from ottla.storage.directories.describe import describe_directories
 from ottla.storage.disk import Disk
 from ottla.storage.errors import LogDirectoryError
 from ottla.storage.log import Log

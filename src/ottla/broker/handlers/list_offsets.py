@@ -28,7 +28,7 @@ from msgspec import Struct
 from ottla.broker.context import RequestContext
 from ottla.broker.partition import Isolation, Partition
 from ottla.broker.partitions import FLUSH_SECONDS, Partitions, flushes_of
-from ottla.storage.lookup import TimestampOffset
+from ottla.storage.segments.lookup import TimestampOffset
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.list_offsets_request import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic
 from ottla.wire.messages.list_offsets_response import (

@@ -29,7 +29,7 @@ from ottla.config.broker import BrokerConfig
 from ottla.metadata.image import ClusterImage
 from ottla.replication.fetch_session import FetchSessionCache
 from ottla.runtime.clock import Clock
-from ottla.storage.description import LogDirectoryDescription, describe_directories
+from ottla.storage.directories.describe import LogDirectoryDescription, describe_directories
 from ottla.storage.log_store import LogStore
 from ottla.wire.apis import ApiKey
 
