@@ -14,7 +14,7 @@ import pytest
 
 from ottla.client import ClientClosedError, Consumer, Producer, Receipt
 from ottla.client.sync import Producer as BlockingProducer
-from ottla.client.sync import _hand_over
+from ottla.client.sync import _send_queue
 
 PROGRAM = """
 import sys
@@ -50,19 +50,19 @@ def test_the_end_of_a_program_does_not_wait_long_for_a_broker(
 ) -> None:
     from ottla.testing import KafkaBroker
 
-    monkeypatch.setattr(_hand_over, "EXIT_SECONDS", 0.2)
+    monkeypatch.setattr(_send_queue, "EXIT_SECONDS", 0.2)
     with KafkaBroker() as broker:
         producer = BlockingProducer(broker.bootstrap_servers)
         producer.start()
         producer.send("t", b"before")
     futures = [producer.send_soon("t", b"late") for _ in range(7)]
     with caplog.at_level(logging.WARNING, "ottla.client"):
-        _hand_over.finish_all()
+        _send_queue.finish_all()
     assert "7 records were not acknowledged when the program ended: close the producer" in caplog.text
     producer.close(flush=False)
     assert all(isinstance(future.exception(10), ClientClosedError) for future in futures)
     caplog.clear()
-    _hand_over.finish_all()
+    _send_queue.finish_all()
     assert not caplog.records
 
 

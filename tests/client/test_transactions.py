@@ -18,8 +18,8 @@ from ottla.client import (
     Producer,
     TopicPartition,
 )
-from ottla.client._coordinator import CoordinatorKind, CoordinatorLink
-from ottla.client._transactions import Transactions
+from ottla.client._cluster.coordinator_lookup import CoordinatorKind, CoordinatorLink
+from ottla.client._producer.transactions import Transactions
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages.offset_fetch_request import (
     OffsetFetchRequest,

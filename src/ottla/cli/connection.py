@@ -14,7 +14,7 @@ from msgspec import Struct
 
 if TYPE_CHECKING:
     from ottla.client import Admin, Consumer, Producer
-    from ottla.client._cluster import Cluster
+    from ottla.client._cluster.cluster import Cluster
 
 DEFAULT_BOOTSTRAP: Final = "127.0.0.1:9092"
 CLIENT_ID: Final = "ottla-cli"
@@ -46,7 +46,7 @@ class Connection(Struct, frozen=True, kw_only=True):
 
     def cluster(self) -> "Cluster":
         """Return the part of a client that has connections and metadata only."""
-        from ottla.client._cluster import Cluster
+        from ottla.client._cluster.cluster import Cluster
 
         options = self._options("admin")
         shared = {name: options[name] for name in ("client_id", "tls", "sasl") if name in options}
@@ -73,7 +73,7 @@ class Connection(Struct, frozen=True, kw_only=True):
         if len(self.config) == 1:
             # Without further settings, the module with their names does not have to be imported.
             return {"bootstrap_servers": self.bootstrap, "client_id": CLIENT_ID}
-        from ottla.client._config import applicable, client_options
+        from ottla.client._config.translation import applicable, client_options
 
         # Use the defaults of Kafka's own tools, so that both send a key to the same partition.
         return {"client_id": CLIENT_ID} | client_options(kind, applicable(self.config, kind), "java")
@@ -130,6 +130,6 @@ def run_client(main: Coroutine[Any, Any, T]) -> T:
 def _read_properties(path: str) -> dict[str, str]:
     from pathlib import Path
 
-    from ottla.client._config_file import read_properties
+    from ottla.client._config.properties_file import read_properties
 
     return read_properties(Path(path))

@@ -7,37 +7,36 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from ottla.client._accumulator import Delivery, Receipt, RecordMetadata
-    from ottla.client._admin import Admin
-    from ottla.client._admin_cluster import (
+    from ottla.client._admin.admin import Admin
+    from ottla.client._admin.cluster import (
         BrokerDescription,
         ClusterDescription,
         FeatureDescription,
         LogDirDescription,
         QuorumDescription,
     )
-    from ottla.client._admin_configs import ConfigChange, ConfigResource, ConfigValue
-    from ottla.client._admin_groups import GroupDescription, GroupListing, MemberDescription
-    from ottla.client._admin_security import Acl, AclFilter, ScramCredential
-    from ottla.client._admin_topics import CreatedTopic, ListedOffset, NewTopic, Reassignment
-    from ottla.client._admin_transactions import ProducerState, TransactionDescription, TransactionListing
-    from ottla.client._assignors import Assignor, GroupMember
-    from ottla.client._cluster import (
+    from ottla.client._admin.configs import ConfigChange, ConfigResource, ConfigValue
+    from ottla.client._admin.groups import GroupDescription, GroupListing, MemberDescription
+    from ottla.client._admin.security import Acl, AclFilter, ScramCredential
+    from ottla.client._admin.topics import CreatedTopic, ListedOffset, NewTopic, Reassignment
+    from ottla.client._admin.transactions import ProducerState, TransactionDescription, TransactionListing
+    from ottla.client._cluster.cluster import (
         BrokerAddress,
         ClusterUnreachable,
         PartitionMetadata,
         TopicMetadata,
         parse_bootstrap,
     )
-    from ottla.client._commits import ConsumerGroupMetadata
-    from ottla.client._consumer import Consumer
-    from ottla.client._decode import (
+    from ottla.client._consumer.consumer import Consumer
+    from ottla.client._consumer.decode import (
         BytesColumn,
         ConsumerRecord,
         DeserializationError,
         RecordBatch,
         SchemaUnavailableError,
     )
+    from ottla.client._consumer.interceptors import ConsumerInterceptor
+    from ottla.client._consumer.offset_lookup import OffsetAndMetadata
     from ottla.client._errors import (
         AuthenticationError,
         AuthorizationError,
@@ -55,14 +54,15 @@ if TYPE_CHECKING:
         UnknownTopicError,
         UnsupportedError,
     )
-    from ottla.client._group import RebalanceListener
-    from ottla.client._interceptors import ConsumerInterceptor
-    from ottla.client._offsets import OffsetAndMetadata
-    from ottla.client._partitioner import Partitioner, PartitionFunction, murmur2
-    from ottla.client._producer import Producer
-    from ottla.client._record import ProducerInterceptor, ProducerRecord
-    from ottla.client._security import OAuthBearer, Plain, ScramSha256, ScramSha512, Tls
-    from ottla.client._transactions import GroupMetadata
+    from ottla.client._group.assignment import RebalanceListener
+    from ottla.client._group.assignors import Assignor, GroupMember
+    from ottla.client._group.commits import ConsumerGroupMetadata
+    from ottla.client._producer.accumulator import Delivery, Receipt, RecordMetadata
+    from ottla.client._producer.partitioner import Partitioner, PartitionFunction, murmur2
+    from ottla.client._producer.producer import Producer
+    from ottla.client._producer.record import ProducerInterceptor, ProducerRecord
+    from ottla.client._producer.transactions import GroupMetadata
+    from ottla.client._security.sasl import OAuthBearer, Plain, ScramSha256, ScramSha512, Tls
     from ottla.model import TopicPartition
     from ottla.net.peer import PeerLost, PeerTimeout
 
@@ -142,59 +142,59 @@ __all__ = [
 ]
 
 _MODULES: Final = {
-    "ottla.client._accumulator": ("Delivery", "Receipt", "RecordMetadata"),
-    "ottla.client._admin": ("Admin",),
-    "ottla.client._admin_topics": (
+    "ottla.client._producer.accumulator": ("Delivery", "Receipt", "RecordMetadata"),
+    "ottla.client._admin.admin": ("Admin",),
+    "ottla.client._admin.topics": (
         "CreatedTopic",
         "ListedOffset",
         "NewTopic",
         "Reassignment",
     ),
-    "ottla.client._admin_configs": (
+    "ottla.client._admin.configs": (
         "ConfigChange",
         "ConfigResource",
         "ConfigValue",
     ),
-    "ottla.client._admin_groups": (
+    "ottla.client._admin.groups": (
         "GroupDescription",
         "GroupListing",
         "MemberDescription",
     ),
-    "ottla.client._admin_transactions": (
+    "ottla.client._admin.transactions": (
         "ProducerState",
         "TransactionDescription",
         "TransactionListing",
     ),
-    "ottla.client._admin_cluster": (
+    "ottla.client._admin.cluster": (
         "BrokerDescription",
         "ClusterDescription",
         "FeatureDescription",
         "LogDirDescription",
         "QuorumDescription",
     ),
-    "ottla.client._admin_security": (
+    "ottla.client._admin.security": (
         "Acl",
         "AclFilter",
         "ScramCredential",
     ),
-    "ottla.client._cluster": (
+    "ottla.client._cluster.cluster": (
         "BrokerAddress",
         "ClusterUnreachable",
         "PartitionMetadata",
         "TopicMetadata",
         "parse_bootstrap",
     ),
-    "ottla.client._consumer": ("Consumer",),
-    "ottla.client._decode": (
+    "ottla.client._consumer.consumer": ("Consumer",),
+    "ottla.client._consumer.decode": (
         "BytesColumn",
         "ConsumerRecord",
         "DeserializationError",
         "RecordBatch",
         "SchemaUnavailableError",
     ),
-    "ottla.client._assignors": ("Assignor", "GroupMember"),
-    "ottla.client._commits": ("ConsumerGroupMetadata",),
-    "ottla.client._group": ("RebalanceListener",),
+    "ottla.client._group.assignors": ("Assignor", "GroupMember"),
+    "ottla.client._group.commits": ("ConsumerGroupMetadata",),
+    "ottla.client._group.assignment": ("RebalanceListener",),
     "ottla.client._errors": (
         "AuthenticationError",
         "AuthorizationError",
@@ -212,13 +212,13 @@ _MODULES: Final = {
         "UnknownTopicError",
         "UnsupportedError",
     ),
-    "ottla.client._partitioner": ("PartitionFunction", "Partitioner", "murmur2"),
-    "ottla.client._producer": ("Producer",),
-    "ottla.client._record": ("ProducerInterceptor", "ProducerRecord"),
-    "ottla.client._security": ("OAuthBearer", "Plain", "ScramSha256", "ScramSha512", "Tls"),
-    "ottla.client._transactions": ("GroupMetadata",),
-    "ottla.client._interceptors": ("ConsumerInterceptor",),
-    "ottla.client._offsets": ("OffsetAndMetadata",),
+    "ottla.client._producer.partitioner": ("PartitionFunction", "Partitioner", "murmur2"),
+    "ottla.client._producer.producer": ("Producer",),
+    "ottla.client._producer.record": ("ProducerInterceptor", "ProducerRecord"),
+    "ottla.client._security.sasl": ("OAuthBearer", "Plain", "ScramSha256", "ScramSha512", "Tls"),
+    "ottla.client._producer.transactions": ("GroupMetadata",),
+    "ottla.client._consumer.interceptors": ("ConsumerInterceptor",),
+    "ottla.client._consumer.offset_lookup": ("OffsetAndMetadata",),
     "ottla.model": ("TopicPartition",),
     "ottla.net.peer": ("PeerLost", "PeerTimeout"),
 }

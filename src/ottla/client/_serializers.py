@@ -7,8 +7,8 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Literal, Protocol, runtime_checkable
 
-from ottla.client._record import ProducerRecord
-from ottla.client._record_fields import header_fault
+from ottla.client._producer.record import ProducerRecord
+from ottla.client._producer.record_fields import header_fault
 from ottla.client._serde import Serialize, Serializer, serialize_function
 from ottla.records.reader import Header
 

@@ -24,10 +24,10 @@ from typing import Any, Final, Protocol
 from opentelemetry import context, metrics, propagate, trace
 from opentelemetry.trace import Span, SpanKind, Status, StatusCode
 
-from ottla.client._accumulator import RecordMetadata
-from ottla.client._decode import ConsumerRecord
-from ottla.client._offsets import OffsetAndMetadata
-from ottla.client._record import ProducerRecord
+from ottla.client._consumer.decode import ConsumerRecord
+from ottla.client._consumer.offset_lookup import OffsetAndMetadata
+from ottla.client._producer.accumulator import RecordMetadata
+from ottla.client._producer.record import ProducerRecord
 from ottla.model import TopicPartition
 from ottla.wire.errors import KafkaError
 

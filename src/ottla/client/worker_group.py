@@ -13,11 +13,11 @@ from typing import Any, Final, Protocol, Self
 
 from msgspec import Struct
 
-from ottla.client._cluster import Cluster
-from ottla.client._config import admin_options
+from ottla.client._cluster.cluster import Cluster
+from ottla.client._cluster.retry import Backoff
+from ottla.client._config.translation import admin_options
 from ottla.client._errors import error_of
-from ottla.client._group_coordinator import GROUP_CONNECTION, GroupCoordinator
-from ottla.client._retry import Backoff
+from ottla.client._group.coordinator import GROUP_CONNECTION, GroupCoordinator
 from ottla.runtime.logging import get_logger
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError

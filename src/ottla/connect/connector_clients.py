@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from ottla.client._config import Kind, applicable, client_options
+from ottla.client._config.translation import Kind, applicable, client_options
 from ottla.connect.data import ConfigError
 
 PREFIXES: Final = ("producer.", "consumer.", "admin.")

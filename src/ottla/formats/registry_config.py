@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
-from ottla.client._config_keys import REGISTRY_PREFIXES, plain
+from ottla.client._config.keys import REGISTRY_PREFIXES, plain
 from ottla.client._errors import ConfigError
 from ottla.runtime.http_client import Endpoint, basic_auth, parse_endpoint
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from ottla.client._tls import Tls
+    from ottla.client._security.tls import Tls
 
 _NAMESPACES: Final = ("ksql.schema.registry.", "schema.registry.")
 """The first one wins."""
@@ -84,7 +84,7 @@ def is_registry_setting(key: str) -> bool:
     name = _without_namespace(key)
     if not name.startswith("ssl."):
         return name in _NAMES
-    from ottla.client._config_security import concerns_security  # noqa: PLC0415 - only with TLS settings
+    from ottla.client._config.security import concerns_security  # noqa: PLC0415 - only with TLS settings
 
     return concerns_security(name)
 
@@ -195,7 +195,7 @@ def _bearer_token(settings: _Settings, tls: "Tls | None") -> Callable[[], str] |
         return lambda: token
     if missing := [name for name in _OAUTH if name not in settings.values]:
         raise settings.error(missing[0], "bearer.auth.credentials.source=OAUTHBEARER needs this setting")
-    from ottla.client._oidc import ClientCredentials  # noqa: PLC0415 - only with such tokens
+    from ottla.client._security.oidc import ClientCredentials  # noqa: PLC0415 - only with such tokens
 
     issuer, client_id, secret = map(settings.text, _OAUTH)
     try:
@@ -207,7 +207,7 @@ def _bearer_token(settings: _Settings, tls: "Tls | None") -> Callable[[], str] |
 
 def _issuer_context(tls: "Tls | None") -> "SSLContext":
     """Trust the registry's authorities, as Java's client does, and the system's, as Python's does."""
-    from ottla.client._tls import Tls  # noqa: PLC0415 - only with such tokens
+    from ottla.client._security.tls import Tls  # noqa: PLC0415 - only with such tokens
 
     context = (tls or Tls()).context()
     context.load_default_certs()
@@ -218,7 +218,7 @@ def _tls(settings: _Settings) -> "Tls | None":
     values = {name: value for name, value in settings.values.items() if name.startswith("ssl.") or name == _TLS_SWITCH}
     if not values:
         return None
-    from ottla.client._config_security import tls_settings  # noqa: PLC0415 - only with TLS settings
+    from ottla.client._config.security import tls_settings  # noqa: PLC0415 - only with TLS settings
 
     if values.get("ssl.ca.location") is False:  # How confluent-kafka turns verification off.
         values |= {"ssl.ca.location": None, _TLS_SWITCH: False}

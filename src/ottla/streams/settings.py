@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec import Struct
 
 from ottla.client import ConfigError
-from ottla.client._config import Kind, applicable, client_arguments
-from ottla.client._config_keys import COMMON, COMPANIONS, whole
+from ottla.client._config.keys import COMMON, COMPANIONS, whole
+from ottla.client._config.translation import Kind, applicable, client_arguments
 from ottla.runtime.logging import get_logger
 
 if TYPE_CHECKING:

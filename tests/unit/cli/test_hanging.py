@@ -9,7 +9,7 @@ import pytest
 from ottla.cli.connection import Connection
 from ottla.cli.main import run
 from ottla.client import ErrorCode, KafkaError, PartitionMetadata, TopicMetadata
-from ottla.client._admin_transactions import ProducerState, TransactionDescription, TransactionListing
+from ottla.client._admin.transactions import ProducerState, TransactionDescription, TransactionListing
 from ottla.model import TopicPartition, Uuid
 
 CLIENT, COORDINATOR = "orders", "__transaction_state"

@@ -15,7 +15,7 @@ from ottla.cli.calls import cluster as calls
 from ottla.cli.judging import judge_cluster
 from ottla.cli.rows import HealthRow
 from ottla.client import ErrorCode, KafkaError, PartitionMetadata, Reassignment, TopicMetadata
-from ottla.client._admin_cluster import (
+from ottla.client._admin.cluster import (
     BrokerDescription,
     ClusterDescription,
     FeatureDescription,
@@ -23,8 +23,8 @@ from ottla.client._admin_cluster import (
     QuorumDescription,
     QuorumReplica,
 )
-from ottla.client._admin_configs import ConfigResource, ConfigValue
-from ottla.client._admin_groups import GroupListing
+from ottla.client._admin.configs import ConfigResource, ConfigValue
+from ottla.client._admin.groups import GroupListing
 from ottla.model import TopicPartition, Uuid
 
 NOBODY = Uuid(bytes(16))

@@ -107,5 +107,5 @@ def test_the_environment_chooses_a_proxy_except_for_loopback(monkeypatch: pytest
 
 
 def test_urllib3_is_imported_only_for_a_request() -> None:
-    program = "import sys, ottla.services.errors, ottla.client._oidc; sys.exit('urllib3' in sys.modules)"
+    program = "import sys, ottla.services.errors, ottla.client._security.oidc; sys.exit('urllib3' in sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True)

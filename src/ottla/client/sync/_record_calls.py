@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
-from ottla.client._consumer import Consumer
-from ottla.client._group import RebalanceListener
+from ottla.client._consumer.consumer import Consumer
+from ottla.client._group.assignment import RebalanceListener
 from ottla.client.sync._portal import Portal
 from ottla.model import TopicPartition
 

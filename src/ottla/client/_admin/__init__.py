@@ -1,0 +1,1 @@
+"""The admin client, with a module for each kind of resource."""

@@ -1,0 +1,1 @@
+"""What all clients share: connections, metadata, coordinator lookup and retries."""

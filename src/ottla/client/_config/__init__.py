@@ -1,0 +1,1 @@
+"""Client configuration: validates arguments, and translates the properties of Java and librdkafka."""

@@ -1,0 +1,357 @@
+"""The names of settings in the configurations of Java's clients and of librdkafka, except those for security.
+
+Each name has the argument of our classes to which it corresponds, and a function that reads its value. Names without an
+argument are of two kinds. The first are settings whose absence no program could notice (buffers, metrics, pauses
+between tries). Of the second only some values are supported; their function refuses the others with the reason.
+"""
+
+import re
+from collections.abc import Callable, Iterable
+from datetime import timedelta
+from math import inf
+from struct import Struct
+from typing import Any, Final, NamedTuple
+
+from ottla.client._config.validation import INT_MAX, OFFSET_RESETS
+
+Read = Callable[[Any], Any]
+
+
+class Key(NamedTuple):
+    """One setting. If ``argument`` is ``None``, the value is only checked."""
+
+    argument: str | None
+    read: Read
+
+
+def flag(value: Any) -> bool:
+    """Read true or false in the forms that Java's clients, librdkafka and people write."""
+    text = plain(value)
+    if text in ("true", "t", "1", "yes", "on"):
+        return True
+    if text in ("false", "f", "0", "no", "off"):
+        return False
+    raise ValueError("it is neither true nor false")
+
+
+def plain(value: Any) -> str:
+    """Return the value as lower-case text."""
+    return str(value).strip().lower()
+
+
+def names(value: Any) -> list[Any]:
+    """Return the elements of a list, which may be a text with commas."""
+    return [part.strip() for part in value.split(",") if part.strip()] if isinstance(value, str) else list(value)
+
+
+def _text(value: Any) -> str:
+    return str(value).strip()
+
+
+def whole(value: Any) -> int:
+    """Read a whole number."""
+    number = _number(value)
+    if not number.is_integer():
+        raise ValueError("a whole number is needed")
+    return int(number)
+
+
+def _number(value: Any) -> float:
+    try:
+        return float(value)
+    except (TypeError, ValueError):
+        raise ValueError("a number is needed") from None
+
+
+def _kilobytes(value: Any) -> int:
+    return whole(value) * 1024
+
+
+def _endless_at_zero(value: Any) -> float:
+    """Read milliseconds; 0 means no limit."""
+    return _number(value) or inf
+
+
+def _idle(value: Any) -> float:
+    """Read the idle time of connections. Java's clients keep connections for ever with a negative number, librdkafka
+    with 0.
+    """
+    number = _number(value)
+    return inf if number <= 0 else number
+
+
+def _commit_interval(value: Any) -> float:
+    """Read the commit interval. With 0, Java's consumer commits in every poll."""
+    return _number(value) or 10.0
+
+
+def _metadata_age(value: Any) -> float:
+    """Read the age of metadata. With -1 librdkafka never refreshes it; with 0 Java's clients always do."""
+    number = _number(value)
+    return INT_MAX if number == -1 else number or 1.0
+
+
+def _acks(value: Any) -> Any:
+    text = plain(value)
+    if text in ("all", "-1"):
+        return "all"
+    if text in ("0", "1"):
+        return int(text)
+    raise ValueError("there are all, 0 and 1")
+
+
+def _offset_reset(value: Any) -> Any:
+    text = plain(value)
+    if text.startswith("by_duration:"):
+        return _duration(text.removeprefix("by_duration:").upper())
+    return OFFSET_RESETS.get(text, text)
+
+
+def _duration(text: str) -> timedelta:
+    """Read a duration in the form of ISO 8601 and Java: PnDTnHnMn.nS."""
+    found = re.fullmatch(r"P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d*)?)S)?)?", text)
+    if found is None or not any(found.groups()):
+        raise ValueError("a duration looks like PT1H30M or P7D")
+    days, hours, minutes, seconds = (float(part or 0) for part in found.groups())
+    return timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
+
+
+def _last(class_name: Any) -> str:
+    """Return the name of a Java class without its package."""
+    return str(class_name).strip().rpartition(".")[2]
+
+
+def _partitioner(value: Any) -> Any:
+    java = {
+        "RoundRobinPartitioner": "round_robin",
+        "DefaultPartitioner": "default",
+        "UniformStickyPartitioner": "sticky",
+    }
+    return java.get(_last(value), value) if isinstance(value, str) else value
+
+
+def _assignors(value: Any) -> list[Any]:
+    java = {
+        "RangeAssignor": "range",
+        "RoundRobinAssignor": "roundrobin",
+        "StickyAssignor": "sticky",
+        "CooperativeStickyAssignor": "cooperative-sticky",
+    }
+    return [java.get(_last(name), name) for name in names(value)]
+
+
+_NUMBERS: Final = {"Integer": Struct(">i"), "Long": Struct(">q"), "Short": Struct(">h"), "Float": Struct(">f")} | {
+    "Double": Struct(">d")
+}
+_BYTES: Final = ("ByteArray", "ByteBuffer", "Bytes")
+
+
+def _serializer(value: Any) -> Any:
+    """Return a serializer: a function, or the equivalent of a Java class."""
+    if callable(value):
+        return value
+    kind = _last(value).removesuffix("Serializer")
+    if kind in _BYTES:
+        return None
+    if kind == "String":
+        return lambda text: None if text is None else text.encode()
+    if kind in _NUMBERS:
+        pack = _NUMBERS[kind].pack
+        return lambda number: None if number is None else pack(number)
+    raise ValueError("a function is needed, or a serializer of org.apache.kafka.common.serialization")
+
+
+def _deserializer(value: Any) -> Any:
+    if callable(value):
+        return value
+    kind = _last(value).removesuffix("Deserializer")
+    if kind in _BYTES:
+        return None
+    if kind == "String":
+        return bytes.decode
+    if kind in _NUMBERS:
+        unpack = _NUMBERS[kind].unpack
+        return lambda content: unpack(content)[0]
+    raise ValueError("a function is needed, or a deserializer of org.apache.kafka.common.serialization")
+
+
+def _interceptors(value: Any) -> list[Any]:
+    given = names(value)
+    if any(isinstance(one, str) for one in given):
+        raise ValueError("objects with the methods of an interceptor are needed; Java's classes cannot be loaded")
+    return given
+
+
+def _keys(argument: str | None, read: Read, *key_names: str) -> dict[str, Key]:
+    return {name: Key(argument, read) for name in key_names}
+
+
+def _unused(key_names: str) -> dict[str, Key]:
+    """Return settings that have no effect in this client."""
+    return dict.fromkeys(key_names.split(), Key(None, str))
+
+
+def only(reason: str, *accepted: str) -> Read:
+    """Return a function that refuses all values except ``accepted`` and an empty one."""
+
+    def read(value: Any) -> None:
+        if plain(value) not in ("", *accepted):
+            raise ValueError(reason)
+
+    return read
+
+
+def _callbacks(instead: str, key_names: Iterable[str]) -> dict[str, Key]:
+    return dict.fromkeys(key_names, Key(None, only(f"there are no such callbacks: {instead}")))
+
+
+COMMON: Final[dict[str, Key]] = {
+    **_keys("bootstrap_servers", names, "bootstrap.servers", "metadata.broker.list"),
+    **_keys("client_id", _text, "client.id"),
+    **_keys("request_timeout_ms", _number, "request.timeout.ms", "socket.timeout.ms"),
+    **_keys("metadata_recovery_strategy", plain, "metadata.recovery.strategy"),
+    **_keys("metadata_recovery_rebootstrap_trigger_ms", _number, "metadata.recovery.rebootstrap.trigger.ms"),
+    **_keys("connections_max_idle_ms", _idle, "connections.max.idle.ms"),
+    # Buffers, sockets, pauses between tries
+    **_unused("send.buffer.bytes receive.buffer.bytes socket.send.buffer.bytes socket.receive.buffer.bytes"),
+    **_keys(None, flag, "socket.keepalive.enable"),
+    **_unused("socket.nagle.disable socket.max.fails socket.blocking.max.ms"),
+    **_unused("socket.connection.setup.timeout.ms socket.connection.setup.timeout.max.ms"),
+    **_unused("reconnect.backoff.ms reconnect.backoff.max.ms reconnect.backoff.jitter.ms"),
+    **_unused("retry.backoff.ms retry.backoff.max.ms broker.address.ttl broker.address.family"),
+    **_unused("message.copy.max.bytes receive.message.max.bytes message.max.bytes"),
+    **_unused("max.in.flight max.in.flight.requests.per.connection"),
+    # Versions and metadata
+    **_unused("api.version.request api.version.request.timeout.ms api.version.fallback.ms broker.version.fallback"),
+    **_unused("topic.metadata.refresh.sparse topic.metadata.refresh.fast.cnt topic.metadata.refresh.fast.interval.ms"),
+    **_unused("topic.metadata.refresh.interval.ms topic.metadata.propagation.max.ms"),
+    **_unused("metadata.max.idle.ms metadata.max.age.ms client.rack"),
+    # Logs and metrics: Python's logging is used instead
+    **_unused("debug log_level log.queue log.thread.name log.connection.close enable.random.seed enabled_events"),
+    **_unused("statistics.interval.ms metrics.num.samples metrics.recording.level metrics.sample.window.ms"),
+    **_unused(
+        "metric.reporters auto.include.jmx.reporter enable.metrics.push internal.termination.signal builtin.features"
+    ),
+    # Features that exist only in the other clients
+    **_keys(None, only("the names of brokers are used as they are given", "use_all_dns_ips"), "client.dns.lookup"),
+    **_keys(None, only("values are not looked up elsewhere: put them in first"), "config.providers"),
+    **_keys(None, only("classes of Java cannot be loaded"), "security.providers"),
+    **_keys(None, only("libraries of C programs cannot be loaded"), "plugin.library.paths"),
+    **_keys(None, only("topics cannot be hidden: subscribe to those that are wanted"), "topic.blacklist"),
+    **_keys(None, only("brokers are needed: bootstrap.servers"), "bootstrap.controllers"),
+    **_callbacks(
+        "calls raise errors, and the logger ottla.client tells the rest",
+        ("error_cb", "log_cb", "throttle_cb", "background_event_cb", "logger"),
+    ),
+    **_callbacks("ottla.client.telemetry has numbers", ("stats_cb",)),
+    **_callbacks(
+        "it is one of librdkafka's C functions",
+        ("socket_cb", "connect_cb", "closesocket_cb", "open_cb", "resolve_cb", "opaque", "interceptors"),
+    ),
+}
+_METADATA_AGE: Final = _keys(
+    "metadata_max_age_ms",
+    _metadata_age,
+    *("metadata.max.age.ms", "topic.metadata.refresh.interval.ms"),
+)
+
+PRODUCER: Final[dict[str, Key]] = {
+    **COMMON,
+    **_METADATA_AGE,
+    **_keys("acks", _acks, "acks", "request.required.acks"),
+    **_keys("compression", plain, "compression.type", "compression.codec"),
+    # The compression decides which of them applies.
+    **_keys(None, whole, "compression.level", "compression.gzip.level"),
+    **_keys(None, whole, "compression.lz4.level", "compression.zstd.level"),
+    **_keys("linger_ms", _number, "linger.ms", "queue.buffering.max.ms"),
+    **_keys("batch_size", whole, "batch.size"),
+    **_keys("buffer_memory", whole, "buffer.memory"),
+    **_keys("buffer_memory", _kilobytes, "queue.buffering.max.kbytes"),
+    **_keys("max_block_ms", _number, "max.block.ms"),
+    **_keys("max_request_size", whole, "max.request.size", "message.max.bytes"),
+    **_keys("max_in_flight", whole, "max.in.flight.requests.per.connection", "max.in.flight"),
+    **_keys("idempotent", flag, "enable.idempotence"),
+    **_keys("delivery_timeout_ms", _endless_at_zero, "delivery.timeout.ms", "message.timeout.ms"),
+    **_keys("retries", whole, "retries", "message.send.max.retries"),
+    **_keys("retry_backoff_ms", _number, "retry.backoff.ms"),
+    **_keys("retry_backoff_max_ms", _number, "retry.backoff.max.ms"),
+    **_keys("partitioner", _partitioner, "partitioner", "partitioner.class"),
+    **_keys(None, flag, "partitioner.ignore.keys"),
+    **_keys("adaptive_partitioning", flag, "partitioner.adaptive.partitioning.enable"),
+    **_keys("transactional_id", _text, "transactional.id"),
+    **_keys("transaction_timeout_ms", whole, "transaction.timeout.ms"),
+    **_keys("key_serializer", _serializer, "key.serializer"),
+    **_keys("value_serializer", _serializer, "value.serializer"),
+    **_keys("interceptors", _interceptors, "interceptor.classes"),
+    **_keys("create_topics", flag, "allow.auto.create.topics"),
+    **_unused("queue.buffering.max.messages queue.buffering.backpressure.threshold batch.num.messages"),
+    **_unused("sticky.partitioning.linger.ms partitioner.availability.timeout.ms"),
+    **_unused("delivery.report.only.error produce.offset.report"),
+    **_keys(None, only("two-phase commit is not supported", "false"), "transaction.two.phase.commit.enable"),
+    **_keys(None, only("a gap after a failed batch does not stop a producer", "false"), "enable.gapless.guarantee"),
+    **_keys(None, only("records are sent in their order", "fifo"), "queuing.strategy"),
+    **_callbacks("await the receipt that send_soon returns", ("on_delivery", "dr_cb", "dr_msg_cb")),
+    **_callbacks("give a function as partitioner", ("partitioner_cb", "msg_order_cmp")),
+}
+
+CONSUMER: Final[dict[str, Key]] = {
+    **COMMON,
+    **_METADATA_AGE,
+    **_keys("group", _text, "group.id"),
+    **_keys("group_protocol", plain, "group.protocol"),
+    **_keys("group_instance_id", _text, "group.instance.id"),
+    **_keys("group_remote_assignor", _text, "group.remote.assignor"),
+    **_keys("auto_offset_reset", _offset_reset, "auto.offset.reset"),
+    **_keys("enable_auto_commit", flag, "enable.auto.commit"),
+    **_keys("enable_auto_offset_store", flag, "enable.auto.offset.store"),
+    **_keys("auto_commit_interval_ms", _commit_interval, "auto.commit.interval.ms"),
+    **_keys("session_timeout_ms", _number, "session.timeout.ms"),
+    **_keys("heartbeat_interval_ms", _number, "heartbeat.interval.ms"),
+    **_keys("max_poll_interval_ms", _number, "max.poll.interval.ms"),
+    **_keys("max_poll_records", whole, "max.poll.records"),
+    **_keys("isolation_level", plain, "isolation.level"),
+    **_keys("fetch_min_bytes", whole, "fetch.min.bytes"),
+    **_keys("fetch_max_bytes", whole, "fetch.max.bytes"),
+    **_keys("fetch_max_wait_ms", whole, "fetch.max.wait.ms", "fetch.wait.max.ms"),
+    **_keys("max_partition_fetch_bytes", whole, "max.partition.fetch.bytes", "fetch.message.max.bytes"),
+    **_keys("prefetch_bytes", _kilobytes, "queued.max.messages.kbytes"),
+    **_keys("assignors", _assignors, "partition.assignment.strategy"),
+    **_keys("check_crcs", flag, "check.crcs"),
+    **_keys("client_rack", _text, "client.rack"),
+    **_keys("key_deserializer", _deserializer, "key.deserializer"),
+    **_keys("value_deserializer", _deserializer, "value.deserializer"),
+    **_keys("interceptors", _interceptors, "interceptor.classes"),
+    **_keys("exclude_internal_topics", flag, "exclude.internal.topics"),
+    **_keys("default_api_timeout_ms", _number, "default.api.timeout.ms"),
+    **_unused("queued.min.messages fetch.queue.backoff.ms fetch.error.backoff.ms coordinator.query.interval.ms"),
+    **_unused("consume.callback.max.messages offset.store.path offset.store.sync.interval.ms"),
+    **_unused("internal.throw.on.fetch.stable.offset.unsupported share.acknowledgement.mode share.acquire.mode"),
+    **_keys(None, only("only groups of consumers are joined", "consumer"), "group.protocol.type"),
+    **_keys(
+        None,
+        only("there is no such event: compare position() with end_offsets()", "false"),
+        "enable.partition.eof",
+    ),
+    **_keys(None, only("offsets are stored by the brokers", "broker"), "offset.store.method"),
+    **_keys(None, only("its name is enable.auto.commit now"), "auto.commit.enable"),
+    **_callbacks("records are fetched by iterating, poll() or get_many()", ("consume_cb",)),
+    **_callbacks("give the argument listener", ("rebalance_cb",)),
+    **_callbacks("commit() raises errors", ("on_commit", "offset_commit_cb")),
+}
+
+ADMIN: Final[dict[str, Key]] = {
+    **COMMON,
+    **_keys("startup_timeout_ms", _number, "default.api.timeout.ms"),
+    **_unused("retries"),
+}
+
+REGISTRY_PREFIXES: Final = (
+    *("schema.registry.", "ksql.schema.registry.", "basic.auth.", "bearer.auth."),
+    *("max.retries", "retries.wait.ms", "retries.max.wait.ms", "http.connect.timeout.ms", "http.read.timeout.ms"),
+    *("proxy.host", "proxy.port"),
+)
+"""The settings of a schema registry's client, in a file that it shares with Kafka's clients."""
+COMPANIONS: Final = (*REGISTRY_PREFIXES, "confluent.", "auto.register.schemas")
+"""The first parts of names that belong to clients of schema registries and to vendors' tools, which use the same
+files.
+"""

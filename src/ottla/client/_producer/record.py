@@ -1,0 +1,77 @@
+"""A record as the program passes it in: its forms, its checks, and the sizes of many records."""
+
+from collections.abc import Mapping, Sequence
+from itertools import accumulate, repeat
+from operator import add
+from typing import Any, Final, Protocol
+
+from msgspec import Struct
+
+from ottla.client._producer.accumulator import RecordMetadata
+from ottla.records.builder import RECORD_OVERHEAD_MAX
+from ottla.records.reader import Header
+
+Headers = Sequence[Header] | Mapping[str, bytes | None]
+
+
+PLAIN: Final = frozenset((bytes, type(None)))
+"""The types of keys and values that need no conversion."""
+
+
+class ProducerRecord(Struct, frozen=True):
+    """A record to send. Only ``topic`` is required."""
+
+    topic: str
+    value: Any = None
+    key: Any = None
+    partition: int | None = None
+    headers: Headers = ()
+    timestamp_ms: int | None = None
+
+
+class ProducerInterceptor(Protocol):
+    """Sees each record before it is sent, and its result afterwards. The methods must not raise."""
+
+    def on_send(self, record: ProducerRecord) -> ProducerRecord:
+        """Return the record to send instead, usually the same with an additional header."""
+        ...
+
+    def on_acknowledgement(
+        self, record: ProducerRecord, metadata: RecordMetadata | None, error: Exception | None
+    ) -> None: ...
+
+
+def as_bytes(content: Any, what: str) -> bytes:
+    if isinstance(content, bytes | bytearray | memoryview):
+        return bytes(content)
+    raise TypeError(
+        f"a record's {what} is bytes or None, not {type(content).__name__}: encode it, or give the producer a "
+        f"{what}_serializer"
+    )
+
+
+def checked(column: Sequence[Any], what: str) -> Sequence[bytes | None]:
+    if PLAIN.issuperset(map(type, column)):
+        return column
+    return [None if one is None else as_bytes(one, what) for one in column]
+
+
+def as_record(topic: str, record: Any, partition: int | None) -> ProducerRecord:
+    key, value = record if isinstance(record, tuple) else (None, record)
+    return ProducerRecord(topic, value, key, partition)
+
+
+def ends_of(keys: Sequence[bytes | None] | None, values: Sequence[bytes | None]) -> Sequence[int]:
+    """Return the running total of the records' sizes: ``ends[n]`` is an upper bound for the first n + 1 records."""
+    try:
+        sizes = list(map(len, values))  # type: ignore[arg-type]  # a null is what the exception is for
+        if keys is not None:
+            sizes = list(map(add, map(len, keys), sizes))  # type: ignore[arg-type]
+    except TypeError:
+        sizes = [len(value or b"") for value in values]
+        if keys is not None:
+            sizes = [size + len(key or b"") for size, key in zip(sizes, keys, strict=True)]
+    if sizes.count(sizes[0]) == len(sizes):
+        size = sizes[0] + RECORD_OVERHEAD_MAX
+        return range(size, size * len(sizes) + 1, size)
+    return list(accumulate(map(add, sizes, repeat(RECORD_OVERHEAD_MAX))))

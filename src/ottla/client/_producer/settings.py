@@ -1,0 +1,27 @@
+"""Checks settings of a producer that exclude each other, and finds codecs by name."""
+
+from ottla.client._errors import ConfigError
+from ottla.client._producer.sender import SenderSettings
+from ottla.records.compression import Codec
+
+
+def check_settings(settings: SenderSettings, transactional_id: str | None) -> None:
+    """Raise ``ConfigError`` for settings that contradict each other."""
+    if settings.idempotent and (settings.acks != -1 or settings.in_flight_max > 5):
+        raise ConfigError("an idempotent producer needs acks='all' and at most five requests in flight")
+    if settings.idempotent and settings.retries < 1:
+        raise ConfigError("retries=0: an idempotent producer must be able to send again")
+    if transactional_id is not None and not settings.idempotent:
+        raise ConfigError(
+            "a transactional producer is idempotent: acks='all', retries, at most five requests in flight"
+        )
+    if transactional_id == "":
+        raise ConfigError("transactional_id must not be empty")
+
+
+def codec_of(name: str) -> Codec:
+    """Return the codec with this name. Raises ``ConfigError``."""
+    try:
+        return Codec[name.upper()]
+    except KeyError:
+        raise ConfigError(f"there is no codec {name!r}; there are none, gzip, snappy, lz4 and zstd") from None
