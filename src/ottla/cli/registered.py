@@ -15,9 +15,9 @@ from ottla.cli.output import say
 if TYPE_CHECKING:
     from ottla.cli.reading import Parse, Parsed
     from ottla.client import ConsumerRecord, Producer, RecordBatch
-    from ottla.formats.field_types import FieldType
     from ottla.formats.registry_client import RegistryClient
     from ottla.formats.texts import SchemaTexts, TextSerializer
+    from ottla.formats.values.field_types import FieldType
 
 DEFAULT_REGISTRY: Final = "http://127.0.0.1:8081"
 REGISTRY_DEFAULTS: Final = {"retries.wait.ms": "100"}
@@ -203,8 +203,8 @@ class Schemas:
 
 def registry_client(url: str, config: Mapping[str, str]) -> "RegistryClient":
     """Return the client of the registry at ``url``, with the settings of a connection. Raises ``click.UsageError``."""
+    from ottla.formats.registry.config import RegistryConfigError, configured_url, split_config
     from ottla.formats.registry_client import RegistryClient
-    from ottla.formats.registry_config import RegistryConfigError, configured_url, split_config
 
     settings, _ = split_config(config)
     if "@" in url and url != configured_url(settings):
@@ -237,7 +237,7 @@ def encode_text(part: str, write: Encode, text: bytes | None) -> bytes | None:
     """Return a JSON text as bytes of its schema. Raises ``ValueError`` that names the place."""
     import msgspec
 
-    from ottla.formats.json_numbers import decode_decimals
+    from ottla.formats.values.json_numbers import decode_decimals
 
     if text is None:
         return None

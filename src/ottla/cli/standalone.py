@@ -93,7 +93,7 @@ def run_standalone(name: str, config: Mapping[str, str], host: str, port: int) -
 
 def _check_registry_settings(config: Mapping[str, str]) -> None:
     """Raise ``ValueError`` for a setting of the schema registry's client that cannot be obeyed."""
+    from ottla.formats.registry.config import split_config
     from ottla.formats.registry_client import configured_registry
-    from ottla.formats.registry_config import split_config
 
     configured_registry(split_config(config)[0])

@@ -9,8 +9,8 @@ from ottla.connect.avro_schemas import avro_schema
 from ottla.connect.data import ConfigError, Schema
 from ottla.connect.json_values import read_payload, writer, written_schema
 from ottla.connect.settings import converter_name, is_true, registry_settings
-from ottla.formats.json_numbers import decode_json, encode_decimals, encode_json
 from ottla.formats.registry_client import RegistryClient, topic_subject
+from ottla.formats.values.json_numbers import decode_json, encode_decimals, encode_json
 
 
 class Converter(Protocol):

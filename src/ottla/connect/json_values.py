@@ -6,7 +6,7 @@ from datetime import UTC, date, datetime, time, timedelta
 from typing import Any, Final
 
 from ottla.connect.data import DATE, DECIMAL, TIME, TIMESTAMP, Schema
-from ottla.formats.decimals import from_unscaled, from_unscaled_bytes, to_decimal, to_unscaled, unscaled_bytes
+from ottla.formats.values.decimals import from_unscaled, from_unscaled_bytes, to_decimal, to_unscaled, unscaled_bytes
 
 Change = Callable[[Any], Any]
 

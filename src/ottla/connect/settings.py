@@ -10,7 +10,7 @@ from typing import Final
 
 from ottla.connect.data import ConfigError
 from ottla.connect.secrets import HIDDEN
-from ottla.formats.registry_config import RegistryConfigError, is_registry_setting, registry_config
+from ottla.formats.registry.config import RegistryConfigError, is_registry_setting, registry_config
 
 Rule = Callable[[str], str | None]
 

@@ -5,8 +5,8 @@ from typing import Any, Final
 
 from ottla.client import Admin
 from ottla.console.api import ConsoleApi, write_error
+from ottla.formats.registry.config import split_config
 from ottla.formats.registry_client import configured_registry
-from ottla.formats.registry_config import split_config
 from ottla.services.http import application
 
 REGISTRY_DEFAULTS: Final = {"max.retries": 0}

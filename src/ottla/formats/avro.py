@@ -12,15 +12,15 @@ import fastavro
 
 from ottla.formats.avro_classes import avro_schema_of
 from ottla.formats.avro_faults import fault_in
-from ottla.formats.avro_layout import fastavro_schema
 from ottla.formats.avro_schema import AvroError, parse_avro
-from ottla.formats.avro_unions import indistinguishable_records, with_record_names
-from ottla.formats.avro_values import value_preparer
 from ottla.formats.framing import unframe
 from ottla.formats.python_values import plain
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 from ottla.formats.schema_files import schema_text
 from ottla.formats.serializer import Declared, SchemaSerializer, SerializerOptions
+from ottla.formats.values.avro_layout import fastavro_schema
+from ottla.formats.values.avro_unions import indistinguishable_records, with_record_names
+from ottla.formats.values.avro_values import value_preparer
 
 
 class AvroSerializer(SchemaSerializer):

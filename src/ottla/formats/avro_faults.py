@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from ottla.formats.avro_numbers import convert_number, is_convertible
 from ottla.formats.avro_schema import MISSING, AvroSchema
-from ottla.formats.avro_unions import branch_name
+from ottla.formats.values.avro_numbers import convert_number, is_convertible
+from ottla.formats.values.avro_unions import branch_name
 
 _PYTHON: Final[Mapping[str, tuple[type, ...]]] = {
     "null": (type(None),),

@@ -9,9 +9,15 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time
 from typing import Any, Final
 
-from ottla.formats.avro_numbers import convert_in_union, convert_number, is_convertible, is_decimal_type, is_number
 from ottla.formats.avro_schema import MISSING, AvroError, AvroSchema
-from ottla.formats.avro_unions import branch_name, only_match
+from ottla.formats.values.avro_numbers import (
+    convert_in_union,
+    convert_number,
+    is_convertible,
+    is_decimal_type,
+    is_number,
+)
+from ottla.formats.values.avro_unions import branch_name, only_match
 
 
 def from_json(schema: AvroSchema, value: Any, path: str = "") -> Any:

@@ -5,9 +5,9 @@ from typing import Any, Final
 from uuid import UUID
 
 from ottla.formats.framing import Framed, Part, framed, read_indexes, unframe
-from ottla.formats.json_numbers import decode_json, exceeds_double, json_decoder
 from ottla.formats.python_values import is_model, object_maker, read_model
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, SchemaKey, topic_subject
+from ottla.formats.values.json_numbers import decode_json, exceeds_double, json_decoder
 
 Header = tuple[str, bytes | None]
 Read = Callable[[bytes], Any]

@@ -10,13 +10,13 @@ from typing import Any, Final, Unpack
 
 import msgspec
 
-from ottla.formats.decimals import decimal_text, to_decimal
-from ottla.formats.json_numbers import ExactFloat, decode_decimals, write_exact_float
 from ottla.formats.json_schema import JsonSchemaError, parse_json_schema, print_json_schema, with_draft
 from ottla.formats.python_values import is_model, model_values
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 from ottla.formats.schema_files import schema_text
 from ottla.formats.serializer import Declared, SchemaSerializer, SerializerOptions
+from ottla.formats.values.decimals import decimal_text, to_decimal
+from ottla.formats.values.json_numbers import ExactFloat, decode_decimals, write_exact_float
 
 DRAFT: Final = "https://json-schema.org/draft/2020-12/schema"
 BASE: Final = "json-schema:///"
@@ -107,7 +107,7 @@ def _json_object(value: Any) -> Any:
 def _validator(text: str, references: Mapping[str, str]) -> Callable[[Any], None]:
     import jsonschema_rs  # noqa: PLC0415 - 17 MB
 
-    from ottla.formats.json_patterns import PatternLimits  # noqa: PLC0415 - imports jsonschema_rs
+    from ottla.formats.values.json_patterns import PatternLimits  # noqa: PLC0415 - imports jsonschema_rs
 
     missing: list[str] = []
 

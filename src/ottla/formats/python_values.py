@@ -12,7 +12,7 @@ from uuid import UUID
 
 import msgspec
 
-from ottla.formats.json_numbers import ExactFloat
+from ottla.formats.values.json_numbers import ExactFloat
 
 KEPT: Final = (bytes, bytearray, datetime, date, time, timedelta, Decimal, UUID)
 """Types that Avro and Protobuf have themselves; in JSON they are text."""

@@ -12,8 +12,8 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import asdict
 
-from ottla.formats.registry_config import configured_url, registry_config, split_config
-from ottla.formats.registry_rest import RegistryClientError, RestService
+from ottla.formats.registry.config import configured_url, registry_config, split_config
+from ottla.formats.registry.rest import RegistryClientError, RestService
 
 __all__ = [
     "Reference",

@@ -11,7 +11,7 @@ from uuid import UUID
 
 from msgspec import Struct
 
-from ottla.formats.json_numbers import decode_json, encode_json, json_decoder
+from ottla.formats.values.json_numbers import decode_json, encode_json, json_decoder
 
 
 class Serde(Struct, frozen=True):

@@ -8,9 +8,7 @@ from typing import Final, Unpack
 import msgspec
 
 from ottla.formats.deserializer import Header, SchemaReaders
-from ottla.formats.field_types import FieldType, value_type
 from ottla.formats.framing import Part, framed
-from ottla.formats.json_numbers import encode_json
 from ottla.formats.registry_client import (
     RegisteredSchema,
     RegistryClient,
@@ -19,6 +17,8 @@ from ottla.formats.registry_client import (
     topic_subject,
 )
 from ottla.formats.serializer import Declared, SchemaSerializer, SerializerOptions
+from ottla.formats.values.field_types import FieldType, value_type
+from ottla.formats.values.json_numbers import encode_json
 
 IDS_MAX: Final = 20
 """New ids that are looked up at once. Bytes that only look like ids could be any number of them."""

@@ -5,7 +5,7 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from ottla.formats.proto.earlier import EarlierText
+from ottla.formats.proto.legacy_text import EarlierText
 from ottla.registry.contracts import without_version
 from ottla.registry.records import StoredSchema
 from ottla.registry.schemas import Canonical, InvalidSchema, Resolve, Schema, formatted, reading, source_of

@@ -7,8 +7,8 @@ from contextlib import AsyncExitStack
 from typing import Any, Final
 
 from ottla.client import Admin, ErrorCode, KafkaError, NewTopic, Producer, TopicMetadata
+from ottla.formats.registry.config import split_config
 from ottla.formats.registry_client import configured_registry
-from ottla.formats.registry_config import split_config
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicRecord
 from ottla.sql.catalog import ROWTIME, Relation

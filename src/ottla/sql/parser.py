@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Any, Final, NoReturn, TypeVar, cast
 
-from ottla.formats.json_numbers import is_rounded_as_double
+from ottla.formats.values.json_numbers import is_rounded_as_double
 from ottla.sql.errors import NotYet
 from ottla.sql.lexer import Token, error_at, tokenize
 from ottla.sql.syntax import (

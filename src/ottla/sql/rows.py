@@ -11,8 +11,8 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
-from ottla.formats.json_numbers import decode_json
 from ottla.formats.serdes import BOOLEAN, BYTES, DOUBLE, INTEGER, LONG, STRING, Serde
+from ottla.formats.values.json_numbers import decode_json
 from ottla.services.errors import is_bad_record
 from ottla.sql.errors import NotYet, SqlError
 from ottla.sql.expressions import Row

@@ -11,8 +11,8 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Final
 
-from ottla.formats.decimals import decimal_text
-from ottla.formats.json_numbers import encode_json
+from ottla.formats.values.decimals import decimal_text
+from ottla.formats.values.json_numbers import encode_json
 from ottla.sql.syntax import Type
 
 BITS: Final = {"INTEGER": 32, "BIGINT": 64}

@@ -1,5 +1,5 @@
 """`ottla produce -f csv` reads CSV as programs and people write it. Covers: cli/csv_input, cli/decoding,
-cli/input_shapes, formats/field_types."""
+cli/input_shapes, formats/values/field_types."""
 
 import csv
 import io

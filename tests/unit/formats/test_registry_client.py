@@ -1,4 +1,4 @@
-"""Failover, retries and references of the registry's client. Covers: formats/registry_client, formats/registry_rest."""
+"""Failover, retries and references of the registry's client. Covers: formats/registry_client, formats/registry/rest."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ NO_SCHEMA = Reply(404, {"error_code": 40403, "message": "no schema"})
 def waits(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """The seconds that the client would wait between attempts, at the upper end of their jitter."""
     seconds: list[float] = []
-    monkeypatch.setattr("ottla.formats.registry_rest.sleep", seconds.append)
-    monkeypatch.setattr("ottla.formats.registry_rest.random", lambda: 1.0)
+    monkeypatch.setattr("ottla.formats.registry.rest.sleep", seconds.append)
+    monkeypatch.setattr("ottla.formats.registry.rest.random", lambda: 1.0)
     return seconds
 
 

@@ -1,4 +1,4 @@
-"""Protobuf schemas that an earlier release stored in other words keep their ids. Covers: formats/proto/earlier,
+"""Protobuf schemas that an earlier release stored in other words keep their ids. Covers: formats/proto/legacy_text,
 registry/matching.
 
 The stored texts are what release 8a9a541 printed.

@@ -10,9 +10,9 @@ import msgspec
 from ottla.cli.csv_input.dates import DateReader, read_time
 from ottla.cli.csv_input.numbers import NumberReader
 from ottla.cli.csv_input.options import CsvOptions
-from ottla.formats.decimals import abbreviated, decimal_text
-from ottla.formats.field_types import FieldType, Kind
-from ottla.formats.json_numbers import decode_decimals
+from ottla.formats.values.decimals import abbreviated, decimal_text
+from ottla.formats.values.field_types import FieldType, Kind
+from ottla.formats.values.json_numbers import decode_decimals
 
 OMITTED: Final = msgspec.UNSET
 _BOOLEANS: Final = dict.fromkeys(("true", "t", "yes", "y", "on", "1"), True) | dict.fromkeys(

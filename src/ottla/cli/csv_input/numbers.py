@@ -4,7 +4,7 @@ import re
 from decimal import Decimal
 from typing import Final
 
-from ottla.formats.decimals import to_decimal
+from ottla.formats.values.decimals import to_decimal
 
 _NUMBER: Final = {
     mark: re.compile(

@@ -14,8 +14,8 @@ from ottla.cli.options import Failure
 from ottla.cli.output import say
 from ottla.cli.reading import FIX_LINE, Parsed, ProduceOptions
 from ottla.cli.registered import Schemas
-from ottla.formats.field_types import FieldType
-from ottla.formats.json_numbers import encode_decimals
+from ottla.formats.values.field_types import FieldType
+from ottla.formats.values.json_numbers import encode_decimals
 
 _TEXT: Final = FieldType(kinds=("string",))
 _FIX_HEADER: Final = (

@@ -16,7 +16,7 @@ from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.connect.connectors import required
 from ottla.connect.data import ConfigError, SinkRecord
 from ottla.connect.settings import Rule, anything
-from ottla.formats.json_numbers import encode_json
+from ottla.formats.values.json_numbers import encode_json
 
 SETTINGS: Final[Mapping[str, Rule]] = {"file": anything}
 

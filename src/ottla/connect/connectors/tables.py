@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol
 from msgspec import Struct
 
 from ottla.connect.data import Schema, SchemaType, decimal_schema
-from ottla.formats.decimals import is_exact_double, to_decimal
+from ottla.formats.values.decimals import is_exact_double, to_decimal
 
 Change = Callable[[Any], Any]
 

@@ -13,14 +13,14 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError, EncodeError
 
-from ottla.formats.proto.layouts import Layout, layouts_of
 from ottla.formats.proto.names import Names
-from ottla.formats.proto.runtime import message_classes
-from ottla.formats.proto.scalars import Convert
 from ottla.formats.proto.schema import ProtoError
 from ottla.formats.proto.special import SPECIAL
-from ottla.formats.proto.value_reader import value_reader
-from ottla.formats.proto.value_writer import ValueWriter
+from ottla.formats.proto.values.layouts import Layout, layouts_of
+from ottla.formats.proto.values.message_classes import message_classes
+from ottla.formats.proto.values.reader import value_reader
+from ottla.formats.proto.values.scalars import Convert
+from ottla.formats.proto.values.writer import ValueWriter
 
 NESTING_MAX: Final = 100
 """How deep Google's parsers let messages nest."""

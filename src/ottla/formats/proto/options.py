@@ -9,11 +9,11 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from ottla.formats.proto.known import known_file
-from ottla.formats.proto.layouts import Layout, Slot
 from ottla.formats.proto.names import Names
-from ottla.formats.proto.scalars import ZEROS
 from ottla.formats.proto.schema import Enum, Option, ProtoError, Word, option_path
 from ottla.formats.proto.tokens import integer_of
+from ottla.formats.proto.values.layouts import Layout, Slot
+from ottla.formats.proto.values.scalars import ZEROS
 
 if TYPE_CHECKING:
     from ottla.formats.proto.codec import MessageCodec

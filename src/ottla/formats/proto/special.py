@@ -9,8 +9,8 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
-from ottla.formats.decimals import decimal_text, from_unscaled_bytes, to_decimal, to_unscaled, unscaled_bytes
 from ottla.formats.proto.schema import ProtoError
+from ottla.formats.values.decimals import decimal_text, from_unscaled_bytes, to_decimal, to_unscaled, unscaled_bytes
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND: Final = timedelta(seconds=1)

@@ -4,11 +4,11 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ottla.formats.proto.layouts import Layout, Slot
-from ottla.formats.proto.runtime import attribute
-from ottla.formats.proto.scalars import ZEROS, Convert, enum_converter, scalar_converter
 from ottla.formats.proto.schema import Enum, ProtoError
 from ottla.formats.proto.special import Special
+from ottla.formats.proto.values.layouts import Layout, Slot
+from ottla.formats.proto.values.message_classes import attribute
+from ottla.formats.proto.values.scalars import ZEROS, Convert, enum_converter, scalar_converter
 
 
 class ValueWriter:

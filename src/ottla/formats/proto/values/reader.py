@@ -3,10 +3,10 @@
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from ottla.formats.proto.layouts import Layout, Slot
-from ottla.formats.proto.scalars import ZEROS, Convert
 from ottla.formats.proto.schema import Enum
 from ottla.formats.proto.special import Special
+from ottla.formats.proto.values.layouts import Layout, Slot
+from ottla.formats.proto.values.scalars import ZEROS, Convert
 
 
 def value_reader(

@@ -1,4 +1,4 @@
-"""Decimals are converted exactly or rejected. Covers: formats/decimals, formats/json_numbers."""
+"""Decimals are converted exactly or rejected. Covers: formats/values/decimals, formats/values/json_numbers."""
 
 import copy
 import re
@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from ottla.formats.decimals import decimal_text, from_unscaled, from_unscaled_bytes, to_unscaled, unscaled_bytes
-from ottla.formats.json_numbers import decode_decimals, decode_json, encode_json
+from ottla.formats.values.decimals import decimal_text, from_unscaled, from_unscaled_bytes, to_unscaled, unscaled_bytes
+from ottla.formats.values.json_numbers import decode_decimals, decode_json, encode_json
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,5 @@
 """Values are validated as the registry reads their JSON Schema, in bounded time. Covers: formats/json_values,
-formats/json_patterns."""
+formats/values/json_patterns."""
 
 import json
 from collections.abc import Callable
@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from ottla.formats import json_patterns
 from ottla.formats.json_values import json_writer
+from ottla.formats.values import json_patterns
 
 PAIR = {"type": "array", "items": [{"type": "string"}, {"type": "integer"}]}
 

@@ -10,7 +10,7 @@ from time import sleep
 from typing import Any, Final
 
 from ottla.client._errors import AuthenticationError, ConfigError
-from ottla.formats.registry_config import RegistryConfig
+from ottla.formats.registry.config import RegistryConfig
 from ottla.runtime.http_client import HttpClient, Response, TransportError, environment_proxy, is_transient
 
 MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"

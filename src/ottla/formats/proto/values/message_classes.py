@@ -16,8 +16,8 @@ from typing import Any
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
 
-from ottla.formats.proto.layouts import Layout, Slot
 from ottla.formats.proto.schema import Enum, ProtoError
+from ottla.formats.proto.values.layouts import Layout, Slot
 
 
 def attribute(slot: Slot) -> str:

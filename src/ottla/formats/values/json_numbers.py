@@ -13,7 +13,7 @@ from typing import Any, Final, Self
 
 import msgspec
 
-from ottla.formats.decimals import DIGITS_MAX, abbreviated, decimal_text, to_decimal
+from ottla.formats.values.decimals import DIGITS_MAX, abbreviated, decimal_text, to_decimal
 
 _SHORT: Final = 16
 """A number of this many characters, one of them a point or an ``e``, has no more digits than every double holds."""

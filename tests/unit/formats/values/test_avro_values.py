@@ -1,5 +1,6 @@
-"""Avro values: unions, defaults, references and numbers. Covers: formats/avro_values, formats/avro_unions,
-formats/avro_numbers, formats/avro_layout, formats/avro_text."""
+"""Avro values: unions, defaults, references and numbers.
+Covers: formats/values/avro_values, formats/values/avro_unions, formats/values/avro_numbers, formats/values/avro_layout,
+formats/avro_text."""
 
 import asyncio
 import json
@@ -15,9 +16,9 @@ from msgspec import Struct
 from harness.memory_registry import MemoryRegistry
 from ottla.formats import AvroSerializer, SchemaDeserializer
 from ottla.formats.avro import avro_writer
-from ottla.formats.json_numbers import decode_decimals
 from ottla.formats.registry_client import Reference
 from ottla.formats.texts import SchemaTexts, TextSerializer
+from ottla.formats.values.json_numbers import decode_decimals
 
 MONEY = {"type": "bytes", "logicalType": "decimal", "precision": 5, "scale": 2}
 

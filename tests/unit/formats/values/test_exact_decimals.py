@@ -1,5 +1,6 @@
 """One property for every path that a decimal can take: it arrives with all its digits, or is rejected with the name of
-its field. Covers: formats/decimals, formats/json_numbers, and their use in the CLI, Connect, SQL and the console."""
+its field.
+Covers: formats/values/decimals, formats/values/json_numbers, and their use in the CLI, Connect, SQL and the console."""
 
 import json
 from base64 import b64decode
@@ -25,11 +26,11 @@ from ottla.connect.converters import JsonConverter, StringConverter
 from ottla.connect.data import Schema
 from ottla.console.rendering import show
 from ottla.formats import JSON, AvroSerializer, JsonSerializer, ProtobufSerializer, SchemaDeserializer, serde_of
-from ottla.formats.decimals import DIGITS_MAX
 from ottla.formats.deserializer import SchemaReaders
 from ottla.formats.framing import framed
-from ottla.formats.json_numbers import encode_json
 from ottla.formats.texts import TextSerializer
+from ottla.formats.values.decimals import DIGITS_MAX
+from ottla.formats.values.json_numbers import encode_json
 from ottla.sql.expressions import compile_expression
 from ottla.sql.parser import parse
 from ottla.sql.rows import json_serde

@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping
 from decimal import Decimal
 from typing import Any, Final
 
-from ottla.formats.json_numbers import ExactFloat
 from ottla.formats.proto.schema import Enum, ProtoError
+from ottla.formats.values.json_numbers import ExactFloat
 
 Convert = Callable[[Any], Any]
 _BOOLS: Final = {"true": True, "false": False}

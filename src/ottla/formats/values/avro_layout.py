@@ -10,9 +10,9 @@ from typing import Any, Final
 
 import fastavro
 
-from ottla.formats.avro_numbers import is_decimal_type
 from ottla.formats.avro_schema import AvroError, AvroSchema
-from ottla.formats.decimals import from_unscaled_bytes
+from ottla.formats.values.avro_numbers import is_decimal_type
+from ottla.formats.values.decimals import from_unscaled_bytes
 
 _EXACT_DECIMAL: Final = "ottla-decimal"
 

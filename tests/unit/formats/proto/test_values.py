@@ -1,5 +1,5 @@
-"""Protobuf values between Python and bytes. Covers: formats/proto/codec, formats/proto/value_reader,
-formats/proto/value_writer, formats/proto/layouts, formats/proto/features, formats/proto/special."""
+"""Protobuf values between Python and bytes. Covers: formats/proto/codec, formats/proto/values/reader,
+formats/proto/values/writer, formats/proto/values/layouts, formats/proto/features, formats/proto/special."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from typing import Any
 
 import pytest
 
-from ottla.formats.json_numbers import ExactFloat
 from ottla.formats.proto.codec import MessageCodec
 from ottla.formats.proto.known import known_names
 from ottla.formats.proto.names import Names
 from ottla.formats.proto.parser import parse_proto
 from ottla.formats.proto.schema import ProtoError
+from ottla.formats.values.json_numbers import ExactFloat
 
 IMPORTS = "".join(f'import "{name}";' for name in known_names() if "descriptor" not in name and "_features" not in name)
 PROTO2, PROTO3, EDITION = 'syntax = "proto2";', 'syntax = "proto3";', 'edition = "2024";'

@@ -8,7 +8,9 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
 from ottla.formats.avro_faults import fault_in
-from ottla.formats.avro_numbers import (
+from ottla.formats.avro_schema import MISSING, AvroError, AvroSchema, all_types, fits
+from ottla.formats.python_values import field_of
+from ottla.formats.values.avro_numbers import (
     INTEGER_LIMITS,
     convert_in_union,
     convert_number,
@@ -17,9 +19,7 @@ from ottla.formats.avro_numbers import (
     is_number,
     is_numeric_type,
 )
-from ottla.formats.avro_schema import MISSING, AvroError, AvroSchema, all_types, fits
-from ottla.formats.avro_unions import RECORDS, branch_name, only_match, record_of_class
-from ottla.formats.python_values import field_of
+from ottla.formats.values.avro_unions import RECORDS, branch_name, only_match, record_of_class
 
 Prepare = Callable[[Any, Any], Any]
 """Takes a plain value and its source: the object that it was made of, or None. Raises ``AvroError``."""

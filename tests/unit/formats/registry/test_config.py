@@ -1,4 +1,4 @@
-"""Confluent's settings for the registry's client. Covers: formats/registry_config."""
+"""Confluent's settings for the registry's client. Covers: formats/registry/config."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ottla.client import ConfigError
 from ottla.connect.connectors import problems
 from ottla.connect.secrets import HIDDEN, hidden
 from ottla.formats import RegistryClient, RegistryClientError
-from ottla.formats.registry_config import registry_config
+from ottla.formats.registry.config import registry_config
 
 SCHEMA = Reply(200, {"schema": '"string"'})
 BASIC = "Basic a2V5OnNlOmNyZXQ="

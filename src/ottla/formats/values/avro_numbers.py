@@ -6,7 +6,7 @@ from decimal import Decimal
 from typing import Any, Final
 
 from ottla.formats.avro_schema import AvroSchema
-from ottla.formats.decimals import abbreviated, is_exact_double, to_decimal, to_unscaled, unscaled_bytes
+from ottla.formats.values.decimals import abbreviated, is_exact_double, to_decimal, to_unscaled, unscaled_bytes
 
 Number = int | float | Decimal
 INTEGER_LIMITS: Final = {"int": 2**31, "long": 2**63}

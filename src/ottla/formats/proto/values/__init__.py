@@ -1,0 +1,1 @@
+"""Protobuf values to and from the messages of the `protobuf` library."""

@@ -1,0 +1,1 @@
+"""Exact conversion and validation of the values that serializers write and read."""
