@@ -24,8 +24,8 @@ for place in (HERE, HERE.parent / "tests", HERE.parent / "tools"):
 from harness.clusters import OttlaNode  # noqa: E402  # the path above comes first
 from harness.services import Service  # noqa: E402  # the path above comes first
 from ottla.client.sync import Admin, Producer  # noqa: E402  # the path above comes first
-from ottla.registry.records import StoredSchema, write_schema  # noqa: E402  # the path above comes first
-from ottla.registry.schemas import Schema  # noqa: E402  # the path above comes first
+from ottla.registry.schemas.schema import Schema  # noqa: E402  # the path above comes first
+from ottla.registry.store.records import StoredSchema, write_schema  # noqa: E402  # the path above comes first
 from ottla.services.topic_machine import TopicRecord  # noqa: E402  # the path above comes first
 
 LOOKUPS = 5_000

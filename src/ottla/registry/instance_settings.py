@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from ottla.registry.group_protocol import Identity
-from ottla.registry.records import TOPIC
-from ottla.registry.settings import DEFAULT_LEVEL, LEVELS
+from ottla.registry.cluster.group_protocol import Identity
+from ottla.registry.store.records import TOPIC
+from ottla.registry.store.settings import DEFAULT_LEVEL, LEVELS
 
 EVERYWHERE: Final = ("", "0.0.0.0", "::")  # noqa: S104 - compared with
 STORE: Final = "kafkastore."

@@ -9,16 +9,16 @@ from starlette.routing import Route
 from starlette.types import ASGIApp
 
 from ottla.client import Admin
-from ottla.registry.answers import negotiate, write_error
-from ottla.registry.api import Handler, SchemasApi
-from ottla.registry.context_paths import ContextPaths
-from ottla.registry.election import Election
+from ottla.registry.cluster.election import Election
+from ottla.registry.cluster.forwarding import Forwarding
 from ottla.registry.errors import RegistryError
-from ottla.registry.forwarding import Forwarding
 from ottla.registry.instance_settings import instance_settings
-from ottla.registry.settings import Config
-from ottla.registry.settings_api import SettingsApi
-from ottla.registry.subjects import Subjects
+from ottla.registry.rest.api import Handler, SchemasApi
+from ottla.registry.rest.context_paths import ContextPaths
+from ottla.registry.rest.responses import negotiate, write_error
+from ottla.registry.rest.settings_api import SettingsApi
+from ottla.registry.store.settings import Config
+from ottla.registry.store.subjects import Subjects
 from ottla.services.http import application
 from ottla.services.topic_machine import MachineTopic, TopicDriver
 

@@ -1,13 +1,13 @@
 """Clients match on Confluent's error codes and on the beginning of its messages. Covers: registry/errors,
-registry/answers."""
+registry/rest/responses."""
 
 from typing import Any
 
 import pytest
 
-from ottla.registry.answers import MEDIA_TYPE, negotiate
+from ottla.registry.rest.responses import MEDIA_TYPE, negotiate
 
-from .asking import Asked
+from .rest_client import Asked
 
 RECORD = {"schema": '{"type":"record","name":"A","fields":[]}'}
 INT = {"schema": '"int"'}

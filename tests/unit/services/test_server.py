@@ -15,7 +15,7 @@ from starlette.routing import Route
 
 from ottla.cli.serving import open_socket
 from ottla.connect.api import write_error
-from ottla.registry.context_paths import ContextPaths
+from ottla.registry.rest.context_paths import ContextPaths
 from ottla.services import server
 from ottla.services.http import application, json_response
 from ottla.services.server import ServiceServer, ServiceSocket

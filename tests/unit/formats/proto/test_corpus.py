@@ -18,7 +18,7 @@ from ottla.formats.framing import read_indexes
 from ottla.formats.proto.schema import json_name
 from ottla.formats.protobuf import declared_proto, protobuf_reader
 from ottla.formats.registry_client import RegisteredSchema
-from ottla.registry.types import Protobuf, Source
+from ottla.registry.schemas.schema_types import Protobuf, Source
 
 pytest.importorskip("grpc_tools", reason="grpcio-tools is in the interop extra")
 from harness.proto_classes import compiled

@@ -18,7 +18,7 @@ from ottla.formats.proto.indexes import message_at
 from ottla.formats.proto.parser import parse_proto
 from ottla.formats.proto.schema import ProtoError
 from ottla.formats.registry_client import RegisteredSchema
-from ottla.registry.types import Protobuf, Source
+from ottla.registry.schemas.schema_types import Protobuf, Source
 
 NESTED = "message A { string a = 1; } message B { string b = 1; }"
 WITH_MAP = f'syntax = "proto3"; message M {{ map<string, string> m = 1; {NESTED} }}'

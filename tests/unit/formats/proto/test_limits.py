@@ -15,7 +15,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from ottla.formats.proto.descriptor_reader import load_proto
 from ottla.formats.proto.names import Names
 from ottla.formats.proto.schema import ProtoError, ProtoFile
-from ottla.registry.types import Protobuf, Source
+from ottla.registry.schemas.schema_types import Protobuf, Source
 
 META = 'import "confluent/meta.proto";'
 DESCRIPTOR = 'import "google/protobuf/descriptor.proto"; package p;'

@@ -199,7 +199,7 @@ def test_a_message_set_is_rejected_instead_of_read_as_empty() -> None:
 def test_schemas_in_text_form_do_not_import_the_library(tmp_path: Path) -> None:
     program = """import sys
 import ottla.formats.deserializer, ottla.formats.serializer
-from ottla.registry.types import Protobuf, Source
+from ottla.registry.schemas.schema_types import Protobuf, Source
 Protobuf().canonical(Source("message M {}", {}), normalize=True, check=True)
 sys.exit("google.protobuf" in sys.modules)"""
     assert subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=False).returncode == 0

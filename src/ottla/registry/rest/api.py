@@ -1,0 +1,266 @@
+"""Confluent's REST API over ``Subjects``: schemas, by subject and by id. ``settings_api`` has the rest.
+
+Paths, answers and error codes are those of its registry 8.x.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, TypeVar
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from ottla.model.machine import Decision
+from ottla.registry.errors import INVALID_RULE_SET, INVALID_SCHEMA, RegistryError
+from ottla.registry.rest.requests import (
+    SEARCH_MAX,
+    number_of,
+    page,
+    properties_of,
+    read_draft,
+    subject_param,
+    tags_refused,
+)
+from ottla.registry.rest.responses import Describer, answer, text_answer
+from ottla.registry.schemas.data_contracts import read_rules
+from ottla.registry.schemas.schema import Schema
+from ottla.registry.schemas.schema_types import TYPES
+from ottla.registry.schemas.thread_pool import SchemaThreads, SchemaWork
+from ottla.registry.store import contexts
+from ottla.registry.store.records import StoredSchema
+from ottla.registry.store.subjects import Subjects
+from ottla.services.http import flag, path_value
+from ottla.services.topic_machine import TopicRecord
+
+T = TypeVar("T")
+Handler = Callable[[Request], Awaitable[Response]]
+Submit = Callable[[Callable[[], Decision[TopicRecord, T]]], Awaitable[T]]
+
+
+class SchemasApi:
+    """The routes for schemas."""
+
+    def __init__(self, subjects: Subjects, submit: "Submit[Any]") -> None:
+        self._subjects = subjects
+        self._submit = submit
+        self._threads = SchemaThreads()
+
+    def reads(self) -> Mapping[tuple[str, str], Handler]:
+        """Return the handlers that change nothing."""
+        subject, version = "/subjects/{subject}", "/subjects/{subject}/versions/{version}"
+        return {
+            ("GET", "/subjects"): self._names,
+            ("POST", subject): self._find,
+            ("GET", f"{subject}/metadata"): self._with_properties,
+            ("GET", f"{subject}/versions"): self._versions,
+            ("GET", version): self._version,
+            ("GET", f"{version}/schema"): self._version_text,
+            ("GET", f"{version}/referencedby"): self._referenced_by,
+            ("POST", f"{version}/tags"): self._tags,
+            ("GET", "/schemas"): self._every,
+            ("GET", "/schemas/types"): self._types,
+            ("GET", "/schemas/ids/{id}"): self._by_id,
+            ("GET", "/schemas/ids/{id}/schema"): self._text_by_id,
+            ("GET", "/schemas/ids/{id}/subjects"): self._subjects_of_id,
+            ("GET", "/schemas/ids/{id}/versions"): self._versions_of_id,
+            ("GET", "/schemas/guids/{guid}"): self._by_guid,
+            ("GET", "/schemas/guids/{guid}/ids"): self._ids_of_guid,
+            ("POST", f"/compatibility{version}"): self._check,
+            ("POST", f"/compatibility{subject}/versions"): self._check,
+        }
+
+    def writes(self) -> Mapping[tuple[str, str], Handler]:
+        """Return the handlers that change what is registered."""
+        return {
+            ("POST", "/subjects/{subject}/versions"): self._register,
+            ("DELETE", "/subjects/{subject}"): self._delete_subject,
+            ("DELETE", "/subjects/{subject}/versions/{version}"): self._delete_version,
+        }
+
+    def _subject(self, request: Request) -> str:
+        """Return the subject that a path means: its alias, if it has one."""
+        name = contexts.plain(path_value(request, "subject"))
+        config = self._subjects.state.configs.get(name)
+        if config is None or not config.alias:
+            return name
+        return contexts.inside(contexts.split(name)[0], config.alias)
+
+    async def _ask(self, subject: str, question: Callable[[SchemaWork], T]) -> T:
+        """Return the answer to a question that parses or compares schemas."""
+
+        async def attempt(work: SchemaWork) -> T:
+            return question(work)
+
+        return await self._threads.complete(self._subjects.state.resolver(subject), attempt)
+
+    async def _text(self, request: Request, subject: str, schema: Schema) -> str:
+        """Return the text of a schema in the format that the request names."""
+        return (await self._texts(request, [(subject, schema)]))[0]
+
+    async def _texts(self, request: Request, schemas: Sequence[tuple[str, Schema]]) -> list[str]:
+        """Return the texts of schemas, each given with its subject. Only a ``format`` makes them need a thread."""
+        form = request.query_params.get("format", "")
+        if not form:
+            return [schema.text for _, schema in schemas]
+        return await self._threads.run([partial(self._subjects.text, *entry, form) for entry in schemas])
+
+    async def _answer_version(self, request: Request, stored: StoredSchema) -> Response:
+        return answer(Describer(request).version(stored, await self._text(request, stored.subject, stored.schema)))
+
+    async def _describe_schema(self, request: Request, context: str, schema: Schema) -> dict[str, Any]:
+        text = await self._text(request, f":{context}:", schema)
+        return Describer(request).content(f":{context}:", schema, text) | {"guid": schema.guid}
+
+    # Subjects
+
+    async def _names(self, request: Request) -> Response:
+        prefix = contexts.plain(request.query_params.get("subjectPrefix", contexts.WILDCARD))
+        deleted_only = flag(request, "deletedOnly")
+        names = self._subjects.names(prefix, deleted=deleted_only or flag(request, "deleted"))
+        live = self._subjects.names(prefix) if deleted_only else []
+        return answer(page(request, sorted(set(names) - set(live))))
+
+    async def _register(self, request: Request) -> Response:
+        subject, draft, force = self._subject(request), await read_draft(request), flag(request, "force")
+
+        async def register(work: SchemaWork) -> StoredSchema:
+            command = partial(self._subjects.register, subject, draft, force=force, work=work)
+            stored: StoredSchema = await self._submit(command)
+            return stored
+
+        while True:
+            stored = await self._threads.complete(self._subjects.state.resolver(subject), register)
+            if self._subjects.holds(stored):
+                return self._registered(request, stored)
+
+    async def known(self, request: Request) -> Response | None:
+        """Answer a request to register a schema that is registered already; None for any other."""
+        if request.method != "POST":
+            return None
+        subject, draft = self._subject(request), await read_draft(request)
+        found = await self._ask(subject, partial(self._subjects.registered, subject, draft))
+        return None if found is None else self._registered(request, found)
+
+    def _registered(self, request: Request, stored: StoredSchema) -> Response:
+        read = self._subjects.state.subjects[stored.subject][stored.version]  # With the time of its record.
+        described = Describer(request).version(read, read.schema.text)
+        # Clients would keep this text instead of their own, which for Protobuf is a descriptor.
+        del described["schema"]
+        return answer(described)
+
+    async def _find(self, request: Request) -> Response:
+        subject, draft, deleted = self._subject(request), await read_draft(request), flag(request, "deleted")
+        found = await self._ask(subject, lambda work: self._subjects.find(subject, draft, deleted=deleted, work=work))
+        return await self._answer_version(request, found)
+
+    async def _delete_subject(self, request: Request) -> Response:
+        subject, permanent = self._subject(request), flag(request, "permanent")
+        return answer(await self._submit(lambda: self._subjects.delete_subject(subject, permanent=permanent)))
+
+    async def _with_properties(self, request: Request) -> Response:
+        wanted, deleted = properties_of(request), flag(request, "deleted")
+        found = self._subjects.with_properties(self._subject(request), wanted, deleted=deleted)
+        return await self._answer_version(request, found)
+
+    async def _versions(self, request: Request) -> Response:
+        subject, only = self._subject(request), flag(request, "deletedOnly")
+        negative = flag(request, "deletedAsNegative")
+        numbers = self._subjects.versions(subject, deleted=only or negative or flag(request, "deleted"))
+        versions = [self._subjects.state.subjects[subject][number] for number in numbers]
+        chosen = [one for one in versions if one.deleted or not only]
+        return answer(page(request, [-one.version if negative and one.deleted else one.version for one in chosen]))
+
+    async def _version(self, request: Request) -> Response:
+        return await self._answer_version(request, self._chosen(request))
+
+    async def _version_text(self, request: Request) -> Response:
+        chosen = self._chosen(request)
+        return text_answer(await self._text(request, chosen.subject, chosen.schema))
+
+    async def _referenced_by(self, request: Request) -> Response:
+        subject, version = self._subject(request), path_value(request, "version")
+        stored = self._subjects.version(subject, version, deleted=True)
+        return answer(page(request, self._subjects.referenced_by(stored, deleted=flag(request, "deleted"))))
+
+    async def _delete_version(self, request: Request) -> Response:
+        subject, version = self._subject(request), path_value(request, "version")
+        permanent = flag(request, "permanent")
+        return answer(await self._submit(lambda: self._subjects.delete_version(subject, version, permanent=permanent)))
+
+    async def _tags(self, _: Request) -> Response:
+        raise tags_refused()
+
+    def _chosen(self, request: Request) -> StoredSchema:
+        version = path_value(request, "version")
+        return self._subjects.version(self._subject(request), version, deleted=flag(request, "deleted"))
+
+    # Ids
+
+    async def _every(self, request: Request) -> Response:
+        prefix = contexts.plain(request.query_params.get("subjectPrefix", contexts.WILDCARD))
+        found = self._subjects.every(prefix, deleted=flag(request, "deleted"), latest_only=flag(request, "latestOnly"))
+        rule_type = request.query_params.get("ruleType")
+        if rule_type:
+            found = [one for one in found if _has_rule(one, rule_type)]
+        versions = page(request, found, most=SEARCH_MAX)
+        texts = await self._texts(request, [(stored.subject, stored.schema) for stored in versions])
+        described = list(map(Describer(request).version, versions, texts))
+        if flag(request, "aliases"):
+            aliases = self._subjects.aliases()
+            described = [
+                one | {"aliases": names} if (names := aliases.get(one["subject"])) else one for one in described
+            ]
+        return answer(described)
+
+    async def _types(self, _: Request) -> Response:
+        return answer(list(TYPES))
+
+    async def _by_id(self, request: Request) -> Response:
+        context, schema = self._subjects.by_id(number_of(request), subject_param(request))
+        described = await self._describe_schema(request, context, schema)
+        if flag(request, "fetchMaxId"):
+            described["maxId"] = self._subjects.state.ids_of(context).highest
+        return answer(described)
+
+    async def _text_by_id(self, request: Request) -> Response:
+        context, schema = self._subjects.by_id(number_of(request), subject_param(request))
+        return text_answer(await self._text(request, f":{context}:", schema))
+
+    async def _subjects_of_id(self, request: Request) -> Response:
+        return answer(page(request, sorted({one.subject for one in self._uses(request)})))
+
+    async def _versions_of_id(self, request: Request) -> Response:
+        return answer(page(request, [{"subject": one.subject, "version": one.version} for one in self._uses(request)]))
+
+    def _uses(self, request: Request) -> list[StoredSchema]:
+        deleted = flag(request, "deleted")
+        return self._subjects.uses_of_id(number_of(request), subject_param(request), deleted=deleted)
+
+    async def _by_guid(self, request: Request) -> Response:
+        context, _, schema = self._subjects.by_guid(path_value(request, "guid"))[0]
+        return answer(await self._describe_schema(request, context, schema))
+
+    async def _ids_of_guid(self, request: Request) -> Response:
+        found = self._subjects.by_guid(path_value(request, "guid"))
+        return answer([{"context": context, "id": number} for context, number, _ in found])
+
+    # Compatibility
+
+    async def _check(self, request: Request) -> Response:
+        subject, draft, verbose = self._subject(request), await read_draft(request), flag(request, "verbose")
+        version = request.path_params.get("version")
+        try:
+            reasons = await self._ask(subject, partial(self._subjects.check, subject, draft, version))
+        except RegistryError as error:
+            if not verbose or error.code not in (INVALID_SCHEMA, INVALID_RULE_SET):
+                raise
+            reasons = [error.message]
+        return answer({"is_compatible": not reasons} | ({"messages": reasons} if verbose else {}))
+
+
+def _has_rule(stored: StoredSchema, kind: str) -> bool:
+    rules = read_rules(stored.schema.rules)
+    if rules is None:
+        return False
+    groups = (rules.migration_rules, rules.domain_rules, rules.encoding_rules)
+    return any(rule.type == kind for group in groups for rule in group or ())

@@ -1,0 +1,1 @@
+"""A registered schema: its type, canonical text, references and data contract."""

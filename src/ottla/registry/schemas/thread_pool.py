@@ -1,0 +1,123 @@
+"""Keeps the parsing, printing and comparing of schemas off the event loop.
+
+That work can take seconds, and the loop serves all look-ups and the other services of the process. Commands stay
+synchronous: one that needs a result which is not there yet raises ``WorkPending``. The work runs in a thread, and the
+command is then run again from its start, on the state of that moment, and finds the result. Commands change nothing
+themselves, so they can be repeated.
+
+A thread reads the registry's state only through ``Resolve``, which looks up single keys and never iterates.
+"""
+
+import asyncio
+import threading
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from functools import partial
+from typing import Any, Final, Protocol, TypeVar
+
+from ottla.registry import errors
+from ottla.registry.schemas.schema import InvalidSchema, Reference, Resolve, Schema
+
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+
+THREADS_MAX: Final = 3
+"""Fewer than the loop's default executor has on any machine, so that its other users always find a free thread."""
+BATCH_SECONDS_MAX: Final = 60.0
+
+
+class Task(Hashable, Protocol[T_co]):
+    """A computation whose result depends only on the task's value and on the schemas that it resolves."""
+
+    def run(self, resolve: Resolve) -> T_co:
+        """Return the result. Raises ``InvalidSchema``."""
+        ...
+
+
+class WorkPending(Exception):
+    """A command cannot decide before ``jobs`` have run."""
+
+    def __init__(self, jobs: Sequence[Callable[[], None]]) -> None:
+        super().__init__("schemas have to be processed first")
+        self.jobs = jobs
+
+
+class SchemaWork:
+    """The results of the tasks of one request. Unless it is ``deferred``, a task runs as soon as it is needed."""
+
+    def __init__(self, resolve: Resolve, *, deferred: bool = False) -> None:
+        self._resolve = resolve
+        self._deferred = deferred
+        self._outcomes: dict[Task[Any], Any] = {}
+        self._resolved: dict[Reference, Schema | None] = {}
+        """The references that the outcomes depend on; None for a version that did not exist."""
+
+    def result(self, task: Task[T]) -> T:
+        """Return the result of a task. Raises ``WorkPending``, or the task's ``InvalidSchema``."""
+        return self.results([task])[0]
+
+    def results(self, tasks: Sequence[Task[T]]) -> list[T]:
+        """Return the results of several tasks; the missing ones are computed in one batch."""
+        jobs = [partial(self._run, task) for task in dict.fromkeys(tasks) if task not in self._outcomes]
+        if jobs and self._deferred:
+            raise WorkPending(jobs)
+        for job in jobs:
+            job()
+        outcomes = [self._outcomes[task] for task in tasks]
+        for outcome in outcomes:
+            if isinstance(outcome, InvalidSchema):
+                raise outcome
+        return outcomes
+
+    def discard_stale(self) -> None:
+        """Discard all results if a referenced version was removed, replaced or added since they were computed."""
+        if any(self._find(reference) != schema for reference, schema in self._resolved.items()):
+            self._outcomes.clear()
+            self._resolved.clear()
+
+    def _run(self, task: Task[Any]) -> None:
+        try:
+            self._outcomes[task] = task.run(self._resolve_and_record)
+        except InvalidSchema as error:
+            self._outcomes[task] = error
+
+    def _resolve_and_record(self, reference: Reference) -> Schema:
+        if reference not in self._resolved:
+            self._resolved[reference] = self._find(reference)
+        return self._resolved[reference] or self._resolve(reference)
+
+    def _find(self, reference: Reference) -> Schema | None:
+        try:
+            return self._resolve(reference)
+        except InvalidSchema:
+            return None
+
+
+class SchemaThreads:
+    """Runs the schema work of all requests, in at most ``THREADS_MAX`` threads at a time."""
+
+    def __init__(self) -> None:
+        self._slots = asyncio.Semaphore(THREADS_MAX)
+
+    async def complete(self, resolve: Resolve, attempt: Callable[[SchemaWork], Awaitable[T]]) -> T:
+        """Repeat ``attempt`` until all the work that it needs is done. Return its result."""
+        work = SchemaWork(resolve, deferred=True)
+        while True:
+            try:
+                return await attempt(work)
+            except WorkPending as pending:
+                jobs = pending.jobs
+            await self.run(jobs)
+
+    async def run(self, jobs: Sequence[Callable[[], T]]) -> list[T]:
+        """Run jobs in order in one thread. Raises ``RegistryError`` after ``BATCH_SECONDS_MAX``.
+
+        A thread cannot be interrupted: on a timeout or a cancellation it finishes its current job and skips the rest.
+        """
+        abandoned = threading.Event()
+        try:
+            async with asyncio.timeout(BATCH_SECONDS_MAX), self._slots:
+                return await asyncio.to_thread(lambda: [job() for job in jobs if not abandoned.is_set()])
+        except TimeoutError:
+            raise errors.timed_out(f"processing the schemas took more than {BATCH_SECONDS_MAX:g} s") from None
+        finally:
+            abandoned.set()
