@@ -20,7 +20,7 @@ from ottla.cli.serving import (
     open_socket,
     url_of,
 )
-from ottla.connect.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
+from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
 from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, access_rules
 from ottla.services.launcher import ServicesProcess
 

@@ -41,8 +41,8 @@ def start(
 
     When it can serve, the first line on stdout is `ready connect=http://HOST:PORT`.
     """
+    from ottla.connect.config.worker_settings import worker_settings
     from ottla.connect.data import ConfigError
-    from ottla.connect.worker_settings import worker_settings
 
     config = dict(connection.config) if properties is None else with_file(properties, connection)
     config |= assignments

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec import Struct
 
-from ottla.connect.allowed_directories import ALLOWED_DIRECTORIES
+from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES
 from ottla.runtime.children import module_command
 
 if TYPE_CHECKING:

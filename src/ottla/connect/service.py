@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ottla.client import KafkaError
-from ottla.connect.api import ConnectApi, write_error
-from ottla.connect.run import WorkerParts
-from ottla.connect.runner import Runner
-from ottla.connect.state import Configs, Offsets, Status, Statuses, write_offset
-from ottla.connect.worker import Worker
-from ottla.connect.worker_settings import WorkerSettings, worker_settings
+from ottla.connect.config.worker_settings import WorkerSettings, worker_settings
+from ottla.connect.rest.api import ConnectApi, write_error
+from ottla.connect.runtime.runner import Runner
+from ottla.connect.runtime.stores import Configs, Offsets, Status, Statuses, write_offset
+from ottla.connect.runtime.task_context import WorkerParts
+from ottla.connect.runtime.worker import Worker
 from ottla.model.machine import Decision
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from harness.http_stub import Reply, Request, Stub, http_stub
-from ottla.connect.converters import AvroConverter, converter_of
+from ottla.connect.converters.builtin import AvroConverter, converter_of
 from ottla.formats.registry_client import RegistryClient, RegistryClientError
 from ottla.services.errors import ErrorClass, classify
 

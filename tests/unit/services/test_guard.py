@@ -12,7 +12,7 @@ import pytest
 from starlette.responses import Response
 from starlette.types import Message
 
-from ottla.connect.api import write_error
+from ottla.connect.rest.api import write_error
 from ottla.services import guard
 from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, CORS_HEADERS, CORS_METHODS, CORS_ORIGINS, access_rules
 from ottla.services.guard import Guard

@@ -14,7 +14,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ottla.cli.serving import open_socket
-from ottla.connect.api import write_error
+from ottla.connect.rest.api import write_error
 from ottla.registry.rest.context_paths import ContextPaths
 from ottla.services import server
 from ottla.services.http import application, json_response

@@ -7,9 +7,9 @@ from typing import Any, Final, Literal
 
 from msgspec import Struct
 
-from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.allowed_directories import UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.connector_settings import COMMON, SINK, SOURCE, Rule, common_problems, registry_settings
 from ottla.connect.data import ConfigError
-from ottla.connect.settings import COMMON, SINK, SOURCE, Rule, common_problems, registry_settings
 
 
 class Connector(Struct, frozen=True):

@@ -12,10 +12,10 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
 
-from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.allowed_directories import UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.connector_settings import Rule, anything
 from ottla.connect.connectors import required
 from ottla.connect.data import ConfigError, SinkRecord
-from ottla.connect.settings import Rule, anything
 from ottla.formats.values.json_numbers import encode_json
 
 SETTINGS: Final[Mapping[str, Rule]] = {"file": anything}

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any, Final
 from zlib import crc32
 
-from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.allowed_directories import UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.connector_settings import Rule, anything, number
 from ottla.connect.connectors import required
 from ottla.connect.data import ConfigError, Schema, SourceRecord
-from ottla.connect.settings import Rule, anything, number
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)

@@ -8,13 +8,13 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.allowed_directories import UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.connector_settings import Rule, anything, boolean, is_true, number, only, unsupported
 from ottla.connect.connectors import names, required
 from ottla.connect.connectors.postgres_database import PostgresDatabase, connect_options
 from ottla.connect.connectors.sqlite_database import SqliteDatabase
 from ottla.connect.connectors.tables import Database, Table, TableName
 from ottla.connect.data import ConfigError, SourceRecord
-from ottla.connect.settings import Rule, anything, boolean, is_true, number, only, unsupported
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)

@@ -20,9 +20,9 @@ from ottla.cli.ndjson import encode_bytes
 from ottla.cli.options import Failure
 from ottla.cli.reading import ProduceOptions
 from ottla.cli.registered import JsonText, Schemas, encode_text
-from ottla.connect.avro_schemas import avro_schema
 from ottla.connect.connectors.tables import numeric_field
-from ottla.connect.converters import JsonConverter, StringConverter
+from ottla.connect.converters.avro_schemas import avro_schema
+from ottla.connect.converters.builtin import JsonConverter, StringConverter
 from ottla.connect.data import Schema
 from ottla.console.rendering import show
 from ottla.formats import JSON, AvroSerializer, JsonSerializer, ProtobufSerializer, SchemaDeserializer, serde_of

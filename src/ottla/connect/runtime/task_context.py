@@ -7,11 +7,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.connect.allowed_directories import AllowedDirectories
-from ottla.connect.connector_clients import ConnectorClients
+from ottla.connect.config.allowed_directories import AllowedDirectories
+from ottla.connect.config.client_settings import ConnectorClients
 from ottla.connect.connectors import Connector
-from ottla.connect.state import Offsets
-from ottla.connect.task_thread import TaskThread
+from ottla.connect.runtime.stores import Offsets
+from ottla.connect.runtime.task_thread import TaskThread
 
 IDLE_SECONDS: Final = 0.1
 

@@ -9,13 +9,13 @@ from datetime import UTC, datetime, timedelta
 from typing import Final, Literal
 from urllib.parse import quote
 
+from ottla.connect.config.secrets import without_secrets
 from ottla.connect.connectors import connector_of
 from ottla.connect.data import ConfigError
-from ottla.connect.run import Run, WorkerParts
-from ottla.connect.secrets import without_secrets
-from ottla.connect.sink_run import run_sink
-from ottla.connect.source_run import run_source
-from ottla.connect.task_thread import CALL_SECONDS, TaskThread
+from ottla.connect.runtime.sink_task import run_sink
+from ottla.connect.runtime.source_task import run_source
+from ottla.connect.runtime.task_context import Run, WorkerParts
+from ottla.connect.runtime.task_thread import CALL_SECONDS, TaskThread
 from ottla.runtime.futures import wait_for
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor

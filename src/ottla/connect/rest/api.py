@@ -14,11 +14,11 @@ from starlette.routing import Route
 
 from ottla import __version__
 from ottla.client import Admin
+from ottla.connect.config.secrets import hidden, restored
 from ottla.connect.connectors import CONNECTORS, Connector, connector_named, connector_of, problems
 from ottla.connect.data import ConfigError
-from ottla.connect.offsets_api import OffsetsApi
-from ottla.connect.secrets import hidden, restored
-from ottla.connect.state import TargetState, texts
+from ottla.connect.rest.offsets_api import OffsetsApi
+from ottla.connect.runtime.stores import TargetState, texts
 from ottla.services.http import HttpError, flag, json_response, path_value, read_json
 
 if TYPE_CHECKING:

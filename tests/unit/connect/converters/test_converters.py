@@ -11,9 +11,9 @@ import fastavro
 import pytest
 
 from ottla.client import ConsumerRecord
-from ottla.connect.avro_schemas import avro_schema
-from ottla.connect.conversion import Conversion, ConversionError
-from ottla.connect.converters import ByteArrayConverter, JsonConverter, StringConverter
+from ottla.connect.converters.avro_schemas import avro_schema
+from ottla.connect.converters.builtin import ByteArrayConverter, JsonConverter, StringConverter
+from ottla.connect.converters.record_conversion import Conversion, ConversionError
 from ottla.connect.data import (
     Schema,
     SourceRecord,

@@ -5,10 +5,10 @@ from typing import Any, Protocol
 
 import msgspec
 
-from ottla.connect.avro_schemas import avro_schema
+from ottla.connect.config.connector_settings import converter_name, is_true, registry_settings
+from ottla.connect.converters.avro_schemas import avro_schema
+from ottla.connect.converters.json_values import read_payload, writer, written_schema
 from ottla.connect.data import ConfigError, Schema
-from ottla.connect.json_values import read_payload, writer, written_schema
-from ottla.connect.settings import converter_name, is_true, registry_settings
 from ottla.formats.registry_client import RegistryClient, topic_subject
 from ottla.formats.values.json_numbers import decode_json, encode_decimals, encode_json
 

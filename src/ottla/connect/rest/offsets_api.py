@@ -8,9 +8,9 @@ from starlette.responses import Response
 
 from ottla.client import Admin, ErrorCode, KafkaError, TopicPartition
 from ottla.connect.connectors import connector_of
-from ottla.connect.sink_run import sink_group
-from ottla.connect.source_run import transactional_id
-from ottla.connect.state import write_offset
+from ottla.connect.runtime.sink_task import sink_group
+from ottla.connect.runtime.source_task import transactional_id
+from ottla.connect.runtime.stores import write_offset
 from ottla.model.machine import Decision
 from ottla.services.http import HttpError, json_response, path_value, read_json
 

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ottla.client import Producer
-from ottla.connect.conversion import Conversion
+from ottla.connect.converters.record_conversion import Conversion
 from ottla.connect.data import SourceRecord, SourceTask
-from ottla.connect.run import IDLE_SECONDS, Run
-from ottla.connect.state import write_offset
-from ottla.connect.topic_creation import TopicCreation
+from ottla.connect.runtime.stores import write_offset
+from ottla.connect.runtime.task_context import IDLE_SECONDS, Run
+from ottla.connect.runtime.topic_creation import TopicCreation
 from ottla.runtime.futures import wait_for
 
 OVERRIDE: Final = "producer.override."

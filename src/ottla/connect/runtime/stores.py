@@ -6,9 +6,9 @@ from typing import Any, Final, Literal, TypeVar
 import msgspec
 from msgspec import Struct, field
 
-from ottla.connect.allowed_directories import UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.allowed_directories import UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.secrets import restored
 from ottla.connect.connectors import problems
-from ottla.connect.secrets import restored
 from ottla.model.machine import Decision
 from ottla.services.http import HttpError
 from ottla.services.topic_machine import TopicRecord

@@ -10,7 +10,8 @@ from typing import Any, Final
 
 from ottla.client import Admin, KafkaError
 from ottla.client.worker_group import WorkerAssignment, WorkerGroup
-from ottla.connect.group_protocol import (
+from ottla.connect.config.worker_settings import WorkerSettings
+from ottla.connect.runtime.group_protocol import (
     PROTOCOL,
     PROTOCOL_TYPE,
     Assignment,
@@ -20,10 +21,9 @@ from ottla.connect.group_protocol import (
     write_assignment,
     write_state,
 )
-from ottla.connect.run import WorkerParts
-from ottla.connect.runner import Runner
-from ottla.connect.state import Configs
-from ottla.connect.worker_settings import WorkerSettings
+from ottla.connect.runtime.runner import Runner
+from ottla.connect.runtime.stores import Configs
+from ottla.connect.runtime.task_context import WorkerParts
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 

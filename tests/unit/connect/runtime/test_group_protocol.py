@@ -2,7 +2,7 @@
 
 import pytest
 
-from ottla.connect.group_protocol import (
+from ottla.connect.runtime.group_protocol import (
     Assignment,
     WorkerState,
     assign,

@@ -5,8 +5,8 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from ottla.connect.allowed_directories import ALLOWED_DIRECTORIES, UNRESTRICTED, AllowedDirectories
-from ottla.connect.connector_clients import PREFIXES, ConnectorClients, connector_clients
+from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, UNRESTRICTED, AllowedDirectories
+from ottla.connect.config.client_settings import PREFIXES, ConnectorClients, connector_clients
 from ottla.connect.data import ConfigError
 
 PORT: Final = 8083

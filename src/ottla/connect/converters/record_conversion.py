@@ -10,9 +10,9 @@ from typing import Final, TypeVar
 from fastavro.schema import SchemaParseException
 
 from ottla.client import ConsumerRecord
-from ottla.connect.converters import converter_of
+from ottla.connect.config.connector_settings import converter_name, is_true
+from ottla.connect.converters.builtin import converter_of
 from ottla.connect.data import SinkRecord, SourceRecord
-from ottla.connect.settings import converter_name, is_true
 from ottla.formats.registry_client import RegistryClientError
 from ottla.runtime.logging import get_logger
 from ottla.services.errors import is_bad_record

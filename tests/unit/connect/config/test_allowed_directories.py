@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from ottla.connect.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
+from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
 from ottla.connect.connectors import connector_of, file_source, problems
-from ottla.connect.state import Configs
+from ottla.connect.runtime.stores import Configs
 from ottla.services.http import HttpError
 
 Config = Callable[[str], dict[str, str]]

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from ottla.connect.state import Configs, Offsets, Status, Statuses, write_offset
+from ottla.connect.runtime.stores import Configs, Offsets, Status, Statuses, write_offset
 from ottla.services.http import HttpError
 from ottla.services.topic_machine import TopicRecord
 

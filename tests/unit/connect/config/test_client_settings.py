@@ -8,10 +8,10 @@ from collections.abc import Iterable
 import pytest
 
 from ottla.client import Admin, ErrorCode, KafkaError, NewTopic
+from ottla.connect.config.worker_settings import worker_settings
 from ottla.connect.data import ConfigError
-from ottla.connect.source_run import producer_settings
-from ottla.connect.topic_creation import TopicCreation
-from ottla.connect.worker_settings import worker_settings
+from ottla.connect.runtime.source_task import producer_settings
+from ottla.connect.runtime.topic_creation import TopicCreation
 from ottla.testing import KafkaBroker
 
 

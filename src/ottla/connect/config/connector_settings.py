@@ -8,8 +8,8 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from ottla.connect.config.secrets import HIDDEN
 from ottla.connect.data import ConfigError
-from ottla.connect.secrets import HIDDEN
 from ottla.formats.registry.config import RegistryConfigError, is_registry_setting, registry_config
 
 Rule = Callable[[str], str | None]

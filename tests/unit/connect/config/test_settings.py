@@ -2,10 +2,10 @@
 
 import pytest
 
+from ottla.connect.config.secrets import HIDDEN, hidden, restored, without_secrets
+from ottla.connect.config.worker_settings import worker_settings
 from ottla.connect.connectors import problems
 from ottla.connect.data import ConfigError
-from ottla.connect.secrets import HIDDEN, hidden, restored, without_secrets
-from ottla.connect.worker_settings import worker_settings
 
 JDBC = {
     "name": "orders",

@@ -17,9 +17,9 @@ from msgspec import Struct
 
 from ottla.client import Admin, Consumer, OffsetAndMetadata, RecordBatch, TopicPartition
 from ottla.connect.connectors import names
-from ottla.connect.conversion import Conversion
+from ottla.connect.converters.record_conversion import Conversion
 from ottla.connect.data import SinkRecord, SinkTask
-from ottla.connect.run import IDLE_SECONDS, Run
+from ottla.connect.runtime.task_context import IDLE_SECONDS, Run
 from ottla.runtime.futures import wait_for
 
 GATHER_SECONDS: Final = 0.2

@@ -1,0 +1,1 @@
+"""The configuration of workers, of connectors and of their clients."""

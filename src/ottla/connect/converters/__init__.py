@@ -1,0 +1,1 @@
+"""Converters between the values of connectors and the bytes of records."""
