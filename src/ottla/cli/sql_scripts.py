@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from ottla.cli.decoding import decode_all
 from ottla.cli.lines import STDIN
 from ottla.cli.options import Failure
-from ottla.sql.lexer import split
+from ottla.sql.syntax.lexer import split
 
 SPACE: Final = re.compile(r"(?:\s+|--[^\n]*\n?|/\*.*?\*/)*", re.DOTALL)
 _PLACE: Final = re.compile(r"line (\d+):(\d+): ")

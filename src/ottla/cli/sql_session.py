@@ -13,7 +13,7 @@ from ottla.cli.output import say
 from ottla.cli.sql_client import SqlClient, StatementRefused
 from ottla.cli.sql_results import show_entities, show_rows
 from ottla.cli.sql_scripts import Script, read_script, without_leading_space
-from ottla.sql.lexer import split
+from ottla.sql.syntax.lexer import split
 
 HISTORY_LINES: Final = 1000
 SETTING: Final = re.compile(

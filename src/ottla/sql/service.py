@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from ottla.services.http import application
-from ottla.sql.api import SqlApi, write_error
-from ottla.sql.engine import Engine
+from ottla.sql.execution.engine import Engine
+from ottla.sql.rest.api import SqlApi, write_error
 
 
 class Sql:

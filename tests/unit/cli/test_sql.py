@@ -19,7 +19,7 @@ import pytest
 from harness.clusters import ottla_command
 from ottla.cli.sql_results import Table, cut, fitted
 from ottla.cli.sql_scripts import Script
-from ottla.sql.lexer import split
+from ottla.sql.syntax.lexer import split
 
 HEADER = {"queryId": "q", "columnNames": ["ID", "NAME"], "columnTypes": ["INTEGER", "STRING"]}
 

@@ -1,6 +1,6 @@
 """No statement and no record takes unbounded time or memory. Without the limits these tests do not end.
 
-Covers: sql/budget, sql/like, and the limits of sql/lexer and sql/expressions.
+Covers: sql/expressions/budget, sql/expressions/like, and the limits of sql/syntax/lexer and sql/expressions/compiler.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ import msgspec
 import pytest
 
 from ottla.services.topic_machine import TopicRecord
+from ottla.sql.catalog.metastore import Metastore
 from ottla.sql.errors import SqlError
-from ottla.sql.expressions import Scope, constants
-from ottla.sql.lexer import TOKENS_MAX
-from ottla.sql.metastore import Metastore
-from ottla.sql.parser import parse
-from ottla.sql.selecting import outputs_of, projection
-from ottla.sql.syntax import InsertValues, Select, Type
+from ottla.sql.expressions.compiler import Scope, constants
+from ottla.sql.plan.projection import outputs_of, projection
+from ottla.sql.syntax.ast import InsertValues, Select, Type
+from ottla.sql.syntax.lexer import TOKENS_MAX
+from ottla.sql.syntax.parser import parse
 
 TYPES = {
     "I": Type("INTEGER"),

@@ -31,11 +31,11 @@ from ottla.formats.framing import framed
 from ottla.formats.texts import TextSerializer
 from ottla.formats.values.decimals import DIGITS_MAX
 from ottla.formats.values.json_numbers import encode_json
-from ottla.sql.expressions import compile_expression
-from ottla.sql.parser import parse
-from ottla.sql.rows import json_serde
-from ottla.sql.syntax import ColumnDefinition, Select, Type
-from ottla.sql.values import object_reader
+from ottla.sql.expressions.compiler import compile_expression
+from ottla.sql.expressions.values import object_reader
+from ottla.sql.serde.value_formats import json_serde
+from ottla.sql.syntax.ast import ColumnDefinition, Select, Type
+from ottla.sql.syntax.parser import parse
 
 PROTO = 'syntax = "proto3"; import "confluent/type/decimal.proto"; message R { confluent.type.Decimal price = 1; }'
 NUMBER_SCHEMA = '{"properties": {"price": {"type": "number"}}}'

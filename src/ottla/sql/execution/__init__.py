@@ -1,0 +1,1 @@
+"""The engine, and the persistent, pull and push queries that it runs."""

@@ -1,0 +1,119 @@
+"""Pull queries: rows of a table that a persistent query keeps, as they are now.
+
+The state is on the server that runs the query. While it is being read back after a start, a look-up waits for it; where
+a part of it is on another server, this one says so instead of answering from what it has.
+"""
+
+import asyncio
+import time
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any, Final
+
+from ottla.runtime.slicing import time_sliced
+from ottla.sql.catalog.sources import Relation
+from ottla.sql.errors import NotYet, SqlError, StateMissing
+from ottla.sql.execution.persistent_query import RunningQuery
+from ottla.sql.expressions.compiler import Row, compile_expression, constant, require_truth
+from ottla.sql.expressions.values import FAILURES, insertable
+from ottla.sql.plan.projection import check_width, columns_of, outputs_of, projection
+from ottla.sql.plan.scan import scope_of
+from ottla.sql.syntax.ast import Call, ColumnDefinition, ColumnRef, Expression, Literal_, Select
+
+ROWS_MAX: Final = 100_000
+"""Rows that one look-up may return."""
+WAIT_SECONDS: Final = 25.0
+"""How long after a query's start a look-up waits for its state. The open transaction of a server that was killed holds
+it up for 10 to 20 s."""
+REBALANCE_SECONDS: Final = 1.0
+"""How long a look-up waits at any other time: another server may just have given its part up."""
+PAUSE_SECONDS: Final = 0.05
+
+
+class PullQuery:
+    """One look-up in the table of a persistent query."""
+
+    def __init__(self, select: Select, relation: Relation, running: RunningQuery) -> None:
+        """Raises ``SqlError`` for a query that cannot be run."""
+        if select.join is not None or select.group_by:
+            raise NotYet("a look-up with JOIN or GROUP BY (EMIT CHANGES reads changes)")
+        assert relation.key is not None
+        scope = scope_of(relation, select.source.alias)
+        outputs = outputs_of(select.items, scope)
+        self.columns: tuple[ColumnDefinition, ...] = columns_of(outputs, scope.types, frozenset((relation.key.name,)))
+        check_width(self.columns)
+        self._project = projection(outputs, scope.types)
+        self._running = running
+        self._limit = select.limit
+        self._keys: list[Any] | None = None
+        """The keys that are asked for, or None for all."""
+        self._matches = None
+        if select.where is not None:
+            condition = scope.resolve(select.where)
+            require_truth(condition, scope.types, "WHERE")
+            self._keys = keys_of(condition, relation.key)
+            self._matches = compile_expression(condition, scope.types)
+
+    async def rows(self) -> list[Row]:
+        """Return the rows. Raises ``StateMissing`` if they are not here."""
+        # A query that has run for long reads nothing back: what is not here now is elsewhere.
+        deadline = max(self._running.started + WAIT_SECONDS, time.monotonic() + REBALANCE_SECONDS)
+        while True:
+            if self._running.has_lost_state:
+                raise StateMissing(f"query {self._running.query.id} failed: {self._running.failure}")
+            settled, complete = await self._running.is_settled(), await self._running.is_complete()
+            found = self._found()
+            # Rows found without the whole state are all there are only if each key was found.
+            if settled and (complete or (self._keys is not None and len(found) == len(self._keys))):
+                matches = self._matches
+                chosen = [row async for row in time_sliced(found) if matches is None or matches(row) is True]
+                return [self._project(row) async for row in time_sliced(chosen[: self._limit])]
+            if time.monotonic() > deadline:
+                raise StateMissing(
+                    f"this server does not have all of the state of {self._running.query.id}: it is still read back, "
+                    "or another server of this cluster has a part. Try again, or ask that server"
+                    + (f". The query failed: {self._running.failure}" if self._running.state == "ERROR" else "")
+                )
+            await asyncio.sleep(PAUSE_SECONDS)
+
+    def _found(self) -> list[Row]:
+        if self._keys is not None:
+            rows = (self._running.look_up(key) for key in self._keys)
+            return [row for row in rows if row is not None]
+        found = list(islice(self._running.rows(), ROWS_MAX + 1))
+        if len(found) > ROWS_MAX:
+            raise SqlError(f"the table has more than {ROWS_MAX} rows: look up keys, or add EMIT CHANGES")
+        return found
+
+
+def keys_of(condition: Expression, key: ColumnDefinition) -> list[Any] | None:
+    """Return the keys that a condition allows, or None if it names none. Raises ``SqlError`` for what is no key."""
+    wanted = ColumnRef(key.name)
+    for one in _conjuncts(condition):
+        match one:
+            case Call(name="=", arguments=(left, right)) if wanted in (left, right):
+                values = [right if left == wanted else left]
+            case Call(name="IN", arguments=(left, *values)) if left == wanted:
+                pass
+            case _:
+                continue
+        if all(isinstance(value, Literal_) for value in values):
+            keys = dict.fromkeys(_key(value, key) for value in values)
+            return [one for one in keys if one is not None]
+    return None
+
+
+def _conjuncts(condition: Expression) -> Iterator[Expression]:
+    if isinstance(condition, Call) and condition.name == "AND":
+        for one in condition.arguments:
+            yield from _conjuncts(one)
+    else:
+        yield condition
+
+
+def _key(value: Expression, key: ColumnDefinition) -> Any:
+    given = constant(value)
+    try:
+        return insertable(given, key.type)
+    except FAILURES:
+        raise SqlError(f"{given!r} is no {key.type}, which the key {key.name!r} is") from None

@@ -1,0 +1,1 @@
+"""Expressions and their types, casts, operators, and scalar and aggregate functions."""

@@ -1,0 +1,1 @@
+"""From a SELECT to a streams topology, with a module for each relational operator."""

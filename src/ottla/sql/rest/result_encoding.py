@@ -1,0 +1,103 @@
+"""Rows of a query as they go to a client, in the forms that ksqlDB has.
+
+- Delimited: a line with the columns, then a line for each row.
+- JSON: the same as one array.
+- Streamed rows (`application/vnd.ksql.v1+json`): one array of objects; deleted keys of a table are in it too.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct
+from starlette.responses import StreamingResponse
+from starlette.types import Receive, Scope, Send
+
+from ottla.sql.expressions.values import presentable
+from ottla.sql.rest.entities import schema_text
+from ottla.sql.syntax.ast import ColumnDefinition
+
+JSON: Final = "application/json"
+DELIMITED: Final = "application/vnd.ksqlapi.delimited.v1"
+STREAMED: Final = "application/vnd.ksql.v1+json"
+Values = list[Any]
+encode: Final = msgspec.json.encode
+
+
+class Header(Struct, frozen=True):
+    """What is told before the rows."""
+
+    query_id: str
+    columns: tuple[ColumnDefinition, ...]
+    push: bool
+
+    def presented(self) -> Callable[[dict[str, Any]], Values]:
+        """Return what makes a list of a row."""
+        columns = [(column.name, presentable(column.type)) for column in self.columns]
+        return lambda row: [show(row[name]) for name, show in columns]
+
+
+class Form(Struct, frozen=True):
+    """How rows are written: what begins the answer, what stands before and behind each row, what ends it."""
+
+    media_type: str
+    head: Callable[[Header], bytes]
+    row: Callable[[Values], bytes]
+    tombstone: Callable[[Values], bytes] | None
+    error: Callable[[dict[str, Any]], bytes]
+    before: bytes
+    behind: bytes
+    final: Callable[[str], bytes]
+    """Ends the answer, with a message of its own where the form has one."""
+
+
+def form_of(accepted: str, default: str) -> Form:
+    """Return the form that a client accepts, or the usual one."""
+    wanted = [one.partition(";")[0].strip() for one in accepted.split(",")]
+    return FORMS[next((one for one in wanted if one in FORMS), default)]
+
+
+class RowsResponse(StreamingResponse):
+    """Rows as they come. ``close`` is called when the client has them all, and when it is gone."""
+
+    def __init__(self, rows: AsyncIterator[bytes], media_type: str, close: Callable[[], Awaitable[None]]) -> None:
+        super().__init__(rows, media_type=media_type)
+        self._close = close
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            await super().__call__(scope, receive, send)
+        finally:
+            await self._close()
+
+
+def _columns(header: Header) -> bytes:
+    names, types = [one.name for one in header.columns], [str(one.type) for one in header.columns]
+    return encode({"queryId": header.query_id, "columnNames": names, "columnTypes": types})
+
+
+def _streamed_head(header: Header) -> bytes:
+    schema = schema_text(header.columns, keys=not header.push)
+    return b"[" + encode({"header": {"queryId": header.query_id, "schema": schema}})
+
+
+def _streamed_end(message: str) -> bytes:
+    return (b",\n" + encode({"finalMessage": message}) if message else b"") + b"]\n"
+
+
+FORMS: Final = {
+    DELIMITED: Form(
+        DELIMITED, lambda header: _columns(header) + b"\n", encode, None, encode, b"", b"\n", lambda _: b""
+    ),
+    JSON: Form(JSON, lambda header: b"[" + _columns(header), encode, None, encode, b",\n", b"", lambda _: b"]\n"),
+    STREAMED: Form(
+        STREAMED,
+        _streamed_head,
+        lambda values: encode({"row": {"columns": values}}),
+        lambda values: encode({"row": {"columns": values, "tombstone": True}}),
+        lambda error: encode({"errorMessage": error}),
+        b",\n",
+        b"",
+        _streamed_end,
+    ),
+}

@@ -1,0 +1,1 @@
+"""Rows and keys to and from the bytes of records."""

@@ -1,0 +1,349 @@
+"""Answers have ksqlDB's shapes. The engine here has a metastore and no cluster.
+Covers: sql/rest/api, sql/rest/entities, sql/rest/result_encoding."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncIterator, Mapping, Sequence
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+import pytest
+
+from ottla.services.http import application
+from ottla.sql.catalog.metastore import Accepted, Metastore
+from ottla.sql.errors import SqlError
+from ottla.sql.execution.engine import row_of
+from ottla.sql.expressions.compiler import constant
+from ottla.sql.rest.api import SqlApi, write_error
+from ottla.sql.syntax.ast import ColumnDefinition, Expression, Parsed, Select, Type
+from ottla.sql.syntax.parser import parse
+
+COLUMNS = (ColumnDefinition("ID", Type("INTEGER"), is_key=True), ColumnDefinition("AT", Type("TIMESTAMP")))
+ROWS: list[dict[str, Any]] = [{"ID": 1, "AT": 0}, {"ID": 2, "AT": None}]
+
+
+class Engine:
+    """What the API needs of an engine."""
+
+    def __init__(self) -> None:
+        self.metastore = Metastore()
+        self.queries = SimpleNamespace(running={})
+        self.admin = SimpleNamespace(describe_cluster=self._cluster, list_topics=self._topics)
+        self.written: list[Any] = []
+        self.closed = asyncio.Event()
+
+    def not_ready(self) -> str | None:
+        return None
+
+    async def catch_up(self, number: int) -> bool:
+        return self.metastore.offset >= number
+
+    async def execute(self, command: Parsed) -> Accepted:
+        decision = self.metastore.decide(command)
+        for record in decision.records:
+            self.metastore.apply(record, self.metastore.offset + 1)
+        assert decision.response is not None
+        return decision.response
+
+    async def insert(self, name: str, columns: Sequence[str], values: Sequence[Expression]) -> None:
+        relation = self.metastore.find(name)
+        names = columns or [column.name for column in relation.columns]
+        await self.write(relation, dict(zip(names, map(constant, values), strict=True)))
+
+    async def register_schema(self, relation: Any) -> None:
+        assert relation.value_format != "AVRO"
+
+    async def write(self, relation: Any, given: Mapping[str, Any]) -> None:
+        self.written.append(row_of(relation, given))
+
+    def pull(self, select: Select) -> Any:
+        if select.source.name != "T":
+            raise SqlError("there is nothing to look up")
+
+        async def rows() -> list[dict[str, Any]]:
+            return ROWS
+
+        return SimpleNamespace(columns=COLUMNS, rows=rows)
+
+    def push(self, select: Select, *, from_start: bool) -> Any:
+        async def changes() -> AsyncIterator[list[Any]]:
+            yield [(1, ROWS[0]), (2, None)]
+            if select.limit is None:
+                raise RuntimeError("the broker is gone")
+            while True:
+                yield [(2, ROWS[1])]
+
+        async def nothing() -> None:
+            return
+
+        async def close() -> None:
+            self.closed.set()
+
+        return SimpleNamespace(
+            planned=SimpleNamespace(columns=COLUMNS, is_table=True), open=nothing, close=close, changes=changes
+        )
+
+    async def _cluster(self) -> Any:
+        return SimpleNamespace(cluster_id="c1")
+
+    async def _topics(self) -> list[Any]:
+        return []
+
+
+async def ask(engine: Engine, method: str, path: str, body: Any = None, accept: str = "*/*") -> tuple[int, bytes]:
+    """Send one request to the application."""
+    app = application(SqlApi(engine).routes(), write_error)  # type: ignore[arg-type]
+    data = body if isinstance(body, bytes) else b"" if body is None else msgspec.json.encode(body)
+    scope = {
+        "type": "http",
+        "method": method,
+        "path": path,
+        "raw_path": path.encode(),
+        "query_string": b"",
+        "headers": [(b"accept", accept.encode())],
+        "asgi": {"version": "3.0", "spec_version": "2.3"},
+    }
+    sent: list[Any] = []
+    requests = [{"type": "http.request", "body": data, "more_body": False}]
+
+    async def receive() -> Any:
+        return requests.pop() if requests else await asyncio.Event().wait()
+
+    async def send(message: Any) -> None:
+        sent.append(message)
+
+    await app(scope, receive, send)
+    return sent[0]["status"], b"".join(message.get("body", b"") for message in sent[1:])
+
+
+def exchange(method: str, path: str, body: Any = None, accept: str = "*/*", *, setup: str = "") -> tuple[int, Any]:
+    """Ask a new server, after it ran ``setup``. Return status and body, as JSON where it is."""
+
+    async def main() -> tuple[int, bytes]:
+        engine = Engine()
+        for parsed in parse(setup):
+            await engine.execute(parsed)
+        return await ask(engine, method, path, body, accept)
+
+    status, data = asyncio.run(main())
+    try:
+        return status, msgspec.json.decode(data)
+    except msgspec.DecodeError:
+        return status, data
+
+
+SETUP = "CREATE STREAM s (id INT KEY, user STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');"
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "message"),
+    [
+        ("/ksql", {"ksql": "SHOW STREAMS;" * 101}, "more than 100 SHOW and DESCRIBE statements"),
+        ("/query", {"ksql": f"SELECT * FROM t WHERE id IN ({'1,' * 400_000}1);"}, "more than 20000 tokens"),
+        ("/inserts-stream", b'{"target": "s"}' + b"\n{}" * 100_001, "more than 100000 lines"),
+    ],
+    ids=["listings", "tokens", "lines"],
+)
+def test_a_request_beyond_a_limit_is_told_the_limit(path: str, body: Any, message: str) -> None:
+    status, answer = exchange("POST", path, body, setup=SETUP)
+    assert status == 400
+    assert message in answer["message"]
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [
+        ("/ksql", {"ksql": "UNSET 'auto.offset.reset';" * 50}),
+        ("/ksql", {"ksql": ";" * 50}),
+        ("/inserts-stream", b'{"target": "s"}' + b"\nnot JSON" * 50),
+    ],
+    ids=["statements", "empty statements", "rows"],
+)
+def test_other_tasks_run_during_a_long_request(path: str, body: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ottla.runtime.slicing.SLICE_SECONDS", 0)
+
+    async def main() -> None:
+        engine = Engine()
+        await engine.execute(parse(SETUP)[0])
+        request, turns = asyncio.create_task(ask(engine, "POST", path, body)), 0
+        while not request.done():
+            await asyncio.sleep(0)
+            turns += 1
+        assert request.result()[0] == 200
+        assert turns >= 50
+
+    asyncio.run(main())
+
+
+def test_a_statement_is_answered_with_its_entity() -> None:
+    assert exchange("POST", "/ksql", {"ksql": SETUP}) == (
+        200,
+        [
+            {
+                "@type": "currentStatus",
+                "commandId": "stream/S/create",
+                "commandStatus": {"status": "SUCCESS", "message": "Stream created", "queryId": None},
+                "commandSequenceNumber": 0,
+                "statementText": SETUP,
+                "warnings": [],
+            }
+        ],
+    )
+
+
+def test_statements_before_a_refused_one_stay_done() -> None:
+    status, body = exchange("POST", "/ksql", {"ksql": f"{SETUP} DROP TABLE t;", "streamsProperties": {}})
+    assert status == 400
+    assert [one["commandId"] for one in body.pop("entities")] == ["stream/S/create"]
+    assert body == {
+        "@type": "statement_error",
+        "error_code": 40001,
+        "message": "there is no stream or table 'T'; there are S",
+        "statementText": "DROP TABLE t;",
+    }
+
+
+def test_statements_before_a_query_stay_done() -> None:
+    status, body = exchange("POST", "/ksql", {"ksql": f"{SETUP} SELECT * FROM s;"})
+    assert (status, body["error_code"], [one["commandId"] for one in body["entities"]]) == (
+        400,
+        40002,
+        ["stream/S/create"],
+    )
+
+
+@pytest.mark.parametrize(
+    ("request_body", "code", "message"),
+    [
+        ({"ksql": "SELECT * FROM s;"}, 40002, "a SELECT is sent to /query-stream or /query"),
+        ({"ksql": "SHOW NOTHING;"}, 40001, "SHOW NOTHING is not supported yet"),
+        ({"ksql": "SHOW STREAMS;", "streamsProperties": {"a": "b"}}, 40001, "the setting 'a' is not served"),
+        ({"ksql": "SHOW ${x};", "sessionVariables": {"x": "STREAMS"}}, 40001, "replacing ${variables} is not"),
+        (
+            {"ksql": "CREATE STREAM c AS SELECT * FROM s;", "streamsProperties": {"auto.offset.reset": "latest"}},
+            40001,
+            "a persistent query begins with the oldest record",
+        ),
+        (
+            {"ksql": "SHOW STREAMS;", "requestProperties": {"a": 1}},
+            40001,
+            "the setting 'a' in requestProperties is not",
+        ),
+        ({"ksql": "SHOW STREAMS;", "properties": {"auto.offset.reset": "earliest"}}, 40000, "the body is not what is"),
+        ({"ksql": "-" * 1_000_001}, 40001, "the text has more than 1000000 characters"),
+        ({"sql": "SHOW STREAMS;"}, 40000, "the body is not what is expected here"),
+    ],
+)
+def test_a_refusal_has_its_code(request_body: Any, code: int, message: str) -> None:
+    status, body = exchange("POST", "/ksql", request_body, setup=SETUP)
+    assert (status, body["error_code"]) == (400, code)
+    assert body["message"].startswith(message)
+
+
+def test_a_client_waits_for_a_command_that_it_names() -> None:
+    # As ksqlDB's own prompt asks.
+    body = {"ksql": "SHOW STREAMS;", "streamsProperties": {}, "requestProperties": {}, "sessionVariables": None}
+    for path in ("/ksql", "/query"):
+        status, answer = exchange("POST", path, body | {"commandSequenceNumber": 1}, setup=SETUP)
+        assert (status, answer["error_code"]) == (503, 50301)
+        assert answer["message"] == "there is no command 1 (commandSequenceNumber)"
+    for number in (None, -1, 0):
+        assert exchange("POST", "/ksql", body | {"commandSequenceNumber": number}, setup=SETUP)[0] == 200
+
+
+def test_lists_and_descriptions_name_what_there_is() -> None:
+    text = "CREATE TABLE t AS SELECT user, COUNT(*) AS n FROM s GROUP BY user;"
+    _, (streams, queries, table) = exchange(
+        "POST", "/ksql", {"ksql": "SHOW STREAMS; SHOW QUERIES; DESCRIBE t;"}, setup=SETUP + text
+    )
+    assert streams["streams"] == [
+        {"type": "STREAM", "name": "S", "topic": "s", "keyFormat": "KAFKA", "valueFormat": "JSON", "isWindowed": False}
+    ]
+    (query,) = queries["queries"]
+    assert (query["id"], query["sinks"], query["state"]) == ("CTAS_T_1", ["T"], "RUNNING")
+    assert table["sourceDescription"]["fields"] == [
+        {"name": "USER", "schema": {"type": "STRING", "fields": None, "memberSchema": None}, "type": "KEY"},
+        {"name": "N", "schema": {"type": "BIGINT", "fields": None, "memberSchema": None}},
+    ]
+
+
+def test_the_outcome_of_a_command_can_be_asked_for() -> None:
+    status, body = exchange("GET", "/status/stream/S/create", setup=SETUP)
+    assert (status, body) == (200, {"status": "SUCCESS", "message": "Stream created", "queryId": None})
+    assert exchange("GET", "/status", setup=SETUP) == (200, {"commandStatuses": {"stream/S/create": "SUCCESS"}})
+    status, body = exchange("GET", "/status/stream/X/create", setup=SETUP)
+    assert (status, body["error_code"]) == (404, 40400)
+
+
+def test_a_look_up_has_three_forms() -> None:
+    body = {"sql": "SELECT * FROM t;"}
+    _, lines = exchange("POST", "/query-stream", body)
+    header, *rows = [msgspec.json.decode(line) for line in lines.splitlines()]
+    assert header["queryId"].startswith("transient_T_")
+    assert (header["columnNames"], header["columnTypes"]) == (["ID", "AT"], ["INTEGER", "TIMESTAMP"])
+    assert rows == [[1, "1970-01-01T00:00:00.000"], [2, None]]
+    _, array = exchange("POST", "/query-stream", body, "application/json")
+    assert array[1:] == rows
+    _, streamed = exchange("POST", "/query", {"ksql": "SELECT * FROM t;"})
+    assert streamed[0]["header"]["schema"] == "`ID` INTEGER KEY, `AT` TIMESTAMP"
+    assert streamed[1:] == [{"row": {"columns": row}} for row in rows]
+
+
+def test_a_push_query_ends_with_its_limit() -> None:
+    _, streamed = exchange("POST", "/query", {"ksql": "SELECT * FROM t EMIT CHANGES LIMIT 3;"})
+    assert streamed[0]["header"]["schema"] == "`ID` INTEGER, `AT` TIMESTAMP"
+    assert streamed[1:] == [
+        {"row": {"columns": [1, "1970-01-01T00:00:00.000"]}},
+        {"row": {"columns": [2, None], "tombstone": True}},
+        {"row": {"columns": [2, None]}},
+        {"finalMessage": "Limit Reached"},
+    ]
+
+
+def test_a_push_query_that_fails_says_so_in_its_rows() -> None:
+    _, lines = exchange("POST", "/query-stream", {"sql": "SELECT * FROM t EMIT CHANGES;"})
+    last = msgspec.json.decode(lines.splitlines()[-1])
+    assert last == {"@type": "generic_error", "error_code": 50000, "message": "the query failed: the broker is gone"}
+
+
+def test_a_push_query_is_closed_however_it_ends() -> None:
+    async def main() -> None:
+        for text in ("SELECT * FROM t EMIT CHANGES;", "SELECT * FROM t EMIT CHANGES LIMIT 1;"):
+            engine = Engine()
+            await ask(engine, "POST", "/query-stream", {"sql": text})
+            assert engine.closed.is_set()
+
+    asyncio.run(main())
+
+
+def test_rows_are_inserted_by_line() -> None:
+    lines = b'{"target": "s"}\n{"ID": 1, "user": "ann"}\n{"id": "x"}\nno json\n'
+    status, answers = exchange("POST", "/inserts-stream", lines, setup=SETUP)
+    found = [msgspec.json.decode(line) for line in answers.splitlines()]
+    assert (status, [one["status"] for one in found]) == (200, ["ok", "error", "error"])
+    assert found[1]["message"] == "'x' is no INTEGER, which column 'ID' is"
+
+
+@pytest.mark.parametrize(
+    ("first", "message"),
+    [
+        ('{"target": "s", "requiresAcks": false}', "the first line is .*unknown field `requiresAcks`"),
+        ('{"target": "s", "properties": {"a": 1}}', "the setting 'a' is not served"),
+        ('{"target": "${s}", "sessionVariables": {"s": "s"}}', r"replacing \$\{variables\} is not supported yet"),
+        ('{"target": 5}', "the first line is "),
+        ("", "the first line is "),
+    ],
+)
+def test_a_first_line_that_would_be_ignored_in_part_is_refused(first: str, message: str) -> None:
+    status, body = exchange("POST", "/inserts-stream", f'{first}\n{{"ID": 1}}'.encode() if first else b"", setup=SETUP)
+    assert (status, body["error_code"]) == (400, 40000)
+    assert re.match(message, body["message"])
+
+
+def test_the_server_tells_of_itself() -> None:
+    _, info = exchange("GET", "/info")
+    assert info["KsqlServerInfo"]["kafkaClusterId"] == "c1"
+    assert exchange("GET", "/healthcheck")[1]["isHealthy"] is True

@@ -1,0 +1,65 @@
+"""Rows become Avro as ksqlDB writes it, with schemas that were fetched before. Covers: sql/serde/avro."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from ottla.formats.registry_client import RegisteredSchema
+from ottla.sql.errors import SqlError
+from ottla.sql.serde.avro import SchemaId, SchemaMissing, Schemas, avro_schema, avro_serde
+from ottla.sql.serde.value_formats import Unreadable, tolerant
+from ottla.sql.syntax.ast import CreateSource
+from ottla.sql.syntax.parser import parse
+
+(STATEMENT,) = parse(
+    "CREATE STREAM s (a INT, t TIMESTAMP, tags ARRAY<STRING>, r STRUCT<x BIGINT, `y` BYTES>) "
+    "WITH (VALUE_FORMAT='AVRO');"
+)
+assert isinstance(STATEMENT.statement, CreateSource)
+COLUMNS = STATEMENT.statement.columns
+ROW = {"A": 5, "T": 1700, "TAGS": ["x", None], "R": {"X": 1 << 40, "y": b"\0"}}
+
+
+def known() -> Schemas:
+    """Schemas as they are after the registry was asked."""
+    schemas, text = Schemas(None), avro_schema(COLUMNS)
+    schemas._ids["s-value", text] = 7
+    schemas._by_id[SchemaId(7, "s-value")] = RegisteredSchema(7, "AVRO", text)
+    schemas._unknown.add(SchemaId(8, "s-value"))
+    return schemas
+
+
+def test_a_row_comes_back_as_it_was() -> None:
+    serde = avro_serde(COLUMNS, "s", known())
+    data = serde.serialize(ROW | {"ROWTIME": 1})
+    assert data[:5] == b"\0\0\0\0\7"
+    assert serde.deserialize(data) == ROW
+    nulls = dict.fromkeys(ROW)
+    assert serde.deserialize(serde.serialize(nulls)) == nulls
+
+
+def test_the_schema_is_named_as_by_ksqldb() -> None:
+    schema = json.loads(avro_schema(COLUMNS))
+    assert (schema["namespace"], schema["name"]) == ("io.confluent.ksql.avro_schemas", "KsqlDataSourceSchema")
+    assert schema["fields"][0] == {"name": "A", "type": ["null", "int"], "default": None}
+
+
+def test_a_schema_that_is_not_here_is_asked_for() -> None:
+    serde = tolerant(avro_serde(COLUMNS, "s", Schemas(None)))
+    with pytest.raises(SchemaMissing) as missing:
+        serde.deserialize(b"\0\0\0\0\5rest")
+    assert missing.value.wanted == SchemaId(5, "s-value")
+    with pytest.raises(SchemaMissing):
+        serde.serialize(ROW)
+
+
+@pytest.mark.parametrize("data", [b"{}", b"", b"\0\0\0\0\7", b"\0\0\0\0\10\2"])
+def test_what_is_no_avro_is_unreadable(data: bytes) -> None:
+    assert isinstance(tolerant(avro_serde(COLUMNS, "s", known())).deserialize(data), Unreadable)
+
+
+def test_without_a_registry_the_way_out_is_told() -> None:
+    with pytest.raises(SqlError, match=r"start the server with -X schema\.registry\.url="):
+        Schemas(None).require()
