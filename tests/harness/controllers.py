@@ -7,16 +7,16 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from random import Random
 
-from ottla.broker.controller_channel import ClusterController
-from ottla.broker.dispatch import Dispatch, Route
-from ottla.broker.format import open_or_format
+from ottla.broker.cluster.controller_channel import ClusterController
+from ottla.broker.cluster.lifecycle import BrokerLifecycle, LifecycleSettings
 from ottla.broker.handlers.controller_table import ControllerParts, controller_routes
-from ottla.broker.lifecycle import BrokerLifecycle, LifecycleSettings
-from ottla.broker.listeners import limits_of
-from ottla.broker.metadata_loader import MetadataLoader
-from ottla.broker.metadata_log import MetadataLog
-from ottla.broker.quorum_handlers import quorum_handlers
-from ottla.broker.raft_driver import DriverSettings, RaftDriver
+from ottla.broker.kraft.metadata_loader import MetadataLoader
+from ottla.broker.kraft.metadata_log import MetadataLog
+from ottla.broker.kraft.quorum_handlers import quorum_handlers
+from ottla.broker.kraft.raft_driver import DriverSettings, RaftDriver
+from ottla.broker.logs.format import open_or_format
+from ottla.broker.server.dispatch import Dispatch, Route
+from ottla.broker.server.listeners import limits_of
 from ottla.config.broker import BrokerConfig
 from ottla.metadata.controller import ControllerSettings
 from ottla.metadata.image import ClusterImage, Endpoint

@@ -8,21 +8,21 @@ from random import Random
 from typing import Any, Self
 
 from harness.listening import Server
-from ottla.broker.directory_assignments import directory_assignments
-from ottla.broker.dispatch import Dispatch, Route
-from ottla.broker.fetching import FetchTarget
-from ottla.broker.group_coordinator import GroupCoordinator
+from ottla.broker.cluster.broker_channel import BrokerChannel
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
+from ottla.broker.coordinators.transaction.markers import LocalMarkers, MarkerSender, remote_markers
+from ottla.broker.coordinators.transaction.producer_ids import ProducerIdBlock, ProducerIds
+from ottla.broker.coordinators.transaction.verification import TransactionVerification, other_coordinators
 from ottla.broker.handlers.add_partitions_to_txn import AddPartitionsToTxnHandler
 from ottla.broker.handlers.api_versions import ApiVersionsHandler
 from ottla.broker.handlers.write_txn_markers import WriteTxnMarkersHandler
-from ottla.broker.other_brokers import OtherBrokers
-from ottla.broker.partition import Isolation, PartitionSettings
-from ottla.broker.partitions import Partitions
-from ottla.broker.producer_ids import ProducerIdBlock, ProducerIds
-from ottla.broker.replica_moves import append_region
-from ottla.broker.transaction_coordinator import TransactionCoordinator
-from ottla.broker.transaction_markers import LocalMarkers, MarkerSender, remote_markers
-from ottla.broker.transaction_verification import TransactionVerification, other_coordinators
+from ottla.broker.logs.directory_assignments import directory_assignments
+from ottla.broker.logs.log_dir_moves import append_region
+from ottla.broker.replicas.fetch import FetchTarget
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.replicas.partition import Isolation, PartitionSettings
+from ottla.broker.server.dispatch import Dispatch, Route
 from ottla.config.broker import BrokerConfig
 from ottla.config.log import LogConfig
 from ottla.metadata.delta import ImageDelta
@@ -126,8 +126,8 @@ class Broker:
     async def _allocate(self) -> ProducerIdBlock:
         return ProducerIdBlock(first=self.node_id * 1000, length=1000)
 
-    def _others(self, purpose: str) -> OtherBrokers:
-        return OtherBrokers(
+    def _others(self, purpose: str) -> BrokerChannel:
+        return BrokerChannel(
             image=lambda: self.partitions.image, listener_name=LISTENER, client_id=purpose, seconds_max=5.0
         )
 

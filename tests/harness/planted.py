@@ -27,7 +27,7 @@ def bug(plant: Callable[[], None]) -> Callable[[], None]:
 @bug
 def acknowledge_without_appending() -> None:
     """Some records are acknowledged but not appended."""
-    from ottla.broker.partition import Partition
+    from ottla.broker.replicas.partition import Partition
 
     _every(40, Partition, "append", lambda self, before: self.log.truncate_to(before))
 
@@ -57,7 +57,7 @@ def window_of_one() -> None:
 @bug
 def answer_with_a_wrong_offset() -> None:
     """Every fortieth answer contains the next offset."""
-    from ottla.broker.partition import Partition
+    from ottla.broker.replicas.partition import Partition
 
     original, calls = Partition.append, itertools.count(1)
 
@@ -106,7 +106,7 @@ def trust_what_recovery_found() -> None:
 @bug
 def acknowledge_before_flush() -> None:
     """Records are acknowledged when they are written, without regard to `ottla.flush`."""
-    from ottla.broker.partition import Partition
+    from ottla.broker.replicas.partition import Partition
 
     Partition._counted_offset = lambda self, _isr: self.log.log_end_offset
 
@@ -131,7 +131,7 @@ def ignore_failed_flush() -> None:
 @bug
 def raise_the_high_watermark_early() -> None:
     """Consumers get records before they are flushed, although acknowledgements still wait."""
-    from ottla.broker.partition import Partition
+    from ottla.broker.replicas.partition import Partition
 
     original = Partition._appended
 
@@ -196,7 +196,7 @@ def acknowledge_commits_without_writing() -> None:
 @bug
 def stable_offset_ignores_open_transactions() -> None:
     """Consumers with read_committed get everything below the high watermark."""
-    from ottla.broker.partition import Partition
+    from ottla.broker.replicas.partition import Partition
 
     Partition.last_stable_offset = property(lambda self: self.high_watermark)
 
@@ -204,7 +204,7 @@ def stable_offset_ignores_open_transactions() -> None:
 @bug
 def forget_aborted_transactions() -> None:
     """The answer to a fetch does not contain the aborted transactions."""
-    from ottla.broker.partition import Partition
+    from ottla.broker.replicas.partition import Partition
 
     Partition.aborted_transactions = lambda *_: []
 
@@ -228,7 +228,7 @@ def forget_open_transactions_at_start() -> None:
 @bug
 def marker_of_the_wrong_type() -> None:
     """Every tenth marker has the wrong type: abort instead of commit, or the reverse."""
-    from ottla.broker.transaction_markers import LocalMarkers
+    from ottla.broker.coordinators.transaction.markers import LocalMarkers
 
     original, calls = LocalMarkers.write, itertools.count(1)
 
@@ -245,7 +245,7 @@ def marker_of_the_wrong_type() -> None:
 @bug
 def mark_half_of_a_transaction() -> None:
     """The first partition of a transaction gets the right marker, the others the opposite."""
-    from ottla.broker.transaction_markers import LocalMarkers
+    from ottla.broker.coordinators.transaction.markers import LocalMarkers
 
     original = LocalMarkers.write
 

@@ -10,17 +10,17 @@ from random import Random
 
 from msgspec.structs import replace
 
-from ottla.broker.dispatch import Dispatch, Handler, Route
+from ottla.broker.cluster.node_connections import NodeConnections
 from ottla.broker.handlers.api_versions import ApiVersionsHandler
 from ottla.broker.handlers.fetch import FetchHandler
 from ottla.broker.handlers.list_offsets import ListOffsetsHandler
-from ottla.broker.leader_hints import LeaderHints
-from ottla.broker.node_connections import NodeConnections
-from ottla.broker.partition import Partition, PartitionSettings
-from ottla.broker.partitions import Partitions
-from ottla.broker.read_replicas import ReadReplicas
-from ottla.broker.replica_fetchers import ReplicaFetchers
-from ottla.broker.replication_throttles import ReplicationThrottles
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.replicas.leader_hints import LeaderHints
+from ottla.broker.replicas.partition import Partition, PartitionSettings
+from ottla.broker.replicas.preferred_read_replica import ReadReplicas
+from ottla.broker.replicas.replica_fetchers import ReplicaFetchers
+from ottla.broker.replicas.throttles import ReplicationThrottles
+from ottla.broker.server.dispatch import Dispatch, Handler, Route
 from ottla.config.broker import ReplicationConfig
 from ottla.config.log import LogConfig
 from ottla.metadata.delta import ImageDelta, TopicDelta

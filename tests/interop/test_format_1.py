@@ -22,8 +22,8 @@ from harness.raw_transactions import (
     wait_for_coordinators,
 )
 from harness.twins import Twin
-from ottla.broker.coordinator_logs import CoordinatorLog
-from ottla.broker.coordinator_migration import migrate
+from ottla.broker.coordinators.coordinator_logs import CoordinatorLog
+from ottla.broker.coordinators.migration import migrate
 from ottla.client.sync import Admin, Consumer
 from ottla.config.log import LogConfig
 from ottla.groups.partitioning import partition_for, partition_in_format_1
@@ -40,8 +40,8 @@ GROUP_OF = {"still-open": "orders", "open": "analytics", "decided-writer": "repo
 """Transactional ids and their groups. All but the id `open` have to move."""
 CLASSIC, CONSUMER = "orders-classic", "orders-consumer"
 FORMAT_1_BROKER = """
-from ottla.broker import coordinator_topic
-from ottla.broker.transaction_coordinator import TransactionCoordinator
+from ottla.broker.coordinators import coordinator_topic
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
 from ottla.cli.main import main
 from ottla.groups.partitioning import string_hash
 

@@ -42,7 +42,7 @@ def bug(
 @bug("power", nodes=1)
 def acknowledge_before_flush(patch: pytest.MonkeyPatch) -> None:
     """Records are acknowledged when they are written, although only a flush makes them safe."""
-    from ottla.broker.partition import Partition
+    from ottla.broker.replicas.partition import Partition
 
     patch.setattr(Partition, "_counted_offset", lambda self, _isr: self.log.log_end_offset)
 
@@ -68,9 +68,9 @@ def acknowledge_without_followers(patch: pytest.MonkeyPatch) -> None:
 @bug("isolate", "part")
 def keep_what_the_leader_does_not_have(patch: pytest.MonkeyPatch) -> None:
     """A follower whose log diverges from the leader's keeps its own records."""
-    from ottla.broker import fetching
+    from ottla.broker.replicas import fetch
 
-    patch.setattr(fetching, "divergence", lambda *_: None)
+    patch.setattr(fetch, "divergence", lambda *_: None)
 
 
 @bug("isolate", "part", "kill", "pause")

@@ -9,14 +9,20 @@ import shutil
 from functools import partial
 from random import Random, SystemRandom
 
-from ottla.broker.cluster import Incarnation, MetadataFiles, make_raft_driver, make_voters_changeable, open_metadata
-from ottla.broker.controller_channel import ClusterController
+from ottla.broker.cluster.controller_channel import ClusterController
+from ottla.broker.cluster.lifecycle import LocalController
 from ottla.broker.handlers.controller_table import ControllerParts, controller_routes
-from ottla.broker.lifecycle import LocalController
-from ottla.broker.listeners import Listeners
-from ottla.broker.metadata_loader import MetadataLoader
-from ottla.broker.quorum_handlers import quorum_handlers
-from ottla.broker.raft_driver import RaftDriver
+from ottla.broker.kraft.bootstrap import (
+    Incarnation,
+    MetadataFiles,
+    make_raft_driver,
+    make_voters_changeable,
+    open_metadata,
+)
+from ottla.broker.kraft.metadata_loader import MetadataLoader
+from ottla.broker.kraft.quorum_handlers import quorum_handlers
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.server.listeners import Listeners
 from ottla.config.broker import BrokerConfig
 from ottla.metadata.features import controller_features
 from ottla.metadata.image import ControllerRegistration

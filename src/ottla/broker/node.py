@@ -21,33 +21,33 @@ from functools import partial
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING
 
-from ottla.broker.cleaner import LogCleaner
-from ottla.broker.cluster import Incarnation, make_raft_driver, make_voters_changeable, open_metadata
-from ottla.broker.controller_channel import ClusterController
-from ottla.broker.directory_assignments import ReportDirectory, directory_assignments
-from ottla.broker.dynamic_config import DynamicConfig
-from ottla.broker.group_coordinator import GroupCoordinator
+from ottla.broker.cluster.broker_channel import BrokerChannel
+from ottla.broker.cluster.controller_channel import ClusterController
+from ottla.broker.cluster.lifecycle import BrokerLifecycle, LifecycleSettings, LocalController
+from ottla.broker.cluster.topic_creation import TopicCreator
+from ottla.broker.configs.dynamic_config import DynamicConfig
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
+from ottla.broker.coordinators.transaction.markers import LocalMarkers, MarkerSender, remote_markers
+from ottla.broker.coordinators.transaction.producer_ids import ProducerIds
+from ottla.broker.coordinators.transaction.verification import TransactionVerification, other_coordinators
 from ottla.broker.handlers.table import Parts, routes_of
-from ottla.broker.housekeeping import Housekeeping
-from ottla.broker.isr_proposals import isr_proposals
-from ottla.broker.leader_hints import LeaderHints
-from ottla.broker.lifecycle import BrokerLifecycle, LifecycleSettings, LocalController
-from ottla.broker.listeners import Listeners
-from ottla.broker.metadata_loader import MetadataLoader
-from ottla.broker.metadata_log import MetadataLog
-from ottla.broker.new_logs import NewLogs
-from ottla.broker.other_brokers import OtherBrokers
-from ottla.broker.partition import PartitionSettings
-from ottla.broker.partitions import Partitions, log_config
-from ottla.broker.producer_ids import ProducerIds
-from ottla.broker.raft_driver import RaftDriver
-from ottla.broker.replica_moves import ReplicaMoves
-from ottla.broker.replication_throttles import ReplicationThrottles
-from ottla.broker.topic_creation import TopicCreator
-from ottla.broker.transaction_coordinator import TransactionCoordinator
-from ottla.broker.transaction_markers import LocalMarkers, MarkerSender, remote_markers
-from ottla.broker.transaction_verification import TransactionVerification, other_coordinators
-from ottla.broker.upgrade import upgrade_directories
+from ottla.broker.kraft.bootstrap import Incarnation, make_raft_driver, make_voters_changeable, open_metadata
+from ottla.broker.kraft.metadata_loader import MetadataLoader
+from ottla.broker.kraft.metadata_log import MetadataLog
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.logs.cleaner import LogCleaner
+from ottla.broker.logs.directory_assignments import ReportDirectory, directory_assignments
+from ottla.broker.logs.directory_sync import DirectorySync
+from ottla.broker.logs.housekeeping import Housekeeping
+from ottla.broker.logs.log_dir_moves import ReplicaMoves
+from ottla.broker.logs.upgrade import upgrade_directories
+from ottla.broker.replicas.hosted_partitions import Partitions, log_config
+from ottla.broker.replicas.isr_proposals import isr_proposals
+from ottla.broker.replicas.leader_hints import LeaderHints
+from ottla.broker.replicas.partition import PartitionSettings
+from ottla.broker.replicas.throttles import ReplicationThrottles
+from ottla.broker.server.listeners import Listeners
 from ottla.config.broker import BrokerConfig
 from ottla.config.cleaner import CleanerConfig
 from ottla.config.log import LogConfig
@@ -67,7 +67,7 @@ from ottla.storage.flush.group_commit import GroupCommit
 from ottla.storage.log_store import LogStore
 
 if TYPE_CHECKING:
-    from ottla.broker.replica_fetchers import ReplicaFetchers
+    from ottla.broker.replicas.replica_fetchers import ReplicaFetchers
 
 log = get_logger(__name__)
 
@@ -112,7 +112,7 @@ class Node:
         self.cleaner: LogCleaner
         self._report_directory: ReportDirectory
         self._moves: ReplicaMoves
-        self._other_brokers: list[OtherBrokers] = []
+        self._other_brokers: list[BrokerChannel] = []
         self._controller: ClusterController
         self._fetchers: ReplicaFetchers | None = None
 
@@ -199,7 +199,7 @@ class Node:
         )
         routes = routes_of(self._parts(cluster_id, creator))
         if self.config.is_clustered:
-            from ottla.broker.forwarding import forwarded  # noqa: PLC0415 - a single node has none of it
+            from ottla.broker.server.forwarding import forwarded  # noqa: PLC0415 - a single node has none of it
 
             routes = forwarded(routes, self._controller)
         self._listeners.open(routes, self._clock)
@@ -233,7 +233,7 @@ class Node:
     async def _join_quorum(self, cluster_id: str) -> None:
         """Serve the other voters, and wait until this node has the metadata of the cluster."""
         from ottla.broker.handlers.controller_table import ControllerParts, controller_routes  # noqa: PLC0415
-        from ottla.broker.quorum_handlers import quorum_handlers  # noqa: PLC0415 - a single node has none of it
+        from ottla.broker.kraft.quorum_handlers import quorum_handlers  # noqa: PLC0415 - a single node has none of it
 
         parts = ControllerParts(
             config=self.config,
@@ -251,7 +251,7 @@ class Node:
         self._flushes = GroupCommit(on_failed=store.fail_directory, open_kernel=self._disk.kernel_sync)
         store.on_rolled = self._flushes.flush_soon
         if self.config.storage.flush != FlushPolicy.NEVER:
-            new_logs = NewLogs(self._flushes.wait_settled)
+            new_logs = DirectorySync(self._flushes.wait_settled)
             store.on_created = new_logs.add
             self._supervisor.spawn(new_logs.run(), name="new logs")
         self._report_directory = directory_assignments(self._lifecycle.assign_replicas_to_dirs, self._supervisor)
@@ -292,8 +292,8 @@ class Node:
         self._fetchers.on_image(delta, image)
 
     def _make_fetchers(self) -> "ReplicaFetchers":
-        from ottla.broker.node_connections import NodeConnections  # noqa: PLC0415
-        from ottla.broker.replica_fetchers import ReplicaFetchers  # noqa: PLC0415
+        from ottla.broker.cluster.node_connections import NodeConnections  # noqa: PLC0415
+        from ottla.broker.replicas.replica_fetchers import ReplicaFetchers  # noqa: PLC0415
 
         config = self.config
         fetchers = ReplicaFetchers(
@@ -430,9 +430,9 @@ class Node:
             supervisor=self._supervisor,
         )
 
-    def _new_other_brokers(self, purpose: str) -> OtherBrokers:
+    def _new_other_brokers(self, purpose: str) -> BrokerChannel:
         config, partitions = self.config, self.partitions
-        brokers = OtherBrokers(
+        brokers = BrokerChannel(
             image=lambda: partitions.image,
             listener_name=config.inter_broker_listener_name,
             client_id=f"broker-{config.node_id}-{purpose}",

@@ -289,7 +289,7 @@ async def _serve_controller(config: "BrokerConfig", services: str | None, *, eph
 async def _start(node: "Node | ControllerNode", stop: "asyncio.Event") -> int | None:
     """Start the node. Return the exit status if it was stopped before it serves, or cannot use an address or a
     directory."""
-    from ottla.broker.listeners import AddressError
+    from ottla.broker.server.listeners import AddressError
 
     try:
         return None if await _start_unless_stopped(node, stop) else 0

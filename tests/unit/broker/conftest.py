@@ -7,9 +7,9 @@ from random import Random
 
 import pytest
 
-from ottla.broker.directory_assignments import directory_assignments
-from ottla.broker.partition import PartitionSettings
-from ottla.broker.partitions import Partitions
+from ottla.broker.logs.directory_assignments import directory_assignments
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.replicas.partition import PartitionSettings
 from ottla.config.log import LogConfig
 from ottla.metadata.controller.directories import DirectoryAssignment
 from ottla.metadata.delta import ImageDelta

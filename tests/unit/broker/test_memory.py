@@ -6,8 +6,8 @@ import weakref
 
 import pytest
 
-from ottla.broker.fetching import DelayedFetch, FetchLimits, FetchTarget, read_once
-from ottla.broker.partition import Isolation
+from ottla.broker.replicas.fetch import DelayedFetch, FetchLimits, FetchTarget, read_once
+from ottla.broker.replicas.partition import Isolation
 from ottla.model import Uuid
 from ottla.records.origin import Origin
 from ottla.wire.errors import KafkaError

@@ -10,9 +10,9 @@ Versions:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.group_coordinator import GroupCoordinator
-from ottla.broker.transaction_coordinator import TransactionCoordinator
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.model import TopicPartition
 from ottla.model.internal_topics import CONSUMER_OFFSETS
 from ottla.transactions.commands import AddPartitions

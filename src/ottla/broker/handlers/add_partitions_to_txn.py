@@ -15,8 +15,8 @@ from collections.abc import Callable, Mapping
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.transaction_coordinator import TransactionCoordinator
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.image import ClusterImage
 from ottla.model import TopicPartition
 from ottla.transactions.commands import AddPartitions

@@ -5,8 +5,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.raft_driver import Command
+from ottla.broker.kraft.raft_driver import Command
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.producer_ids import ProducerIdBlock
 from ottla.wire.messages.allocate_producer_ids_request import AllocateProducerIdsRequest
 from ottla.wire.messages.allocate_producer_ids_response import AllocateProducerIdsResponse

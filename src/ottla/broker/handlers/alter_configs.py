@@ -13,9 +13,9 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.broker.config_changes import BrokerSettings, change_configs
-from ottla.broker.context import RequestContext
-from ottla.broker.raft_driver import Command
+from ottla.broker.configs.config_changes import BrokerSettings, change_configs
+from ottla.broker.kraft.raft_driver import Command
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.image import ConfigResource, ResourceType
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.alter_configs_request import AlterConfigsRequest, AlterConfigsResource

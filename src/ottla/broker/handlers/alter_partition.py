@@ -14,8 +14,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.raft_driver import Command
+from ottla.broker.kraft.raft_driver import Command
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.isr import IsrOutcome, IsrProposal
 from ottla.model import Uuid
 from ottla.wire.messages.alter_partition_request import AlterPartitionRequest

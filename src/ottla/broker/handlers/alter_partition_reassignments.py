@@ -13,8 +13,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.raft_driver import Command
+from ottla.broker.kraft.raft_driver import Command
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.reassignments import Reassignment
 from ottla.metadata.controller.state import Problem
 from ottla.wire.errors import KafkaError

@@ -16,8 +16,8 @@ from collections.abc import Callable, Container, Mapping
 
 from msgspec import Struct, field
 
-from ottla.broker.context import RequestContext
-from ottla.broker.dispatch import Route, Written
+from ottla.broker.server.dispatch import Route, Written
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.features import KRAFT_VERSION
 from ottla.metadata.image import ClusterImage
 from ottla.wire.apis import ApiKey

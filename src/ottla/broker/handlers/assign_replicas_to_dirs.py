@@ -9,8 +9,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.raft_driver import Command
+from ottla.broker.kraft.raft_driver import Command
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.directories import DirectoryAssignment
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.assign_replicas_to_dirs_request import AssignReplicasToDirsRequest

@@ -9,9 +9,9 @@ Versions:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.quorum_requests import ERROR_OF, TOPIC, check_cluster, check_voter, only_partition
-from ottla.broker.raft_driver import RaftDriver
+from ottla.broker.kraft.quorum_requests import ERROR_OF, TOPIC, check_cluster, check_voter, only_partition
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.server.request_context import RequestContext
 from ottla.net.deferred import Deferred
 from ottla.quorum.effects import AnswerEpochChange
 from ottla.quorum.events import BeginQuorumEpochRequested

@@ -14,8 +14,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.raft_driver import Command
+from ottla.broker.kraft.raft_driver import Command
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.brokers import Heartbeat, HeartbeatReply
 from ottla.wire.messages.broker_heartbeat_request import BrokerHeartbeatRequest
 from ottla.wire.messages.broker_heartbeat_response import BrokerHeartbeatResponse

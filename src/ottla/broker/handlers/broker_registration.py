@@ -16,8 +16,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.raft_driver import Command
+from ottla.broker.kraft.raft_driver import Command
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.brokers import Registration
 from ottla.metadata.features import FeatureRange
 from ottla.metadata.image import Endpoint

@@ -14,8 +14,8 @@ from collections.abc import Callable, Sequence
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.group_coordinator import GroupCoordinator
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.groups.commands import DescribedConsumerGroup, DescribedConsumerMember
 from ottla.model import Uuid
 from ottla.wire.errors import ErrorCode, KafkaError

@@ -13,9 +13,9 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.coordinator_topic import as_coordinator
-from ottla.broker.group_coordinator import GroupCoordinator
+from ottla.broker.coordinators.coordinator_topic import as_coordinator
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.groups.commands import ConsumerHeartbeat, ConsumerHeartbeatResult
 from ottla.groups.consumer.requests import check_heartbeat
 from ottla.net.deferred import Deferred

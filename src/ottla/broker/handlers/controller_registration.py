@@ -9,8 +9,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.raft_driver import Command
+from ottla.broker.kraft.raft_driver import Command
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.features import FeatureRange
 from ottla.metadata.image import ControllerRegistration, Endpoint
 from ottla.wire.messages.controller_registration_request import ControllerRegistrationRequest

@@ -9,9 +9,9 @@ from functools import partial
 
 from msgspec import Struct, field
 
-from ottla.broker.config_changes import BrokerSettings
-from ottla.broker.dispatch import Handler, Route
-from ottla.broker.raft_driver import RaftDriver
+from ottla.broker.configs.config_changes import BrokerSettings
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.server.dispatch import Handler, Route
 from ottla.config.broker import BrokerConfig
 from ottla.metadata.image import ClusterImage
 from ottla.wire.apis import ApiKey

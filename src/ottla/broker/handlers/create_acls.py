@@ -8,7 +8,7 @@ Deviation: a creation with an UNKNOWN element gets the same answer. Apache Kafka
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
+from ottla.broker.server.request_context import RequestContext
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.create_acls_request import CreateAclsRequest
 from ottla.wire.messages.create_acls_response import AclCreationResult, CreateAclsResponse

@@ -8,7 +8,7 @@ Deviation: a filter with an UNKNOWN element gets the same answer. Apache Kafka c
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
+from ottla.broker.server.request_context import RequestContext
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.delete_acls_request import DeleteAclsRequest
 from ottla.wire.messages.delete_acls_response import DeleteAclsFilterResult, DeleteAclsResponse

@@ -9,8 +9,8 @@ import asyncio
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.group_coordinator import GroupCoordinator
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.delete_groups_request import DeleteGroupsRequest
 from ottla.wire.messages.delete_groups_response import DeletableGroupResult, DeleteGroupsResponse

@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.partition import Partition
-from ottla.broker.partitions import FLUSH_SECONDS, Partitions, flushes_of
+from ottla.broker.replicas.hosted_partitions import FLUSH_SECONDS, Partitions, flushes_of
+from ottla.broker.replicas.partition import Partition
+from ottla.broker.server.request_context import RequestContext
 from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.delete_records_request import DeleteRecordsPartition, DeleteRecordsRequest

@@ -16,8 +16,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.raft_driver import Command
+from ottla.broker.kraft.raft_driver import Command
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.state import Problem
 from ottla.metadata.controller.topics import TopicDeletion, TopicRef
 from ottla.wire.errors import ErrorCode, KafkaError

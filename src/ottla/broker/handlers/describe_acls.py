@@ -9,7 +9,7 @@ Deviation: a filter with an UNKNOWN element gets the same answer. Apache Kafka c
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
+from ottla.broker.server.request_context import RequestContext
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.describe_acls_request import DescribeAclsRequest
 from ottla.wire.messages.describe_acls_response import DescribeAclsResponse

@@ -12,8 +12,8 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from ottla.broker.cluster_view import CLUSTER_OPERATIONS, brokers_on, contact_id
-from ottla.broker.context import RequestContext
+from ottla.broker.cluster.metadata_view import CLUSTER_OPERATIONS, brokers_on, contact_id
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.image import ClusterImage
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.describe_cluster_request import DescribeClusterRequest

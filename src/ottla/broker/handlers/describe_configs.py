@@ -15,9 +15,9 @@ from collections.abc import Callable, Mapping, Sequence
 
 from msgspec import Struct
 
-from ottla.broker.config_changes import node_id_in
-from ottla.broker.context import RequestContext
-from ottla.broker.loggers import logger_levels
+from ottla.broker.configs.config_changes import node_id_in
+from ottla.broker.configs.loggers import logger_levels
+from ottla.broker.server.request_context import RequestContext
 from ottla.config.describe import (
     ConfigEntry,
     ConfigLayers,

@@ -10,9 +10,9 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.partition import Partition
-from ottla.broker.partitions import Partitions
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.replicas.partition import Partition
+from ottla.broker.server.request_context import RequestContext
 from ottla.model import TopicPartition
 from ottla.storage.directories.describe import LogDirectoryDescription
 from ottla.storage.log import Log

@@ -2,8 +2,8 @@
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.partitions import Partitions
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.server.request_context import RequestContext
 from ottla.wire.errors import KafkaError
 from ottla.wire.messages.describe_producers_request import DescribeProducersRequest
 from ottla.wire.messages.describe_producers_response import (

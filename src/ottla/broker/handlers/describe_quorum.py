@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterable
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.quorum_records import NamedAddress
+from ottla.broker.kraft.quorum_records import NamedAddress
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.image import ClusterImage
 from ottla.model import Uuid
 from ottla.quorum.progress import ReplicaProgress

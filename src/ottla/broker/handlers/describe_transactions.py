@@ -4,8 +4,8 @@ import asyncio
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.transaction_coordinator import TransactionCoordinator
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.transactions.transaction import Transaction
 from ottla.wire.errors import KafkaError
 from ottla.wire.messages.describe_transactions_request import DescribeTransactionsRequest

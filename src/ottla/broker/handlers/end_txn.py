@@ -12,8 +12,8 @@ Versions:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.transaction_coordinator import TransactionCoordinator
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.transactions.commands import EndTransaction, ProducerResult
 from ottla.transactions.transaction import FIRST_VERSION_WITH_EPOCH_BUMP
 from ottla.wire.errors import ErrorCode, KafkaError

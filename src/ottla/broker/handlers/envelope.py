@@ -16,9 +16,9 @@ from typing import Any
 
 from msgspec import Struct, field
 
-from ottla.broker.context import RequestContext
-from ottla.broker.dispatch import Handler, Route
-from ottla.broker.envelopes import FORWARDED, answer_in_envelope, principal_in, results_with
+from ottla.broker.server.dispatch import Handler, Route
+from ottla.broker.server.envelopes import FORWARDED, answer_in_envelope, principal_in, results_with
+from ottla.broker.server.request_context import RequestContext
 from ottla.wire import DecodeError, decode, encode
 from ottla.wire.apis import API_SPECS, ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError

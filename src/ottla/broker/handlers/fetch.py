@@ -22,13 +22,13 @@ from functools import partial
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.fetching import DelayedFetch, FetchedPartition, FetchLimits, FetchPass, FetchTarget, read_once
-from ottla.broker.leader_hints import LEADER_ERRORS, LeaderHints
-from ottla.broker.partition import Isolation
-from ottla.broker.partitions import Partitions
-from ottla.broker.read_replicas import ReadReplicas
-from ottla.broker.replication_throttles import ReplicationThrottles
+from ottla.broker.replicas.fetch import DelayedFetch, FetchedPartition, FetchLimits, FetchPass, FetchTarget, read_once
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
+from ottla.broker.replicas.partition import Isolation
+from ottla.broker.replicas.preferred_read_replica import ReadReplicas
+from ottla.broker.replicas.throttles import ReplicationThrottles
+from ottla.broker.server.request_context import RequestContext
 from ottla.model import Uuid
 from ottla.net.deferred import Deferred
 from ottla.replication.fetch_session import (

@@ -10,10 +10,10 @@ Versions:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.quorum_records import directory_in
-from ottla.broker.quorum_requests import ERROR_OF, TOPIC, check_cluster
-from ottla.broker.raft_driver import RaftDriver
+from ottla.broker.kraft.quorum_records import directory_in
+from ottla.broker.kraft.quorum_requests import ERROR_OF, TOPIC, check_cluster
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.server.request_context import RequestContext
 from ottla.net.deferred import Deferred
 from ottla.quorum.effects import AnswerFetchSnapshot, SnapshotId
 from ottla.quorum.events import FetchSnapshotRequested

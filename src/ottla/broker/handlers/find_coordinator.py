@@ -18,7 +18,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.image import ClusterImage
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.find_coordinator_request import FindCoordinatorRequest

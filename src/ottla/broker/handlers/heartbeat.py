@@ -9,9 +9,9 @@ Versions:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.coordinator_topic import as_coordinator
-from ottla.broker.group_coordinator import GroupCoordinator
+from ottla.broker.coordinators.coordinator_topic import as_coordinator
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.groups.commands import Heartbeat
 from ottla.net.deferred import Deferred
 from ottla.wire.errors import ErrorCode

@@ -12,10 +12,10 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.broker.config_changes import BrokerSettings, change_configs
-from ottla.broker.context import RequestContext
-from ottla.broker.loggers import is_level, logger_levels, set_logger_level
-from ottla.broker.raft_driver import Command
+from ottla.broker.configs.config_changes import BrokerSettings, change_configs
+from ottla.broker.configs.loggers import is_level, logger_levels, set_logger_level
+from ottla.broker.kraft.raft_driver import Command
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.configs import ConfigChange, ConfigOperation, broker_settings_after
 from ottla.metadata.image import ConfigResource, ResourceType
 from ottla.wire.errors import ErrorCode, KafkaError

@@ -14,9 +14,9 @@ Versions:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.producer_ids import ProducerIds
-from ottla.broker.transaction_coordinator import TransactionCoordinator
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
+from ottla.broker.coordinators.transaction.producer_ids import ProducerIds
+from ottla.broker.server.request_context import RequestContext
 from ottla.transactions.commands import InitProducerId, ProducerIdAndEpoch, ProducerResult
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.init_producer_id_request import InitProducerIdRequest

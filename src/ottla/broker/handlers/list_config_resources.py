@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.image import ClusterImage, ResourceType
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.list_config_resources_request import ListConfigResourcesRequest

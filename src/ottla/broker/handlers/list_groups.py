@@ -11,8 +11,8 @@ Versions:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.group_coordinator import GroupCoordinator
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.wire.errors import KafkaError
 from ottla.wire.messages.list_groups_request import ListGroupsRequest
 from ottla.wire.messages.list_groups_response import ListedGroup, ListGroupsResponse

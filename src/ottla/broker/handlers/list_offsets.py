@@ -25,9 +25,9 @@ from collections.abc import Awaitable
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.partition import Isolation, Partition
-from ottla.broker.partitions import FLUSH_SECONDS, Partitions, flushes_of
+from ottla.broker.replicas.hosted_partitions import FLUSH_SECONDS, Partitions, flushes_of
+from ottla.broker.replicas.partition import Isolation, Partition
+from ottla.broker.server.request_context import RequestContext
 from ottla.storage.segments.lookup import TimestampOffset
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.list_offsets_request import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.reassignments import reassigning_partitions
 from ottla.metadata.image import ClusterImage
 from ottla.wire.messages.list_partition_reassignments_request import ListPartitionReassignmentsRequest

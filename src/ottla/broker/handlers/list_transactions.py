@@ -14,8 +14,8 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.transaction_coordinator import TransactionCoordinator
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.re2 import InvalidRegex, compile_regex, select
 from ottla.transactions.commands import TransactionFilter
 from ottla.transactions.transaction import STATES_BY_DISPLAY, Transaction, TransactionState

@@ -11,8 +11,8 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.group_coordinator import GroupCoordinator
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.groups.commands import DeleteOffsets, DeleteOffsetsResult
 from ottla.metadata.image import ClusterImage
 from ottla.wire.errors import ErrorCode, KafkaError

@@ -19,9 +19,9 @@ from functools import partial
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.coordinator_topic import as_coordinator
-from ottla.broker.group_coordinator import GroupCoordinator
+from ottla.broker.coordinators.coordinator_topic import as_coordinator
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.server.request_context import RequestContext
 from ottla.groups.commands import FetchedOffset, FetchOffsets, FetchResult
 from ottla.metadata.image import ClusterImage, TopicImage
 from ottla.model import Uuid

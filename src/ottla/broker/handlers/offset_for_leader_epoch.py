@@ -8,8 +8,8 @@ Behaviour:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.partitions import Partitions
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.server.request_context import RequestContext
 from ottla.wire.errors import KafkaError
 from ottla.wire.messages.offset_for_leader_epoch_request import OffsetForLeaderEpochRequest, OffsetForLeaderPartition
 from ottla.wire.messages.offset_for_leader_epoch_response import (

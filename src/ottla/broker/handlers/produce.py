@@ -23,12 +23,17 @@ from typing import TypeAlias
 
 from msgspec import Struct, field
 
-from ottla.broker.context import RequestContext
-from ottla.broker.dispatch import NO_RESPONSE, NoResponse
-from ottla.broker.leader_hints import LEADER_ERRORS, LeaderHints
-from ottla.broker.partition import Partition
-from ottla.broker.partitions import Partitions
-from ottla.broker.produce_verification import NO_VERDICTS, Inquiry, ProduceVerification, Verdicts
+from ottla.broker.coordinators.transaction.produce_verification import (
+    NO_VERDICTS,
+    Inquiry,
+    ProduceVerification,
+    Verdicts,
+)
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
+from ottla.broker.replicas.partition import Partition
+from ottla.broker.server.dispatch import NO_RESPONSE, NoResponse
+from ottla.broker.server.request_context import RequestContext
 from ottla.model import TopicPartition
 from ottla.net.connection import CloseConnection
 from ottla.net.deferred import Deferred

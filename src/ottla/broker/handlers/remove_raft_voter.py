@@ -8,9 +8,9 @@ Behaviour:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.quorum_requests import ERROR_OF, check_cluster
-from ottla.broker.raft_driver import RaftDriver
+from ottla.broker.kraft.quorum_requests import ERROR_OF, check_cluster
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.server.request_context import RequestContext
 from ottla.model import Uuid
 from ottla.net.deferred import Deferred
 from ottla.quorum.effects import AnswerVoterChange

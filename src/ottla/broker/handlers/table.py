@@ -10,21 +10,21 @@ from functools import partial
 
 from msgspec import Struct
 
-from ottla.broker.config_changes import BrokerSettings
-from ottla.broker.dispatch import Handler, Route
-from ottla.broker.group_coordinator import GroupCoordinator
-from ottla.broker.housekeeping import Housekeeping
-from ottla.broker.leader_hints import LeaderHints
-from ottla.broker.partitions import Partitions
-from ottla.broker.produce_verification import ProduceVerification
-from ottla.broker.producer_ids import ProducerIds
-from ottla.broker.raft_driver import RaftDriver
-from ottla.broker.replica_moves import ReplicaMoves
-from ottla.broker.replication_throttles import ReplicationThrottles
-from ottla.broker.topic_creation import TopicCreator
-from ottla.broker.transaction_coordinator import TransactionCoordinator
-from ottla.broker.transaction_markers import LocalMarkers
-from ottla.broker.transaction_verification import TransactionVerification
+from ottla.broker.cluster.topic_creation import TopicCreator
+from ottla.broker.configs.config_changes import BrokerSettings
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
+from ottla.broker.coordinators.transaction.markers import LocalMarkers
+from ottla.broker.coordinators.transaction.produce_verification import ProduceVerification
+from ottla.broker.coordinators.transaction.producer_ids import ProducerIds
+from ottla.broker.coordinators.transaction.verification import TransactionVerification
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.logs.housekeeping import Housekeeping
+from ottla.broker.logs.log_dir_moves import ReplicaMoves
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.replicas.leader_hints import LeaderHints
+from ottla.broker.replicas.throttles import ReplicationThrottles
+from ottla.broker.server.dispatch import Handler, Route
 from ottla.config.broker import BrokerConfig
 from ottla.metadata.image import ClusterImage
 from ottla.replication.fetch_session import FetchSessionCache
@@ -113,7 +113,7 @@ def _produce(parts: Parts) -> Handler:
 
 def _fetch(parts: Parts) -> Handler:
     from ottla.broker.handlers.fetch import FetchHandler
-    from ottla.broker.read_replicas import ReadReplicas
+    from ottla.broker.replicas.preferred_read_replica import ReadReplicas
 
     return FetchHandler(
         partitions=parts.partitions,

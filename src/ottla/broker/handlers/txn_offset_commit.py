@@ -18,11 +18,11 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.group_coordinator import GroupCoordinator
-from ottla.broker.machine_driver import BatchProducer
-from ottla.broker.partitions import Partitions
-from ottla.broker.transaction_verification import Asking, TransactionVerification
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.coordinators.machine_driver import BatchProducer
+from ottla.broker.coordinators.transaction.verification import Asking, TransactionVerification
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.server.request_context import RequestContext
 from ottla.groups.commands import CommitOffsets, CommitResult, OffsetToCommit
 from ottla.metadata.image import ClusterImage
 from ottla.model import TopicPartition, Uuid

@@ -13,9 +13,9 @@ Versions:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.quorum_requests import ERROR_OF
-from ottla.broker.raft_driver import RaftDriver
+from ottla.broker.kraft.quorum_requests import ERROR_OF
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.features import FeatureUpdate, UpgradeType
 from ottla.metadata.controller.state import Problem
 from ottla.metadata.features import KRAFT_VERSION

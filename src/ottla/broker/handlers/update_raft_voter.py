@@ -7,10 +7,10 @@ Behaviour:
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.quorum_records import directory_in, endpoints_in
-from ottla.broker.quorum_requests import ERROR_OF, check_cluster
-from ottla.broker.raft_driver import RaftDriver
+from ottla.broker.kraft.quorum_records import directory_in, endpoints_in
+from ottla.broker.kraft.quorum_requests import ERROR_OF, check_cluster
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.server.request_context import RequestContext
 from ottla.net.deferred import Deferred
 from ottla.quorum.effects import AnswerVoterChange
 from ottla.quorum.events import UpdateVoterRequested

@@ -13,10 +13,10 @@ A request for a voter with another directory is refused (INVALID_VOTER_KEY): thi
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.quorum_records import directory_in
-from ottla.broker.quorum_requests import ERROR_OF, TOPIC, check_cluster, check_voter, only_partition
-from ottla.broker.raft_driver import RaftDriver
+from ottla.broker.kraft.quorum_records import directory_in
+from ottla.broker.kraft.quorum_requests import ERROR_OF, TOPIC, check_cluster, check_voter, only_partition
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.server.request_context import RequestContext
 from ottla.net.deferred import Deferred
 from ottla.quorum.effects import AnswerVote
 from ottla.quorum.events import VoteRequested

@@ -14,9 +14,9 @@ import asyncio
 
 from msgspec import Struct
 
-from ottla.broker.context import RequestContext
-from ottla.broker.machine_driver import ProducerMarker
-from ottla.broker.transaction_markers import LocalMarkers
+from ottla.broker.coordinators.machine_driver import ProducerMarker
+from ottla.broker.coordinators.transaction.markers import LocalMarkers
+from ottla.broker.server.request_context import RequestContext
 from ottla.model import TopicPartition
 from ottla.records.control import EndTransaction
 from ottla.wire.messages.write_txn_markers_request import WritableTxnMarker, WriteTxnMarkersRequest

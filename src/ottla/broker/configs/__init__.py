@@ -1,0 +1,1 @@
+"""Configuration changes while the broker runs."""

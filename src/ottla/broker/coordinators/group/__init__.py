@@ -1,0 +1,1 @@
+"""The group coordinator, on the partitions of ``__consumer_offsets``."""

@@ -1,0 +1,1 @@
+"""Maintenance of logs and log directories: format, upgrade, cleaning, retention and moves."""

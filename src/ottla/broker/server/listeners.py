@@ -1,0 +1,193 @@
+"""The listeners of a node. A start binds them first, because a port in use is the most frequent failure, and serves
+them last."""
+
+import socket
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache, partial
+
+from ottla.broker.server.dispatch import Dispatch, Route
+from ottla.config.addresses import LOCAL_ADDRESSES
+from ottla.config.broker import BrokerConfig
+from ottla.config.listeners import Listener as ListenerConfig
+from ottla.metadata.image import Endpoint
+from ottla.net.accept_rate import AcceptRate
+from ottla.net.connection import Answer, Connection, ConnectionLimits
+from ottla.net.listener import Listener, ListenerLimits
+from ottla.runtime.clock import Clock
+from ottla.runtime.supervisor import Supervisor
+
+SECURITY_PROTOCOL_PLAINTEXT = 0
+CONTROLLER_PORT = 9093
+UNLIMITED = 2**31 - 1
+
+
+class AddressError(OSError):
+    """A node cannot bind a configured address."""
+
+
+class Listeners:
+    """All listeners of one node, by name."""
+
+    def __init__(self, config: BrokerConfig, supervisor: Supervisor) -> None:
+        self._config = config
+        self._supervisor = supervisor
+        self._bound: list[tuple[ListenerConfig, Listener]] = []
+        self._controllers: list[tuple[ListenerConfig, Listener]] = []
+        """The listeners of the metadata quorum. A node on its own needs none."""
+        self._rate = AcceptRate()
+        """The connection rate of all listeners together."""
+        self._own_rates: dict[str, AcceptRate] = {}
+        self._serve: dict[str, Callable[[Connection, memoryview], Answer]] = {}
+
+    def bind(self) -> None:
+        """Bind all addresses. Raises ``AddressError`` with the address; then none stays bound."""
+        for listener_config in self._config.broker_listeners:
+            own = self._own_rates[listener_config.name] = AcceptRate()
+            # The connections of clients must not use up the rate for connections between brokers.
+            rates = (own,) if self._is_for_brokers(listener_config) else (self._rate, own)
+            self._bound.append((listener_config, self._bind_one(listener_config, rates)))
+        for listener_config in self._config.controller_listeners:
+            self._controllers.append((listener_config, self._bind_one(listener_config, ())))
+        self._limit_rates()
+
+    def _bind_one(self, listener_config: ListenerConfig, rates: Sequence[AcceptRate]) -> Listener:
+        listener = Listener(
+            serve=partial(self._serve_frame, listener_config.name),
+            spawn=self._supervisor.spawn,
+            limits=limits_of(self._config, listener_config.name),
+            rates=rates,
+        )
+        try:
+            listener.bind(listener_config.host, listener_config.port)
+        except OSError as error:
+            self.close()
+            raise AddressError(error.errno, f"{listener_config}: {error.strerror or error}") from error
+        return listener
+
+    def _is_for_brokers(self, listener: ListenerConfig) -> bool:
+        config = self._config
+        return len(config.broker_listeners) > 1 and listener.name == config.inter_broker_listener_name
+
+    def _limit_rates(self) -> None:
+        network = self._config.network
+        burst_seconds = network.connections_burst_ms / 1000
+        self._rate.limit(network.connections_per_second_max, burst_seconds)
+        for name, rate in self._own_rates.items():
+            rate.limit(_of_listener(self._config, name, "max.connection.creation.rate", UNLIMITED), burst_seconds)
+
+    def set_config(self, config: BrokerConfig) -> None:
+        """Apply a changed configuration. Its limits hold for new connections."""
+        self._config = config
+        for listener_config, listener in self._bound:
+            listener.set_limits(limits_of(config, listener_config.name))
+        self._limit_rates()
+
+    def open(self, routes: Mapping[int, Route], clock: Clock) -> None:
+        """Begin to serve ``routes`` on every listener for clients and brokers."""
+        self._open(self._bound, routes, clock)
+
+    def open_controllers(self, routes: Mapping[int, Route], clock: Clock) -> None:
+        """Begin to serve ``routes`` on the listeners of the metadata quorum, instead of any earlier ones."""
+        for _, listener in self._controllers:
+            # A peer asks for the supported APIs once for each connection.
+            listener.close_connections("the served APIs change")
+        self._open(self._controllers, routes, clock)
+
+    def _open(
+        self, bound: Sequence[tuple[ListenerConfig, Listener]], routes: Mapping[int, Route], clock: Clock
+    ) -> None:
+        for listener_config, listener in bound:
+            dispatch = Dispatch(
+                routes=routes, listener_name=listener_config.name, clock=clock, fail=self._supervisor.fail
+            )
+            self._serve[listener_config.name] = dispatch.serve
+            listener.start()
+
+    def _serve_frame(self, name: str, connection: Connection, frame: memoryview) -> Answer:
+        return self._serve[name](connection, frame)
+
+    def endpoints(self) -> tuple[Endpoint, ...]:
+        """Return the addresses that clients are told: the advertised ones, or else the bound ones."""
+        return self._public(self._bound)
+
+    def _public(self, bound: Sequence[tuple[ListenerConfig, Listener]]) -> tuple[Endpoint, ...]:
+        advertised = {listener.name: listener for listener in self._config.advertised_listeners}
+        found = []
+        for listener_config, listener in bound:
+            public = advertised.get(listener_config.name, listener_config)
+            host = _own_name(public.host) if public.host in LOCAL_ADDRESSES else public.host
+            port = public.port or listener.port
+            found.append(
+                Endpoint(name=listener_config.name, host=host, port=port, security_protocol=SECURITY_PROTOCOL_PLAINTEXT)
+            )
+        return tuple(found)
+
+    def controller_endpoints(self) -> tuple[Endpoint, ...]:
+        """Return the address of this node's controller for its registration: the one in the list of voters, the
+        configured one, or the default port of this host. A single voter does not listen there."""
+        listeners = self._config.controller_listeners
+        own = next((voter for voter in self._config.quorum.voters if voter.node_id == self._config.node_id), None)
+        if listeners and own is not None:
+            return (Endpoint(name=listeners[0].name, host=own.host, port=own.port),)
+        if listeners:
+            return self._public(self._controllers)
+        names = self._config.controller_listener_names
+        return (Endpoint(name=names[0] if names else "CONTROLLER", host="localhost", port=CONTROLLER_PORT),)
+
+    def close_overdue(self) -> None:
+        for _, listener in (*self._bound, *self._controllers):
+            listener.close_overdue()
+
+    async def stop(self, grace_seconds: float) -> None:
+        """Stop to serve clients and brokers. The metadata quorum is served until ``stop_controllers``."""
+        for _, listener in self._bound:
+            await listener.stop(grace_seconds)
+
+    async def stop_controllers(self) -> None:
+        """Stop to serve the metadata quorum."""
+        for _, listener in self._controllers:
+            await listener.stop(0)
+
+    def close(self) -> None:
+        """Release the addresses of all listeners at once, after a failed start."""
+        for _, listener in (*self._bound, *self._controllers):
+            listener.close_connections("server stops")
+            listener.unbind()
+        self._bound.clear()
+        self._controllers.clear()
+
+
+@cache
+def _own_name(wildcard: str) -> str:
+    """Return the name of this machine, as in Apache Kafka, or the local address if the name cannot be resolved."""
+    name = socket.gethostname()
+    try:
+        socket.getaddrinfo(name, None)
+    except OSError:
+        return LOCAL_ADDRESSES[wildcard]
+    return name
+
+
+def limits_of(config: BrokerConfig, name: str) -> ListenerLimits:
+    """Return the limits of the listener ``name``: its own settings, or else those for all listeners."""
+    network = config.network
+    return ListenerLimits(
+        connection=ConnectionLimits(
+            frame_bytes_max=network.request_bytes_max,
+            queued_bytes_max=network.queued_bytes_max,
+            pending_requests_max=network.queued_requests_max,
+            frame_seconds_max=network.frame_timeout_ms / 1000,
+            idle_seconds_max=network.idle_ms_max / 1000,
+        ),
+        connections_max=_of_listener(config, name, "max.connections", network.connections_max),
+        connections_per_address_max=network.connections_per_ip_max,
+        connections_per_address_overrides=network.connections_per_ip_overrides,
+        receive_buffer_bytes=network.receive_buffer_bytes,
+        send_buffer_bytes=network.send_buffer_bytes if "socket.send.buffer.bytes" in config.properties else -1,
+        backlog=network.backlog,
+    )
+
+
+def _of_listener(config: BrokerConfig, name: str, key: str, default: int) -> int:
+    """Return the value of ``key`` for the listener ``name``, or ``default`` if it has none of its own."""
+    return int(config.properties.get(f"listener.name.{name.lower()}.{key}", default))
