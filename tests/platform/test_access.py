@@ -75,7 +75,9 @@ def test_each_service_beside_the_brokers_is_guarded(platform: dict[str, str], na
 def test_the_services_process_raises_its_limit_of_open_files(platform: dict[str, str]) -> None:
     assert send(platform["console"])[0] == 200
     children = Path("/proc/{0}/task/{0}/children".format(platform["pid"])).read_text().split()
-    (child,) = (pid for pid in children if "ottla.cli.serving" in Path(f"/proc/{pid}/cmdline").read_text())
+    (child,) = (
+        pid for pid in children if "ottla.cli.launch.services_process" in Path(f"/proc/{pid}/cmdline").read_text()
+    )
     soft, hard = resource.prlimit(int(child), resource.RLIMIT_NOFILE)
     assert soft == hard > 256
 

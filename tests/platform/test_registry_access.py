@@ -16,7 +16,7 @@ from harness.command import Ottla
 from harness.http_stub import Reply, Request, Stub, forwarding_to, http_stub
 from harness.processes import wait_until
 from harness.services import Service, serving
-from ottla.cli.sql_client import SqlClient, StatementRefused
+from ottla.cli.sql.client import SqlClient, StatementRefused
 from ottla.client.sync import Admin, Consumer, Producer
 from ottla.formats import AvroSerializer, RegistryClient, SchemaDeserializer
 from ottla.formats.framing import frame, unframe

@@ -21,27 +21,27 @@ EXIT_CODES: Final = (
 )
 
 COMMANDS: Final = {
-    "bench": ("ottla.cli.bench", "Measure a cluster: produce, consume, latency."),
-    "cluster": ("ottla.cli.cluster", "Brokers, quorum, log directories, features, health."),
-    "completion": ("ottla.cli.completion", "Completion for bash, zsh and fish."),
-    "config": ("ottla.cli.config", "Configurations; the table of all keys."),
-    "connect": ("ottla.cli.connect", "Kafka Connect for any Kafka cluster."),
-    "console": ("ottla.cli.console", "A page that shows any Kafka cluster."),
-    "consume": ("ottla.cli.consume", "Print the records of a topic."),
-    "doctor": ("ottla.cli.doctor", "What is wrong with a cluster or a directory, in words."),
-    "dump": ("ottla.cli.dump", "Read the files of a data directory."),
-    "explain": ("ottla.cli.explain", "What an error of Kafka's means, and what to do."),
-    "group": ("ottla.cli.group", "List, describe, move and delete groups of consumers."),
-    "offsets": ("ottla.cli.offsets", "Where partitions begin and end."),
-    "partition": ("ottla.cli.partition", "Replicas and leaders: who has them, moves, elections."),
-    "produce": ("ottla.cli.produce", "Send lines or JSON from stdin to a topic."),
-    "profile": ("ottla.cli.profile", "Names for clusters."),
-    "registry": ("ottla.cli.registry", "The schema registry for any Kafka cluster."),
-    "schema": ("ottla.cli.schema", "Schemas of a registry: list, register, check, delete."),
-    "sql": ("ottla.cli.sql", "SQL over topics, for any Kafka cluster."),
-    "start": ("ottla.cli.start", "Run a broker."),
-    "topic": ("ottla.cli.topic", "Create, list, describe, change, trim and delete topics."),
-    "txn": ("ottla.cli.txn", "Transactions, and those that hang."),
+    "bench": ("ottla.cli.commands.bench", "Measure a cluster: produce, consume, latency."),
+    "cluster": ("ottla.cli.commands.cluster", "Brokers, quorum, log directories, features, health."),
+    "completion": ("ottla.cli.commands.completion", "Completion for bash, zsh and fish."),
+    "config": ("ottla.cli.commands.config", "Configurations; the table of all keys."),
+    "connect": ("ottla.cli.commands.connect", "Kafka Connect for any Kafka cluster."),
+    "console": ("ottla.cli.commands.console", "A page that shows any Kafka cluster."),
+    "consume": ("ottla.cli.commands.consume", "Print the records of a topic."),
+    "doctor": ("ottla.cli.commands.doctor", "What is wrong with a cluster or a directory, in words."),
+    "dump": ("ottla.cli.commands.dump", "Read the files of a data directory."),
+    "explain": ("ottla.cli.commands.explain", "What an error of Kafka's means, and what to do."),
+    "group": ("ottla.cli.commands.group", "List, describe, move and delete groups of consumers."),
+    "offsets": ("ottla.cli.commands.offsets", "Where partitions begin and end."),
+    "partition": ("ottla.cli.commands.partition", "Replicas and leaders: who has them, moves, elections."),
+    "produce": ("ottla.cli.commands.produce", "Send lines or JSON from stdin to a topic."),
+    "profile": ("ottla.cli.commands.profile", "Names for clusters."),
+    "registry": ("ottla.cli.commands.registry", "The schema registry for any Kafka cluster."),
+    "schema": ("ottla.cli.commands.schema", "Schemas of a registry: list, register, check, delete."),
+    "sql": ("ottla.cli.commands.sql", "SQL over topics, for any Kafka cluster."),
+    "start": ("ottla.cli.commands.start", "Run a broker."),
+    "topic": ("ottla.cli.commands.topic", "Create, list, describe, change, trim and delete topics."),
+    "txn": ("ottla.cli.commands.txn", "Transactions, and those that hang."),
 }
 
 RESERVED: Final = ("acl", "user", "quota")
@@ -55,7 +55,7 @@ class LazyGroup(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name in RESERVED:
-            reserved: click.Command = getattr(import_module("ottla.cli.reserved"), cmd_name)
+            reserved: click.Command = getattr(import_module("ottla.cli.commands.reserved"), cmd_name)
             return reserved
         if cmd_name not in COMMANDS:
             return None
@@ -128,7 +128,7 @@ def _show(error: click.ClickException, arguments: list[str]) -> int:
         return error.exit_code
     fix = getattr(error, "fix", None)
     if fix is None and isinstance(error, click.UsageError):
-        from ottla.cli.habits import hint
+        from ottla.cli.errors.suggestions import hint
 
         fix = hint(error, arguments)
     lines = [("error", error.format_message()), ("fix", fix)]
@@ -140,7 +140,7 @@ def _show(error: click.ClickException, arguments: list[str]) -> int:
 
 
 def _explain(error: Exception) -> int:
-    from ottla.cli.failures import explain
+    from ottla.cli.errors.messages import explain
 
     text, code = explain(error)
     if text is None:

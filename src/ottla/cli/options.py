@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 
 from ottla.cli.connection import DEFAULT_BOOTSTRAP, connect
-from ottla.cli.output import FORMATS, say
+from ottla.cli.output.printing import FORMATS, say
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -67,7 +67,7 @@ def output_option(shape: Any, *, formats: Sequence[str] = FORMATS) -> Callable[[
 
     def read(ctx: click.Context, _parameter: click.Parameter, value: str) -> str:
         if value == "help":
-            from ottla.cli.shapes import describe
+            from ottla.cli.output.json_help import describe
 
             click.echo(describe(shape))
             ctx.exit()
@@ -140,13 +140,13 @@ def confirm(question: str, preview: Sequence[str], *, yes: bool) -> None:
 
 def complete_topic(ctx: click.Context, _parameter: click.Parameter, begun: str) -> "list[CompletionItem]":
     """Return the topic names of the cluster, for the completion of the shell."""
-    from ottla.cli.completing import names
+    from ottla.cli.completion_cache import names
 
     return names(ctx, "topics", begun)
 
 
 def complete_group(ctx: click.Context, _parameter: click.Parameter, begun: str) -> "list[CompletionItem]":
     """Return the group names of the cluster, for the completion of the shell."""
-    from ottla.cli.completing import names
+    from ottla.cli.completion_cache import names
 
     return names(ctx, "groups", begun)

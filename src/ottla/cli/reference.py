@@ -70,7 +70,7 @@ def markdown() -> str:
 
 def errors_markdown() -> str:
     """Return the page with all errors of Kafka, their meaning and the advice for them."""
-    from ottla.cli.meanings import MEANINGS
+    from ottla.cli.errors.catalog import MEANINGS
     from ottla.client import ErrorCode
 
     lines = [
@@ -140,7 +140,7 @@ def _option(option: click.Option, context: click.Context) -> str:
 
 def _shape_of(command: click.Command) -> str | None:
     """Return the text that ``-o help`` prints."""
-    from ottla.cli.shapes import describe
+    from ottla.cli.output.json_help import describe
 
     shape: Any = getattr(command.callback, "shape", None)
     return None if shape is None else describe(shape)

@@ -167,7 +167,8 @@ class ErrorCode(IntEnum):
     def description(self) -> str:
         """The name in words, for messages: ``unknown topic or partition``.
 
-        ``cli/meanings.py`` explains each error in a sentence, for ``ottla explain`` and the page ``docs/errors.md``.
+        ``cli/errors/catalog.py`` explains each error in a sentence, for ``ottla explain`` and the page
+        ``docs/errors.md``.
         """
         return self.name.lower().replace("_", " ")
 

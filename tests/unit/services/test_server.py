@@ -13,7 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ottla.cli.serving import open_socket
+from ottla.cli.launch.services_process import open_socket
 from ottla.connect.rest.api import write_error
 from ottla.registry.rest.context_paths import ContextPaths
 from ottla.services import server

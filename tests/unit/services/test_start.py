@@ -15,7 +15,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from ottla.cli.serving import open_socket, url_of, write_error
+from ottla.cli.launch.services_process import open_socket, url_of, write_error
 from ottla.services import launcher
 from ottla.services.launcher import ServicesProcess, restart_seconds
 from ottla.services.server import Service, ServiceServer, ServiceSocket

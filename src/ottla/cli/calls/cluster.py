@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ottla.cli.connection import Connection
-from ottla.cli.rows import ApiRow, BrokerRow, ClusterInfo, FeatureRow, LogDirRow, Quorum, QuorumReplica
+from ottla.cli.output.rows import ApiRow, BrokerRow, ClusterInfo, FeatureRow, LogDirRow, Quorum, QuorumReplica
 from ottla.client import Admin, ErrorCode, KafkaError, parse_bootstrap
 from ottla.client._cluster.cluster import Cluster
 from ottla.wire.apis import ApiKey

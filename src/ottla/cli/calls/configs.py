@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, cast
 
-from ottla.cli.rows import ConfigEntry
+from ottla.cli.output.rows import ConfigEntry
 from ottla.client import Admin, ConfigResource, KafkaError
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from ottla.cli.rows import GroupDescription, GroupMember, GroupPartition, GroupRow
+from ottla.cli.output.rows import GroupDescription, GroupMember, GroupPartition, GroupRow
 from ottla.client import Admin, ErrorCode, KafkaError
 from ottla.model import TopicPartition
 

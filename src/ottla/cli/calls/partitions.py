@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from ottla.cli.placing import Placed
-from ottla.cli.rows import PlaceRow
+from ottla.cli.calls.reassignment_plan import Placed
+from ottla.cli.output.rows import PlaceRow
 from ottla.client import Admin, ConfigResource, ErrorCode, KafkaError, Reassignment, TopicMetadata
 from ottla.model import TopicPartition
 

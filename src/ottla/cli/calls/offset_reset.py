@@ -1,0 +1,177 @@
+"""Moving the offsets of a group: the plan, and its execution."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Self
+
+import msgspec
+from msgspec import Struct
+
+from ottla.cli.options import Failure
+from ottla.cli.output.printing import say
+from ottla.cli.output.rows import SeekRow
+from ottla.cli.positions import Position, parse_partition, parse_position, resolve
+from ottla.config.sources import decode_marked
+from ottla.model import TopicPartition
+
+if TYPE_CHECKING:
+    from ottla.client import Admin
+
+Chosen = Sequence[tuple[str, int | None]]
+"""Selected topics, each with one partition or with all (``None``). An empty sequence selects everything."""
+
+
+class Goal(Struct, frozen=True, kw_only=True):
+    """The target of a move. One of the fields is set: a position, another group, or offsets by partition."""
+
+    position: Position | None = None
+    group: str | None = None
+    offsets: Mapping[TopicPartition, int] | None = None
+
+    @classmethod
+    def parse(cls, position: str | None, group: str | None, file: bytes | None) -> Self:
+        """Parse the options of the command. Raises ``ValueError``."""
+        return cls(
+            position=None if position is None else parse_position(position),
+            group=group,
+            offsets=None if file is None else read_offsets(file),
+        )
+
+
+class _Line(Struct):
+    topic: str
+    partition: int
+    offset: int | None = None
+    after: int | None = None
+    committed: int | None = None
+
+
+def read_offsets(content: bytes) -> dict[TopicPartition, int]:
+    """Read offsets from lines ``topic partition offset`` or from JSON. Raises ``ValueError``."""
+    try:
+        text = decode_marked(content).encode().lstrip()
+    except UnicodeDecodeError:
+        raise ValueError("the file is not UTF-8 text") from None
+    lines = _json_lines(text) if text[:1] in (b"[", b"{") else _text_lines(text)
+    offsets = {}
+    for line in lines:
+        offset = next((one for one in (line.offset, line.after, line.committed) if one is not None), None)
+        if offset is not None:
+            offsets[TopicPartition(line.topic, line.partition)] = offset
+    return offsets
+
+
+async def plan(admin: "Admin", name: str, goal: Goal, chosen: Chosen) -> list[SeekRow]:
+    """Return the old and the new offset of each partition, without a change of the cluster."""
+    from ottla.cli.calls import groups
+
+    before = await groups.committed_offsets(admin, name)
+    if goal.position is not None:
+        if not before and not chosen:
+            raise Failure(f"group {name!r} has committed no offsets", "name what it is to read with --topic.")
+        partitions = await _topic_partitions(admin, before, chosen)
+        starts, ends = await groups.bounds(admin, partitions)
+        alive = [partition for partition in partitions if partition in ends]
+        after = await resolve(admin, goal.position, alive, starts, ends)
+    else:
+        wanted = await groups.committed_offsets(admin, goal.group) if goal.group else dict(goal.offsets or {})
+        if goal.group and not wanted:
+            await groups.describe_group(admin, goal.group)
+            raise Failure(
+                f"group {goal.group!r} has committed no offsets", "`ottla group describe` shows those of others."
+            )
+        wanted = {partition: offset for partition, offset in wanted.items() if is_chosen(partition, chosen)}
+        starts, ends = await groups.bounds(admin, wanted)
+        # An offset outside the log is replaced by the nearest one that exists.
+        after = {
+            partition: min(max(offset, starts[partition]), ends[partition])
+            for partition, offset in wanted.items()
+            if partition in ends
+        }
+        if gone := sorted(wanted.keys() - after.keys()):
+            say(f"left out, because they do not exist or have no leader: {', '.join(map(str, gone))}")
+    return [_row(name, partition, before.get(partition), after[partition]) for partition in sorted(after)]
+
+
+async def carry_out(admin: "Admin", name: str, rows: Sequence[SeekRow]) -> None:
+    """Commit the planned offsets."""
+    from ottla.cli.errors.messages import raise_first
+
+    offsets = {TopicPartition(row.topic, row.partition): row.after for row in rows if row.after is not None}
+    raise_first(await admin.alter_group_offsets(name, offsets))
+
+
+def parse_chosen(texts: Iterable[str]) -> Chosen:
+    """Parse texts of the form ``TOPIC`` or ``TOPIC:PARTITION``."""
+    chosen: list[tuple[str, int | None]] = []
+    for text in texts:
+        try:
+            partition = parse_partition(text)
+            chosen.append((partition.topic, partition.partition))
+        except ValueError:
+            chosen.append((text, None))
+    return chosen
+
+
+def is_chosen(partition: TopicPartition, chosen: Chosen) -> bool:
+    """Return True if the partition is selected; without a selection, all partitions are."""
+    return not chosen or any(
+        topic == partition.topic and number in (None, partition.partition) for topic, number in chosen
+    )
+
+
+async def _topic_partitions(
+    admin: "Admin", committed: Mapping[TopicPartition, int], chosen: Chosen
+) -> list[TopicPartition]:
+    if not chosen:
+        return sorted(committed)
+    partitions: set[TopicPartition] = set()
+    for topic, number in chosen:
+        (described,) = await admin.describe_topics([topic])
+        known = described.partitions
+        if number is not None and number not in known:
+            raise Failure(f"topic {topic!r} has no partition {number}", f"it has {len(known)}, counted from 0.")
+        partitions |= {TopicPartition(topic, one) for one in known if number in (None, one)}
+    return sorted(partitions)
+
+
+def _row(group: str, partition: TopicPartition, before: int | None, after: int) -> SeekRow:
+    return SeekRow(
+        group=group,
+        topic=partition.topic,
+        partition=partition.partition,
+        before=before,
+        after=after,
+        change=None if before is None else after - before,
+    )
+
+
+def _text_lines(text: bytes) -> list[_Line]:
+    lines = []
+    for number, line in enumerate(text.decode("utf-8", "replace").splitlines(), 1):
+        words = line.split()
+        if not words or words[0].startswith("#"):
+            continue
+        if len(words) != 3 or not words[1].isdigit() or not words[2].isdigit():
+            raise ValueError(f"line {number} is not `topic partition offset`: {line[:60]!r}")
+        lines.append(_Line(topic=words[0], partition=int(words[1]), offset=int(words[2])))
+    return lines
+
+
+def _json_lines(text: bytes) -> list[_Line]:
+    lines: list[_Line] = []
+    try:
+        for document in _documents(text):
+            for item in document if isinstance(document, list) else [document]:
+                described = isinstance(item, dict) and isinstance(item.get("partitions"), list)
+                lines += msgspec.convert(item["partitions"] if described else [item], list[_Line])
+    except msgspec.MsgspecError as error:
+        raise ValueError(f"not what `group describe -o json` or `group seek -o json` print: {error}") from None
+    return lines
+
+
+def _documents(text: bytes) -> list[Any]:
+    """Parse one JSON document, or one per line."""
+    try:
+        return [msgspec.json.decode(text)]
+    except msgspec.DecodeError:
+        return [msgspec.json.decode(line) for line in text.splitlines() if line.strip()]

@@ -1,0 +1,1 @@
+"""The checks behind the findings of `ottla doctor` and `ottla cluster health`."""

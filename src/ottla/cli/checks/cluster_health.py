@@ -1,0 +1,451 @@
+"""The checks of a running cluster, for `cluster health` and `doctor`."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Final
+
+from ottla.cli.output.printing import count_text
+from ottla.cli.output.rows import ClusterHealth, ClusterInfo, HealthRow, Quorum, QuorumReplica
+
+if TYPE_CHECKING:
+    from ottla.cli.connection import Connection
+    from ottla.client import Admin, TopicMetadata
+    from ottla.model import TopicPartition
+
+QUORUM_SILENCE_MS: Final = 10_000
+QUORUM_SECONDS: Final = 10.0
+CLOCK_SKEW_MS: Final = 5_000
+FUTURE_MS: Final = 5 * 60_000
+PLAUSIBLE_MS: Final = 978_307_200_000
+"""The year 2001. An earlier timestamp is probably in seconds instead of milliseconds."""
+DISK_FREE_MIN: Final = 0.05
+TRANSACTION_AGE_MS: Final = 15 * 60_000
+NAMES_SHOWN: Final = 5
+REACH: Final = "see whether that broker runs and is reachable."
+TOO_OLD: Final = "the brokers are too old to tell"
+SPREAD: Final = "`ottla partition balance` spreads replicas and leaders."
+UPGRADED: Final = ("metadata.version", "group.version", "transaction.version")
+STUCK_STATES: Final = frozenset(("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"))
+
+
+def ok(check: str, finding: str) -> HealthRow:
+    return HealthRow(check=check, healthy=True, severity="ok", finding=finding, fix=None)
+
+
+def warning(check: str, finding: str, fix: str) -> HealthRow:
+    """Return a row for something that works but will cause trouble."""
+    return HealthRow(check=check, healthy=True, severity="warning", finding=finding, fix=fix)
+
+
+def problem(check: str, finding: str, fix: str) -> HealthRow:
+    """Return a row for something that does not work."""
+    return HealthRow(check=check, healthy=False, severity="error", finding=finding, fix=fix)
+
+
+def verdict(rows: list[HealthRow]) -> ClusterHealth:
+    return ClusterHealth(healthy=all(row.healthy for row in rows), checks=rows)
+
+
+async def judge_cluster(admin: "Admin", connection: "Connection", *, deep: bool = False) -> ClusterHealth:
+    """Check the whole cluster; with ``deep`` also versions, settings, timestamps, groups and transactions."""
+    from ottla.cli.calls import cluster as calls
+
+    info = await calls.describe_cluster(admin)
+    topics = await admin.list_topics(internal=True)
+    rows = [_cluster_id(await calls.cluster_ids(connection, info.brokers), info), *_brokers(info)]
+    rows += [*_partitions(topics, len(info.brokers)), *_racks(info, topics)]
+    silent: set[int] = set()
+    rows += await _guarded("log directories", lambda: _directories(admin, silent))
+    if deep:
+        # A question to the leader of a partition is repeated for half a minute if it does not answer.
+        answering = [_without_leaders(topic, silent) for topic in topics]
+        checks: list[tuple[str, Callable[[], Awaitable[list[HealthRow]]]]] = [
+            ("leaders", lambda: _leaders(info, topics)),
+            ("versions", lambda: _versions(admin)),
+            ("writing", lambda: _writing(admin, topics)),
+            ("times", lambda: _times(admin, answering)),
+            ("groups", lambda: _groups(admin)),
+            ("transactions", lambda: _transactions(admin, answering)),
+        ]
+        for name, check in checks:
+            rows += await _guarded(name, check)
+    # The last questions, because a broker without a controller holds them back, and with them all that follow.
+    rows += await _guarded("quorum", lambda: _quorum(admin, info))
+    if deep and not any(row.check == "controller" and not row.healthy for row in rows):
+        rows += await _guarded("moves", lambda: _moves(admin))
+    # Brokers name the last controller and the other brokers that they knew, until they are told otherwise.
+    faulty = {row.check for row in rows if row.severity != "ok"}
+    return verdict([row for row in rows if row.severity != "ok" or row.check not in faulty])
+
+
+def _without_leaders(topic: "TopicMetadata", silent: set[int]) -> "TopicMetadata":
+    """Return the topic without the partitions that these brokers lead."""
+    from msgspec.structs import replace
+
+    return replace(topic, partitions={n: one for n, one in topic.partitions.items() if one.leader not in silent})
+
+
+async def _guarded(name: str, check: Callable[[], Awaitable[list[HealthRow]]]) -> list[HealthRow]:
+    """Run one check. If it fails, return a row about that, so that the other checks still run."""
+    from ottla.cli.errors.messages import fix_of
+    from ottla.client import ErrorCode, KafkaError
+
+    try:
+        return await check()
+    except KafkaError as error:
+        if error.code is ErrorCode.UNSUPPORTED_VERSION:
+            return [ok(name, TOO_OLD)]
+        if error.code is ErrorCode.NETWORK_EXCEPTION:
+            return [problem(name, f"cannot be looked at: {error.message}", REACH)]
+        fix = fix_of(error) or f"`ottla explain {error.code.name}` says what this means."
+        return [problem(name, f"cannot be looked at: {error}", fix)]
+    except ConnectionError as error:
+        return [problem(name, f"cannot be looked at: {error}", REACH)]
+
+
+def _cluster_id(cluster_ids: Mapping[str, str], info: ClusterInfo) -> HealthRow:
+    """Find addresses that serve another cluster, such as a node that was wiped and then founded its own."""
+    strangers = [f"{address} has {found}" for address, found in cluster_ids.items() if found != info.cluster_id]
+    if not strangers:
+        return ok("cluster id", f"{info.cluster_id}, at every address that answers")
+    own = shown_names([address for address, found in cluster_ids.items() if found == info.cluster_id])
+    fix = (
+        "clients reach different clusters. Correct the bootstrap addresses; or stop the node with the wrong id, save "
+        "the records that it accepted, and start it with an empty directory while the others run."
+    )
+    return problem("cluster id", f"{own or 'this cluster'} has {info.cluster_id}, but {shown_names(strangers)}", fix)
+
+
+def _controller(node_id: int, info: ClusterInfo) -> HealthRow:
+    if min(node_id, info.controller) < 0:
+        return problem(
+            "controller", "there is none", "a majority of the controllers has to run: `ottla cluster quorum`."
+        )
+    is_broker = any(broker.node_id == node_id for broker in info.brokers)
+    return ok("controller", f"{'broker' if is_broker else 'node'} {node_id}")
+
+
+def _brokers(info: ClusterInfo) -> list[HealthRow]:
+    fenced = [one.node_id for one in info.brokers if one.fenced]
+    if fenced:
+        leave = f"`ottla partition move --from {fenced[0]}`, then `ottla cluster unregister {fenced[0]}`"
+        fix = f"start it, or look at its log: it does not reach the controller. If it is gone for good: {leave}."
+        return [problem("brokers", f"fenced: {shown_names(fenced)}", fix)]
+    return [ok("brokers", f"{len(info.brokers)} alive")]
+
+
+def _partitions(topics: "Sequence[TopicMetadata]", brokers: int) -> list[HealthRow]:
+    leaderless, behind, one_replica, total = [], [], 0, 0
+    missing: set[int] = set()
+    for topic in topics:
+        for one in topic.partitions.values():
+            total += 1
+            name = f"{topic.name}-{one.partition}"
+            if one.leader < 0:
+                leaderless.append(name)
+            elif len(one.isr) < len(one.replicas):
+                behind.append(name)
+                missing |= set(one.replicas) - set(one.isr)
+            one_replica += len(one.replicas) == 1
+    rows = []
+    if leaderless:
+        fix = "start a broker of their replicas, see `ottla partition list -s offline`. Until then they take nothing."
+        rows.append(problem("partitions", f"{len(leaderless)} without a leader: {shown_names(leaderless)}", fix))
+    if behind:
+        who = shown_names(sorted(missing))
+        fix = f"these brokers are down, slow, or have a directory offline: {who}; look at their logs."
+        rows.append(problem("partitions", f"{len(behind)} under-replicated: {shown_names(behind)}", fix))
+    if not rows:
+        rows.append(ok("partitions", f"all {total} have a leader and all their replicas"))
+    if one_replica and brokers > 1:
+        rows.append(
+            warning(
+                "replication",
+                f"{one_replica} of {total} partitions have one replica in a cluster of {brokers} brokers",
+                "`ottla partition move --topic NAME --replicas 3` copies them to more brokers.",
+            )
+        )
+    return rows
+
+
+def _racks(info: ClusterInfo, topics: "Sequence[TopicMetadata]") -> list[HealthRow]:
+    """Find partitions with all their replicas in one rack, although there are others."""
+    racks = {one.node_id: one.rack for one in info.brokers}
+    if len(set(racks.values()) - {None}) < 2:
+        return []
+    together = [
+        f"{topic.name}-{one.partition}"
+        for topic in topics
+        for one in topic.partitions.values()
+        if len(one.replicas) > 1
+        and racks.get(one.replicas[0]) is not None
+        and len({racks.get(broker) for broker in one.replicas}) == 1
+    ]
+    if together:
+        said = f"{len(together)} have all replicas in one rack, and stop with it: {shown_names(together)}"
+        return [warning("racks", said, SPREAD)]
+    return [ok("racks", "no partition has all its replicas in one")]
+
+
+async def _quorum(admin: "Admin", info: ClusterInfo) -> list[HealthRow]:
+    """Return the rows about the controller, which is the quorum's leader, and about the quorum."""
+    from ottla.cli.calls.cluster import describe_quorum
+    from ottla.client import ErrorCode, KafkaError
+
+    try:
+        async with asyncio.timeout(QUORUM_SECONDS):
+            quorum = await describe_quorum(admin)
+    except (TimeoutError, KafkaError) as error:
+        if isinstance(error, KafkaError) and error.code is ErrorCode.UNSUPPORTED_VERSION:
+            # With ZooKeeper, brokers name the real controller.
+            return [_controller(info.controller, info), ok("quorum", TOO_OLD)]
+        if isinstance(error, KafkaError) and error.code is not ErrorCode.REQUEST_TIMED_OUT:
+            raise
+        fix = "a majority of the voters has to run: start those that are missing. Nothing can be changed until then."
+        return [problem("controller", "none answers", fix)]
+    if quorum.leader < 0:
+        return [problem("quorum", "no leader", "a majority of the voters has to run.")]
+    return [_controller(quorum.leader, info), *_replicas(quorum, info), *_clock(quorum, int(time.time() * 1000))]
+
+
+def _replicas(quorum: Quorum, info: ClusterInfo) -> list[HealthRow]:
+    """Find voters and observers that do not keep up with the metadata log."""
+    newest = max((one.last_fetch_ms or 0 for one in quorum.replicas), default=0)
+    fetching = {one.node_id for one in quorum.replicas if newest - (one.last_fetch_ms or 0) <= QUORUM_SILENCE_MS}
+    awaited = {broker.node_id for broker in info.brokers} - fetching
+
+    def has_left(replica: QuorumReplica) -> bool:
+        """The leader lists an observer for five minutes after it was unregistered, or came back with a new disk."""
+        is_silent = newest - (replica.last_fetch_ms or 0) > QUORUM_SILENCE_MS
+        return replica.role == "observer" and is_silent and replica.node_id not in awaited
+
+    replicas = [replica for replica in quorum.replicas if not has_left(replica)]
+    voters = [one for one in replicas if one.role != "observer"]
+    silent = [
+        f"{one.role} {one.node_id}"
+        for one in replicas
+        if one.role != "leader" and newest - (one.last_caught_up_ms or 0) > QUORUM_SILENCE_MS
+    ]
+    if silent:
+        fix = "look at these nodes: they do not fetch the metadata log."
+        behind = f"behind for more than {QUORUM_SILENCE_MS // 1000} s: {shown_names(silent)}"
+        return [problem("quorum", behind, fix)]
+    counts = f"{count_text(len(voters), 'voter')}, {count_text(len(replicas) - len(voters), 'observer')}"
+    rows = [ok("quorum", f"leader {quorum.leader}, {counts}")]
+    if len(voters) == 2:
+        rows.append(warning("quorum", "two voters survive no failure", "run one voter, or three."))
+    return rows
+
+
+def _clock(quorum: Quorum, now_ms: int) -> list[HealthRow]:
+    """Compare the clock of this machine with that of the quorum's leader."""
+    leader = next((one for one in quorum.replicas if one.node_id == quorum.leader), None)
+    if leader is None or leader.last_fetch_ms is None:
+        return []
+    ahead = leader.last_fetch_ms - now_ms
+    if abs(ahead) <= CLOCK_SKEW_MS:
+        return [ok("clock", "controller and this machine agree")]
+    said = f"the controller is {abs(ahead) / 1000:,.0f} s {'ahead of' if ahead > 0 else 'behind'} this machine"
+    return [warning("clock", said, "set both by NTP: retention, time seeks and tokens go by the clock.")]
+
+
+async def _directories(admin: "Admin", silent: set[int]) -> list[HealthRow]:
+    """Look at the disks. Add the brokers that do not answer to ``silent``."""
+    from ottla.cli.calls.cluster import log_directories
+
+    size = 0
+    directories, errors = await log_directories(admin)
+    silent.update(errors)
+    rows = [problem("brokers", f"{node_id} does not answer: {one.message}", REACH) for node_id, one in errors.items()]
+    for one in directories:
+        size += one.size
+        where = f"{one.directory} of broker {one.broker}"
+        if one.error is not None:
+            rows.append(problem("log directories", f"{where} is offline: {one.error}", "look at the disk and the log."))
+        elif one.total_bytes and one.usable_bytes is not None and one.usable_bytes < one.total_bytes * DISK_FREE_MIN:
+            fix = "make room, add a directory, or lower retention.ms and retention.bytes."
+            rows.append(problem("log directories", f"the disk of {where} is nearly full", fix))
+    return rows or [ok("log directories", f"all {len(directories)} online, {size:,} bytes")]
+
+
+async def _leaders(info: ClusterInfo, topics: "Sequence[TopicMetadata]") -> list[HealthRow]:
+    """Find brokers that lead much more than others, and partitions that another than the preferred replica leads."""
+    loads = {one.node_id: one.leaders for one in info.brokers if not one.fenced}
+    most, least, total = max(loads.values(), default=0), min(loads.values(), default=0), sum(loads.values())
+    others = [
+        f"{topic.name}-{one.partition}"
+        for topic in topics
+        for one in topic.partitions.values()
+        if 0 <= one.leader != one.replicas[0] and one.replicas[0] in one.isr
+    ]
+    rows = []
+    if others:
+        said = f"{len(others)} are not led by their preferred replica: {shown_names(others)}"
+        rows.append(warning("leaders", said, "`ottla partition elect` lets it lead; the controller does so by and by."))
+    elif len(loads) > 1 and total > 1 and most == total:
+        busy = next(node_id for node_id, leaders in loads.items() if leaders == most)
+        rows.append(warning("leaders", f"broker {busy} leads all {total} partitions", SPREAD))
+    elif len(loads) > 1 and most > 2 * (total / len(loads)) and most - least > 10:
+        rows.append(warning("leaders", f"unevenly spread: {most} on one broker, {least} on another", SPREAD))
+    return rows or [ok("leaders", "evenly spread")]
+
+
+async def _moves(admin: "Admin") -> list[HealthRow]:
+    """Find moves of replicas that cannot end, and throttles that were left behind."""
+    from ottla.cli.calls.partitions import moves_in_progress
+    from ottla.cli.calls.reassignment import throttles
+
+    moves = await moves_in_progress(admin)
+    stuck = sorted(str(partition) for partition, move in moves.items() if set(move.adding) & set(move.removing))
+    if stuck:
+        said = f"{len(stuck)} wait for replicas that they also remove, and never end: {shown_names(stuck)}"
+        return [problem("moves", said, "`ottla partition cancel` ends them.")]
+    if moves:
+        return [ok("moves", f"{count_text(len(moves), 'partition')} on the way to other brokers")]
+    if await throttles(admin):
+        fix = "`ottla partition wait` removes it."
+        return [warning("moves", "nothing moves, but a throttle still slows down replication", fix)]
+    return [ok("moves", "no partition moves")]
+
+
+async def _versions(admin: "Admin") -> list[HealthRow]:
+    from ottla.cli.calls.cluster import features
+
+    lower, level = [], None
+    for one in await features(admin):
+        if one.feature == "metadata.version":
+            level = one.finalized
+        if one.feature in UPGRADED and one.finalized < one.max_supported:
+            lower.append(f"{one.feature} {one.finalized} of {one.max_supported}")
+    if lower:
+        fix = "when every broker is upgraded, raise it with Admin.update_features or `kafka-features upgrade`."
+        return [warning("versions", f"the cluster is held at {', '.join(lower)}", fix)]
+    return [ok("versions", f"metadata.version {level}, nothing held back")]
+
+
+async def _writing(admin: "Admin", topics: "Sequence[TopicMetadata]") -> list[HealthRow]:
+    """Find partitions that refuse acks=all, and those with fewer replicas than min.insync.replicas."""
+    from ottla.client import ConfigResource, KafkaError
+
+    configs = await admin.describe_configs(
+        [ConfigResource("topic", topic.name) for topic in topics], names=["min.insync.replicas"]
+    )
+    fewer, refused = [], []
+    for topic in topics:
+        entries = configs.get(ConfigResource("topic", topic.name))
+        if entries is None or isinstance(entries, KafkaError):
+            continue
+        wanted = max((int(one.value) for one in entries if one.value is not None), default=1)
+        for one in topic.partitions.values():
+            if len(one.replicas) < wanted:
+                fewer.append(f"{topic.name}-{one.partition}")
+            # A partition never needs more replicas in sync than it has.
+            if len(one.isr) < min(wanted, len(one.replicas)):
+                refused.append(f"{topic.name}-{one.partition}")
+    rows = []
+    if refused:
+        fix = "start the brokers that are missing from ISR: `ottla partition list -s under-min-isr`."
+        rows.append(problem("writing", f"{len(refused)} refuse acks=all, too few in sync: {shown_names(refused)}", fix))
+    if fewer:
+        said = f"{len(fewer)} have fewer replicas than min.insync.replicas, which then means less: {shown_names(fewer)}"
+        fix = "give them more replicas, or set min.insync.replicas to what they have."
+        rows.append(warning("writing", said, fix))
+    return rows or [ok("writing", "every partition takes acks=all as far as replicas go")]
+
+
+async def _times(admin: "Admin", topics: "Sequence[TopicMetadata]") -> list[HealthRow]:
+    """Find partitions whose newest timestamp is in the future, or in seconds instead of milliseconds."""
+    from ottla.client import KafkaError
+
+    now_ms = int(time.time() * 1000)
+    own = led([topic for topic in topics if not topic.internal])
+    newest = await admin.list_offsets(dict.fromkeys(own, "max_timestamp"))
+    times = {partition: one.timestamp for partition, one in newest.items() if not isinstance(one, KafkaError)}
+    future = sorted(str(partition) for partition, at in times.items() if at > now_ms + FUTURE_MS)
+    past = sorted(str(partition) for partition, at in times.items() if 0 <= at < PLAUSIBLE_MS)
+    rows = []
+    if future:
+        fix = "set the clocks of their producers; message.timestamp.after.max.ms refuses such records."
+        rows.append(
+            warning("times", f"records from the future, which retention keeps too long: {shown_names(future)}", fix)
+        )
+    if past:
+        fix = "timestamps are milliseconds: mend their producers; message.timestamp.before.max.ms refuses such records."
+        rows.append(
+            warning("times", f"no record newer than 2001, which retention deletes at once: {shown_names(past)}", fix)
+        )
+    return rows or [ok("times", "no record is from the future")]
+
+
+async def _groups(admin: "Admin") -> list[HealthRow]:
+    from ottla.cli.calls.groups import list_groups
+
+    groups = await list_groups(admin)
+    rows = []
+    stuck = [row.group for row in groups if row.state in STUCK_STATES]
+    if stuck:
+        fix = "look again in a minute; a member that joins and leaves all the time keeps a group from settling."
+        rows.append(warning("groups", f"{len(stuck)} of {len(groups)} are rebalancing: {shown_names(stuck)}", fix))
+    # A group without a protocol never has members, because its consumers choose their partitions themselves.
+    idle = [
+        row.group
+        for row in groups
+        if row.state == "Empty" and row.protocol_type and row.type in ("classic", "consumer")
+    ]
+    rows += await _idle_groups(admin, idle)
+    return rows or [ok("groups", f"{len(groups)}, none of them rebalancing or left alone with a lag")]
+
+
+async def _idle_groups(admin: "Admin", names: list[str]) -> list[HealthRow]:
+    """Find groups without members that have lag, or whose committed offset was deleted by retention."""
+    from ottla.cli.calls.groups import bounds, committed_offsets
+
+    committed = {name: await committed_offsets(admin, name) for name in names}
+    starts, ends = await bounds(admin, {partition for offsets in committed.values() for partition in offsets})
+    waiting, overtaken = [], []
+    for name, offsets in committed.items():
+        lag = sum(max(0, ends[partition] - offset) for partition, offset in offsets.items() if partition in ends)
+        if lag:
+            waiting.append(f"{name} (lag {lag:,})")
+        if any(partition in starts and offset < starts[partition] for partition, offset in offsets.items()):
+            overtaken.append(name)
+    rows = []
+    if waiting:
+        fix = "start their consumers, or delete groups that are not needed: `ottla group delete NAME`."
+        rows.append(warning("groups", f"{len(waiting)} without members and with a lag: {shown_names(waiting)}", fix))
+    if overtaken:
+        fix = "choose where they go on: `ottla group seek NAME --to start`; and keep records longer: retention.ms."
+        rows.append(warning("groups", f"records are gone before they were read, of: {shown_names(overtaken)}", fix))
+    return rows
+
+
+def led(topics: "Sequence[TopicMetadata]") -> "list[TopicPartition]":
+    """Return the partitions that have a leader."""
+    from ottla.model import TopicPartition
+
+    return [
+        TopicPartition(topic.name, number)
+        for topic in topics
+        for number, one in topic.partitions.items()
+        if one.leader >= 0
+    ]
+
+
+async def _transactions(admin: "Admin", topics: "Sequence[TopicMetadata]") -> list[HealthRow]:
+    from ottla.cli.calls.transactions import hanging
+
+    stuck = await hanging(admin, led(topics), TRANSACTION_AGE_MS, int(time.time() * 1000))
+    if stuck:
+        names = shown_names([f"{row.topic}-{row.partition}" for row in stuck])
+        fix = "`ottla txn find-hanging` shows them, `ottla txn abort` ends one."
+        return [
+            problem("transactions", f"{len(stuck)} without a coordinator to end them hold up readers of: {names}", fix)
+        ]
+    return [ok("transactions", "none hanging")]
+
+
+def shown_names(names: list[str] | list[int]) -> str:
+    """Return the first names and the number of the others."""
+    shown = ", ".join(map(str, names[:NAMES_SHOWN]))
+    return shown if len(names) <= NAMES_SHOWN else f"{shown} and {len(names) - NAMES_SHOWN} more"

@@ -1,0 +1,1 @@
+"""One module for each command; ``ottla.cli.main`` lists them."""

@@ -1,0 +1,238 @@
+"""`ottla cluster`: info, health, brokers, quorum, logdirs, features, apis, unregister."""
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from ottla.cli.connection import Connection, run_client
+from ottla.cli.options import HELP_NAMES, Failure, Number, confirm, connection_options, output_option, yes_option
+from ottla.cli.output.printing import (
+    GREEN,
+    RED,
+    YELLOW,
+    Column,
+    count_text,
+    moment,
+    print_columns,
+    print_data,
+    print_pairs,
+    put,
+    say,
+    show_all,
+    size_text,
+    style,
+)
+from ottla.cli.output.rows import ApiRow, BrokerRow, ClusterHealth, ClusterInfo, FeatureRow, LogDirRow, Quorum
+
+if TYPE_CHECKING:
+    from ottla.client import Admin
+
+BROKERS: Final = (
+    Column("NODE", lambda row: row.node_id),
+    Column("ADDRESS", lambda row: f"{row.host}:{row.port}"),
+    Column("RACK", lambda row: row.rack),
+    Column("CONTROLLER", lambda row: row.controller),
+    Column("FENCED", lambda row: row.fenced),
+    Column("LEADERS", lambda row: row.leaders),
+    Column("REPLICAS", lambda row: row.replicas),
+    Column("BEHIND", lambda row: row.behind, if_any=True),
+)
+REPLICAS: Final = (
+    Column("NODE", lambda row: row.node_id),
+    Column("ROLE", lambda row: row.role),
+    Column("LOG-END", lambda row: row.log_end_offset),
+    Column("LAG", lambda row: row.lag),
+    Column("LAST-CAUGHT-UP", lambda row: moment(row.last_caught_up_ms)),
+    Column("LAST-FETCH", lambda row: moment(row.last_fetch_ms), wide=True),
+    Column("DIRECTORY", lambda row: row.directory_id, wide=True),
+)
+DIRECTORIES: Final = (
+    Column("BROKER", lambda row: row.broker),
+    Column("DIRECTORY", lambda row: row.directory),
+    Column("STATE", lambda row: row.error or "online"),
+    Column("PARTITIONS", lambda row: row.partitions),
+    Column("SIZE", lambda row: size_text(row.size)),
+    Column("DISK-FREE", lambda row: None if row.usable_bytes is None else size_text(row.usable_bytes)),
+    Column("DISK", lambda row: None if row.total_bytes is None else size_text(row.total_bytes), wide=True),
+    Column("LARGEST", lambda row: row.largest, wide=True),
+)
+FEATURES: Final = (
+    Column("FEATURE", lambda row: row.feature),
+    Column("FINALIZED", lambda row: row.finalized),
+    Column("SUPPORTED", lambda row: f"{row.min_supported}-{row.max_supported}"),
+)
+APIS: Final = (
+    Column("API", lambda row: row.api),
+    Column("KEY", lambda row: row.key),
+    Column("VERSIONS", lambda row: f"{row.min_version}-{row.max_version}"),
+    Column("USED", lambda row: row.used),
+)
+
+
+@click.group(name="cluster", context_settings=HELP_NAMES)
+def command() -> None:
+    """The cluster as a whole: brokers, quorum, log directories, features, health."""
+
+
+@command.command()
+@connection_options
+@output_option(ClusterInfo)
+def info(*, connection: Connection, output: str) -> None:
+    """Brokers of the cluster, and how many topics and partitions it has."""
+    from ottla.cli.calls import cluster as calls
+
+    cluster: ClusterInfo = run_client(_with(connection, calls.cluster_info))
+    if output not in ("table", "wide"):
+        _data(output, cluster)
+        return
+    print_pairs(
+        (
+            ("cluster", cluster.cluster_id),
+            ("controller", None if cluster.controller < 0 else cluster.controller),
+            ("topics", cluster.topics),
+            ("partitions", cluster.partitions),
+            ("under-replicated", cluster.under_replicated),
+            ("without leader", cluster.offline),
+        )
+    )
+    put("\n")
+    print_columns(cluster.brokers, BROKERS, wide=output == "wide")
+
+
+@command.command()
+@connection_options
+@output_option(list[BrokerRow])
+def brokers(*, connection: Connection, output: str) -> None:
+    """List brokers, fenced ones too where the cluster tells of them."""
+    from ottla.cli.calls import cluster as calls
+
+    show_all(output, run_client(_with(connection, calls.cluster_info)).brokers, BROKERS)
+
+
+@command.command()
+@connection_options
+@output_option(ClusterHealth)
+def health(*, connection: Connection, output: str) -> int:
+    """Judge the cluster. The exit code is 1 if something needs attention."""
+    from ottla.cli.checks.cluster_health import judge_cluster
+
+    result: ClusterHealth = run_client(_with(connection, lambda admin: judge_cluster(admin, connection)))
+    if output in ("table", "wide"):
+        print_health(result)
+    else:
+        _data(output, result)
+    return 0 if result.healthy else 1
+
+
+@command.command()
+@connection_options
+@output_option(Quorum)
+def quorum(*, connection: Connection, output: str) -> None:
+    """Voters and observers of the metadata log, and how far behind each is."""
+    from ottla.cli.calls import cluster as calls
+
+    description: Quorum = run_client(_with(connection, calls.describe_quorum))
+    if output not in ("table", "wide"):
+        _data(output, description)
+        return
+    print_pairs(
+        (
+            ("leader", description.leader),
+            ("epoch", description.leader_epoch),
+            ("high watermark", description.high_watermark),
+        )
+    )
+    put("\n")
+    print_columns(description.replicas, REPLICAS, wide=output == "wide")
+
+
+@command.command()
+@click.option("--broker", "node_ids", type=int, multiple=True, metavar="ID", help="Only this one's; repeatable.")
+@connection_options
+@output_option(list[LogDirRow])
+def logdirs(node_ids: tuple[int, ...], *, connection: Connection, output: str) -> int:
+    """Log directories of the brokers: state, size, room on the disk."""
+    from ottla.cli.calls import cluster as calls
+    from ottla.cli.errors.messages import say_outcomes
+
+    rows, errors = run_client(_with(connection, lambda admin: calls.log_directories(admin, node_ids)))
+    if errors and not rows:
+        raise next(iter(errors.values()))
+    show_all(output, rows, DIRECTORIES)
+    return say_outcomes("listed", {f"broker {node_id}": error for node_id, error in errors.items()})
+
+
+@command.command()
+@connection_options
+@output_option(list[FeatureRow])
+def features(*, connection: Connection, output: str) -> None:
+    """Features of the cluster: the level settled on, the levels possible."""
+    from ottla.cli.calls import cluster as calls
+
+    show_all(output, run_client(_with(connection, calls.features)), FEATURES)
+
+
+@command.command()
+@connection_options
+@output_option(list[ApiRow])
+def apis(*, connection: Connection, output: str) -> None:
+    """The APIs that a broker serves, and the version this command speaks of each."""
+    from ottla.cli.calls import cluster as calls
+
+    async def ask() -> list[ApiRow]:
+        async with connection.cluster() as cluster:
+            return await calls.api_versions(cluster)
+
+    show_all(output, run_client(ask()), APIS)
+
+
+@command.command()
+@click.argument("node_id", metavar="ID", type=Number(0))
+@yes_option
+@connection_options
+def unregister(node_id: int, *, yes: bool, connection: Connection) -> None:
+    """Forget the broker ID, which was stopped for good. Asks.
+
+    Its replicas have to be on other brokers before: `ottla partition move --from ID`.
+    """
+    from ottla.cli.calls import cluster as calls
+
+    cluster: ClusterInfo = run_client(_with(connection, calls.describe_cluster))
+    found = next((one for one in cluster.brokers if one.node_id == node_id), None)
+    if found is None:
+        raise Failure(f"the cluster has no broker {node_id}", "`ottla cluster brokers` lists them.")
+    if found.replicas:
+        held = count_text(found.replicas, "replica")
+        raise Failure(f"broker {node_id} has {held}", f"move them first: `ottla partition move --from {node_id}`.")
+    if not found.fenced:
+        raise Failure(f"broker {node_id} runs", "stop it first: a running broker registers again.")
+    confirm(f"Forget broker {node_id}?", (), yes=yes)
+    run_client(_with(connection, lambda admin: admin.unregister_broker(node_id)))
+    say(f"unregistered broker {node_id}")
+
+
+def print_health(health: ClusterHealth) -> None:
+    """Print the results of the checks, one per line, faults first. Advice for several of them is printed once."""
+    from itertools import groupby
+
+    marks = {"ok": style("ok  ", GREEN), "warning": style("warn", YELLOW), "error": style("FAIL", RED)}
+    order = {"error": 0, "warning": 1, "ok": 2}
+    rows = sorted(health.checks, key=lambda one: order[one.severity])
+    for (severity, check, fix), alike in groupby(rows, key=lambda one: (one.severity, one.check, one.fix)):
+        for row in alike:
+            put(f"{marks[severity]}  {check}: {row.finding}\n")
+        if fix is not None:
+            put(f"      fix: {fix}\n")
+    put((style("healthy", GREEN) if health.healthy else style("needs attention", RED)) + "\n")
+
+
+async def _with(connection: Connection, act: "Callable[[Admin], Awaitable[Any]]") -> Any:
+    async with connection.admin() as admin:
+        return await act(admin)
+
+
+def _data(output: str, value: Any) -> None:
+    import msgspec
+
+    print_data(output, msgspec.to_builtins(value))

@@ -1,0 +1,326 @@
+"""`ottla consume`: print topics to stdout, with or without a consumer group."""
+
+import io
+import select
+import sys
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Any, Final, cast
+
+import click
+from msgspec import Struct
+
+from ottla.cli.connection import Connection, run_client
+from ottla.cli.options import HELP_NAMES, Number, complete_group, complete_topic, connection_options
+from ottla.cli.output.printing import Progress, emit, say
+from ottla.cli.positions import SYNTAX, Position, offset_in, parse_range
+from ottla.cli.records.filters import Matches, compile_filters
+from ottla.cli.records.schema_values import Readable, reader, registry_option
+from ottla.model import TopicPartition
+
+if TYPE_CHECKING:
+    from ottla.client import Consumer, ConsumerRecord, RecordBatch
+
+POLL_SECONDS: Final = 1.0
+SETTLE_SECONDS: Final = 60.0
+"""How long `--exit` waits for a group to assign partitions."""
+EXAMPLES: Final = """\b
+Examples:
+  ottla consume greetings -o end               # what comes from now on
+  ottla consume greetings -o -10 -e            # the last 10 of each partition
+  ottla consume greetings -o @-1h -e -f json   # the last hour, as JSON
+  ottla consume greetings -f '%k\\t%v\\n' -e     # key, tab, value
+  ottla consume greetings -g billing           # as a member of a group
+"""
+
+Show = Callable[["ConsumerRecord"], bytes]
+
+
+class _Shown(Struct, frozen=True):
+    """Which records are printed, and how."""
+
+    print: Show
+    matches: Matches | None
+    readable: Readable | None
+
+
+class ConsumeOptions(Struct, frozen=True, kw_only=True):
+    """The options of the command line."""
+
+    topics: tuple[str, ...]
+    begin: Position
+    end: Position | None
+    count: int | None
+    partitions: tuple[int, ...]
+    group: str | None
+    group_protocol: str
+    isolation: str
+    commit: bool
+    rate: bool
+
+
+@click.command(name="consume", context_settings=HELP_NAMES, epilog=EXAMPLES)
+@click.argument("topics", metavar="TOPIC...", nargs=-1, required=True, shell_complete=complete_topic)
+@click.option(
+    "-o",
+    "--offset",
+    default="start",
+    show_default=True,
+    metavar=SYNTAX,
+    help="Where to begin, and before what to end: an offset, -N for the last N of each partition, +N for N after its "
+    "start, @TIME for a time (milliseconds, 2026-01-31T12:00, or -1h ago), FROM:TO for a range.",
+)
+@click.option("-n", "--count", type=Number(0), help="Stop after this many records.")
+@click.option(
+    "-f",
+    "--format",
+    "form",
+    default="%v\\n",
+    show_default=True,
+    metavar="TEMPLATE|json",
+    help="%k key, %v value, %o offset, %p partition, %t topic, %T timestamp, %h headers, \\n, \\t; %v{hex}, {base64}, "
+    "{json}, %T{iso}; or json, which `produce -f json` reads back byte for byte.",
+)
+@click.option("-p", "--partition", "partitions", type=Number(0), multiple=True, help="Only this; repeatable.")
+@click.option("-e", "--exit", "exit_at_end", is_flag=True, help="Stop at the end as it is now.")
+@click.option("-g", "--group", metavar="GROUP", help="Read as a member of this group.", shell_complete=complete_group)
+@click.option(
+    "--group-protocol",
+    type=click.Choice(["classic", "consumer"]),
+    default="classic",
+    show_default=True,
+    help="How the group shares partitions.",
+)
+@click.option("--no-commit", is_flag=True, help="Leave the group's offsets as they are.")
+@click.option("--key", "key_filter", metavar="GLOB", help="Only records whose key matches: * and ?, or ~REGEX.")
+@click.option("--value", "value_filter", metavar="GLOB", help="Only records whose value matches.")
+@click.option("--header", "headers", metavar="NAME[=GLOB]", multiple=True, help="Only with this header; repeatable.")
+@click.option(
+    "--isolation",
+    type=click.Choice(["read_uncommitted", "read_committed"]),
+    default="read_uncommitted",
+    show_default=True,
+    help="Whether to show records of open and aborted transactions.",
+)
+@click.option(
+    "--schema/--no-schema",
+    default=None,
+    help="Print keys and values with a registered schema as JSON.  [default: where the registry is known, except with "
+    "-f json, {hex} and {base64}]",
+)
+@registry_option
+@click.option("--rate", is_flag=True, help="Say at the end how many records and bytes came in a second.")
+@connection_options
+def command(form: str, connection: Connection, registry: str | None, *, schema: bool | None, **options: Any) -> None:
+    """Print the records of TOPICs: values, a line each, unless a format says otherwise.
+
+    Follows them until -n records are printed, the end is reached with -e or a range, or Ctrl-C. With -g the place to
+    begin is where the group is, and -o says where a group without offsets begins (start or end); what was printed is
+    committed, and no record behind it.
+    """
+    chosen = _options(**options)
+    readable = reader(registry, connection, form, wanted=schema)
+    run_client(_consume(connection, _Shown(_printer(form), _filter(options), readable), chosen))
+
+
+def _options(*, offset: str, exit_at_end: bool, no_commit: bool, **rest: Any) -> ConsumeOptions:
+    try:
+        begin, end = parse_range(offset)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="-o") from None
+    if rest["group"] is not None and (begin.kind not in ("start", "end") or end is not None or rest["partitions"]):
+        raise click.UsageError("with -g, -o is start or end, and the group shares out partitions: -p is not for it")
+    if exit_at_end and end is None:
+        end = Position(kind="end")
+    for name in ("key_filter", "value_filter", "headers"):
+        rest.pop(name)
+    return ConsumeOptions(begin=begin, end=end, commit=not no_commit, **rest)
+
+
+def _filter(options: dict[str, Any]) -> Matches | None:
+    try:
+        return compile_filters(options["key_filter"], options["value_filter"], options["headers"])
+    except ValueError as error:
+        raise click.UsageError(str(error)) from None
+
+
+def _printer(form: str) -> Show:
+    if form == "json":
+        from ottla.cli.records.ndjson import encode_line
+
+        return lambda record: encode_line(record) + b"\n"
+    from ottla.cli.records.templates import compile_template
+
+    try:
+        return compile_template(form)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="-f") from None
+
+
+async def _consume(connection: Connection, shown: _Shown, options: ConsumeOptions) -> None:
+    if options.count == 0:
+        return
+    arguments: dict[str, Any] = {
+        "topics": list(options.topics),
+        "auto_offset_reset": "latest" if options.begin.kind == "end" else "earliest",
+        "isolation_level": cast(Any, options.isolation),
+    }
+    if options.group is not None:
+        arguments |= {
+            "group": options.group,
+            "group_protocol": options.group_protocol,
+            "enable_auto_commit": options.commit,
+        }
+    progress = Progress("read", shown=not sys.stdout.isatty())
+    async with connection.consumer(**arguments) as consumer:
+        targets = await (_seek_to_begin(consumer, options) if options.group is None else _targets(consumer, options))
+        progress.total = _expected(consumer, options, targets)
+        if targets is None or targets:
+            await _Printing(consumer, shown, options, targets, progress).run()
+    progress.end()
+    if options.rate or (sys.stderr.isatty() and not sys.stdout.isatty()):
+        say(progress.text())
+
+
+async def _seek_to_begin(consumer: "Consumer", options: ConsumeOptions) -> dict[TopicPartition, int] | None:
+    """Move the consumer to its start. Return the end offset of each partition, or ``None`` to read without an end."""
+    partitions = await consumer.partitions()
+    known = {partition.partition for partition in partitions}
+    missing = [number for number in options.partitions if number not in known]
+    if missing:
+        raise click.BadParameter(f"the topic has no partition {missing[0]}", param_hint="-p")
+    partitions = [
+        partition for partition in partitions if not options.partitions or partition.partition in options.partitions
+    ]
+    starts, ends = await consumer.start_offsets(), await consumer.end_offsets()
+    begin = await _resolve(consumer, options.begin, partitions, (starts, ends))
+    await consumer.assign(begin)
+    if options.end is None:
+        return None
+    stop = await _resolve(consumer, options.end, partitions, (starts, ends))
+    return {partition: stop[partition] for partition in partitions if begin[partition] < stop[partition]}
+
+
+async def _resolve(
+    consumer: "Consumer",
+    position: Position,
+    partitions: Iterable[TopicPartition],
+    limits: tuple[dict[TopicPartition, int], dict[TopicPartition, int]],
+) -> dict[TopicPartition, int]:
+    starts, ends = limits
+    if position.kind != "time":
+        return {partition: offset_in(position, starts[partition], ends[partition]) for partition in partitions}
+    offsets = await consumer.offsets_at(dict.fromkeys(partitions, position.number))
+    return {partition: offset if offset >= 0 else ends[partition] for partition, offset in offsets.items()}
+
+
+def _expected(consumer: "Consumer", options: ConsumeOptions, targets: dict[TopicPartition, int] | None) -> int | None:
+    """Return the number of offsets to read; ``None`` for a group, which has not assigned its partitions yet."""
+    if options.count is not None:
+        return options.count
+    if targets is None or options.group is not None:
+        return None
+    return sum(end - consumer.position(partition) for partition, end in targets.items())
+
+
+async def _targets(consumer: "Consumer", options: ConsumeOptions) -> dict[TopicPartition, int] | None:
+    """Return the end offsets of all partitions of a group's topics; the consumer stops at the ends of its own ones."""
+    return None if options.end is None else await consumer.end_offsets()
+
+
+class _Printing:
+    """Prints records until their number or all end offsets are reached."""
+
+    def __init__(
+        self,
+        consumer: "Consumer",
+        shown: _Shown,
+        options: ConsumeOptions,
+        targets: dict[TopicPartition, int] | None,
+        progress: Progress,
+    ) -> None:
+        self._consumer = consumer
+        self._show = shown.print
+        self._matches = shown.matches
+        self._readable = shown.readable
+        self._left = options.count
+        self._targets = targets
+        self._grouped = options.group is not None
+        self._progress = progress
+
+    async def run(self) -> None:
+        import asyncio
+
+        flush = sys.stdout.buffer.flush
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + SETTLE_SECONDS
+        while True:
+            # Each batch contains records of one partition.
+            for batch in await self._consumer.poll(POLL_SECONDS):
+                first_left = batch[0]
+                if self._left != 0:
+                    data, seen = self._take(batch if self._readable is None else await self._readable.batch(batch))
+                    emit(data)
+                    if seen == len(batch):
+                        continue
+                    first_left = batch[seen]
+                self._stop_at(first_left)
+                break
+            flush()
+            _check_reader()
+            if self._left == 0 or self._reached(late=loop.time() >= deadline):
+                return
+            await asyncio.sleep(0)
+
+    def _take(self, batch: "RecordBatch") -> tuple[bytes, int]:
+        """Return the text of the records to print, and the number of records read, including filtered ones."""
+        seen = len(batch)
+        if self._targets is not None:
+            end = self._targets.get(TopicPartition(batch.topic, batch.partition), 0)
+            seen = bisect_left(batch.offsets, end)
+        shown: Sequence[ConsumerRecord] = batch if seen == len(batch) else batch[:seen]
+        if self._matches is not None:
+            shown = list(filter(self._matches, shown))
+        if self._left is not None:
+            if len(shown) >= self._left:
+                shown = shown[: self._left]
+                seen = bisect_right(batch.offsets, shown[-1].offset)
+            self._left -= len(shown)
+        data = b"".join([self._show(record) for record in shown])
+        # Filtered records count as progress towards an end offset, but not towards a number of records.
+        self._progress.add(len(shown), len(data), len(shown) if self._left is not None else len(batch))
+        return data, seen
+
+    def _stop_at(self, record: "ConsumerRecord") -> None:
+        """Stop reading the partition at this record, which was not printed and therefore is not committed."""
+        partition = TopicPartition(record.topic, record.partition)
+        self._consumer.seek({partition: record.offset})
+        self._consumer.pause(partition)
+
+    def _reached(self, *, late: bool) -> bool:
+        """Return True if all records before the end offsets were returned by ``poll``.
+
+        Positions are compared, because the last offsets may contain no records.
+        """
+        if self._targets is None:
+            return False
+        targets = self._targets
+        if self._grouped:
+            mine = self._consumer.assignment()
+            if not mine:
+                return late
+            targets = {partition: end for partition, end in targets.items() if partition in mine}
+        return all(self._consumer.position(partition) >= end for partition, end in targets.items())
+
+
+def _check_reader() -> None:
+    """Raise ``BrokenPipeError`` if stdout is a pipe without a reader, for example after ``| head`` has ended."""
+    try:
+        number = sys.stdout.fileno()
+    except io.UnsupportedOperation:
+        return
+    watched = select.poll()
+    # ``poll`` reports errors even without requested events.
+    watched.register(number, 0)
+    if any(event & select.POLLERR for _, event in watched.poll(0)):
+        raise BrokenPipeError

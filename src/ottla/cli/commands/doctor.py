@@ -1,0 +1,84 @@
+"""`ottla doctor`: find the faults of a cluster or a directory, and explain how to mend them."""
+
+import os
+import sys
+from pathlib import Path
+
+import click
+
+from ottla.cli.connection import Connection, run_client
+from ottla.cli.options import HELP_NAMES, connection_options, output_option
+from ottla.cli.output.printing import print_data
+from ottla.cli.output.rows import ClusterHealth, HealthRow
+
+
+@click.command(name="doctor", context_settings=HELP_NAMES)
+@click.argument("directory", required=False, type=click.Path(path_type=Path, file_okay=False, exists=True))
+@connection_options
+@output_option(ClusterHealth)
+def command(directory: Path | None, *, connection: Connection, output: str) -> int:
+    """Examine a running cluster, or with DIRECTORY the files of a broker that does not run.
+
+    Looks at the machine first. Reads only. The exit code is 1 if something needs attention, 3 if the cluster cannot be
+    reached.
+    """
+    import msgspec
+
+    from ottla.cli.checks.cluster_health import judge_cluster, verdict
+    from ottla.cli.commands.cluster import print_health
+
+    rows = _machine()
+    if directory is not None:
+        from ottla.cli.checks.data_directory import judge_directory
+
+        rows += judge_directory(directory)
+    else:
+
+        async def examine() -> ClusterHealth:
+            async with connection.admin() as admin:
+                return await judge_cluster(admin, connection, deep=True)
+
+        rows += run_client(examine()).checks
+    health = verdict(rows)
+    if output in ("table", "wide"):
+        print_health(health)
+    else:
+        print_data(output, msgspec.to_builtins(health))
+    return 0 if health.healthy else 1
+
+
+def _machine() -> list[HealthRow]:
+    import importlib.metadata
+
+    from ottla import __version__
+    from ottla.cli.checks.cluster_health import ok, warning
+
+    version = ".".join(map(str, sys.version_info[:3]))
+    rows = [ok("ottla", f"{__version__}, Python {version}, {os.cpu_count()} processors")]
+    try:
+        rows.append(ok("event loop", f"uvloop {importlib.metadata.version('uvloop')}"))
+    except importlib.metadata.PackageNotFoundError:
+        rows.append(warning("event loop", "asyncio's own", "`pip install uvloop` makes broker and clients faster."))
+    rows.append(_scanner())
+    try:
+        import resource
+    except ImportError:
+        return rows
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if 0 <= soft < 4096:
+        fix = f"`ulimit -n {hard if hard > 0 else 65536}` before starting a broker: it keeps files of segments open."
+        rows.append(warning("open files", f"at most {soft}", fix))
+    else:
+        rows.append(ok("open files", "no limit" if soft < 0 else f"at most {soft}"))
+    return rows
+
+
+def _scanner() -> HealthRow:
+    """Report whether the compiled code that reads batches is installed."""
+    from ottla.cli.checks.cluster_health import ok, warning
+    from ottla.records.scan import COMPILED
+
+    if COMPILED:
+        return ok("record scanner", "compiled")
+    fix = "install Ottla again where there is a C compiler: consumers read faster then."
+    return warning("record scanner", "pure Python", fix)

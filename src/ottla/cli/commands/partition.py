@@ -1,0 +1,436 @@
+"""`ottla partition`: list, move, balance, elect, wait, cancel."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from ottla.cli.connection import Connection, run_client
+from ottla.cli.options import (
+    HELP_NAMES,
+    Failure,
+    Number,
+    complete_topic,
+    confirm,
+    connection_options,
+    output_option,
+    states_option,
+    yes_option,
+)
+from ottla.cli.output.printing import Column, count_text, say, show_all, size_text
+from ottla.cli.output.rows import ElectionRow, MoveRow, PlaceRow
+
+if TYPE_CHECKING:
+    from ottla.cli.calls.partitions import Picture
+    from ottla.cli.calls.reassignment_plan import Plan
+    from ottla.client import Admin
+    from ottla.model import TopicPartition
+
+PLACES: Final = (
+    Column("TOPIC", lambda row: row.topic),
+    Column("PARTITION", lambda row: row.partition),
+    Column("LEADER", lambda row: None if row.leader < 0 else row.leader),
+    Column("REPLICAS", lambda row: row.replicas),
+    Column("ISR", lambda row: row.isr),
+    Column("STATE", lambda row: row.state),
+    Column("ADDING", lambda row: row.adding, if_any=True),
+    Column("REMOVING", lambda row: row.removing, if_any=True),
+)
+MOVES: Final = (
+    Column("TOPIC", lambda row: row.topic),
+    Column("PARTITION", lambda row: row.partition),
+    Column("BEFORE", lambda row: row.before),
+    Column("REPLICAS", lambda row: row.replicas),
+    Column("TO-COPY", lambda row: size_text(row.bytes_to_copy)),
+)
+ELECTIONS: Final = (
+    Column("TOPIC", lambda row: row.topic),
+    Column("PARTITION", lambda row: row.partition),
+    Column("BEFORE", lambda row: None if row.before < 0 else row.before),
+    Column("LEADER", lambda row: None if row.leader < 0 else row.leader),
+)
+STATES: Final = ("offline", "under-min-isr", "under-replicated", "moving", "not-preferred")
+GOES_ON: Final = "the moves go on: `ottla partition wait` follows them, `ottla partition cancel` takes them back"
+SIZES: Final = {"": 1, "k": 10**3, "m": 10**6, "g": 10**9}
+
+topics_option: Final = click.option(
+    "--topic",
+    "topics",
+    multiple=True,
+    metavar="TOPIC[:PARTITION]",
+    shell_complete=complete_topic,
+    help="Only these, also a pattern with * and ?; repeatable.",
+)
+partitions_option: Final = click.option(
+    "-p", "--partition", "numbers", type=Number(0), multiple=True, help="Only this one of each topic; repeatable."
+)
+dry_run_option: Final = click.option("--dry-run", is_flag=True, help="Show the plan, change nothing.")
+
+
+def _rate(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> int | None:
+    """Parse bytes each second, with an optional unit: ``500k``, ``20M``, ``1G``."""
+    if value is None:
+        return None
+    text = value.lower().removesuffix("/s").removesuffix("b")
+    digits = text.rstrip("kmg")
+    if not (digits.isascii() and digits.isdigit() and int(digits) and text[len(digits) :] in SIZES):
+        raise click.BadParameter(f"{value!r} is not a number of bytes such as 500k, 20M or 1G")
+    return int(digits) * SIZES[text[len(digits) :]]
+
+
+def _brokers(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> tuple[int, ...]:
+    """Parse ids of brokers, separated by commas."""
+    words = [] if value is None else [word.strip() for word in value.split(",")]
+    if not all(word.isascii() and word.isdigit() for word in words) or len(set(words)) != len(words):
+        raise click.BadParameter(f"{value!r} is not a list of different brokers such as 1,2,3")
+    return tuple(map(int, words))
+
+
+throttle_option: Final = click.option(
+    "--throttle",
+    callback=_rate,
+    metavar="BYTES/S",
+    help="Limit the copying, 20M for example, until the moves have ended.",
+)
+save_option: Final = click.option(
+    "--save", "saved", type=click.File("wb"), help="Write the plan to a file, for --file or kafka-reassign-partitions."
+)
+wait_option: Final = click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until all has moved.")
+
+
+@click.group(name="partition", context_settings=HELP_NAMES)
+def command() -> None:
+    """The replicas and leaders of partitions: list them, move them, elect leaders."""
+
+
+@command.command(name="list")
+@topics_option
+@partitions_option
+@click.option("--broker", type=Number(0), metavar="ID", help="Only those with a replica on this broker.")
+@states_option(STATES)
+@connection_options
+@output_option(list[PlaceRow])
+def list_partitions(
+    *,
+    topics: tuple[str, ...],
+    numbers: tuple[int, ...],
+    broker: int | None,
+    states: tuple[str, ...],
+    connection: Connection,
+    output: str,
+) -> None:
+    """List partitions with their leaders, replicas and troubles."""
+    from ottla.cli.calls.partitions import place_rows
+    from ottla.model import TopicPartition
+
+    async def look(admin: "Admin") -> list[PlaceRow]:
+        rows = await place_rows(admin, await admin.list_topics(internal=True))
+        chosen = set(_chosen([TopicPartition(row.topic, row.partition) for row in rows], topics, numbers))
+        return [row for row in rows if TopicPartition(row.topic, row.partition) in chosen]
+
+    rows = [
+        row
+        for row in run_client(_with(connection, look))
+        if (broker is None or broker in row.replicas) and (not states or set(states) & set(row.state))
+    ]
+    show_all(output, rows, PLACES)
+
+
+@command.command()
+@topics_option
+@partitions_option
+@click.option("--to", "targets", callback=_brokers, metavar="ID,...", help="The brokers that get the replicas.")
+@click.option("--from", "source", type=Number(0), metavar="ID", help="Take all replicas away from this broker.")
+@click.option("-r", "--replicas", type=Number(1), help="How many replicas each partition gets.")
+@click.option(
+    "--file", "file", type=click.File("rb"), help="A plan: the JSON of --dry-run or kafka-reassign-partitions."
+)
+@throttle_option
+@save_option
+@wait_option
+@dry_run_option
+@yes_option
+@connection_options
+@output_option(list[MoveRow])
+def move(
+    *,
+    topics: tuple[str, ...],
+    numbers: tuple[int, ...],
+    targets: tuple[int, ...],
+    source: int | None,
+    replicas: int | None,
+    file: Any,
+    **options: Any,
+) -> int:
+    """Move partitions to other brokers. Shows the plan, and asks.
+
+    --to 2,3 alone puts the partitions of --topic on exactly these brokers, and the first one becomes the preferred
+    leader; several partitions take turns. --from 4 empties a broker, and -r 3 changes the number of replicas; --to then
+    limits the choice of brokers.
+    """
+    if file is not None and (targets or replicas or source is not None):
+        raise click.UsageError("--file says it all: leave out --to, --from and --replicas")
+    if source is None and file is None and not topics:
+        raise click.UsageError("name the partitions with --topic")
+    if source is None and file is None and replicas is None and not targets:
+        raise click.UsageError("say where to with --to, --from, --replicas or --file")
+    given = None if file is None else _read_file(file.read())
+
+    def plan(picture: "Picture") -> "Plan":
+        from ottla.cli.calls.reassignment_plan import Layout
+
+        chosen = _chosen(sorted(given or picture.partitions), topics, numbers)
+        _check_brokers(picture, (*targets, *(one for row in (given or {}).values() for one in row)))
+        layout = Layout(picture.partitions, picture.racks, chosen)
+        if given is not None:
+            unknown = next((one for one in chosen if one not in picture.partitions), None)
+            if unknown is not None:
+                raise Failure(f"the partition {unknown} does not exist", "`ottla topic list` shows what there is.")
+            return {one: given[one] for one in chosen if given[one] != picture.partitions[one].replicas}
+        if source is not None:
+            return layout.away_from(source, targets, count=replicas)
+        return layout.onto(targets) if replicas is None else layout.resized(replicas, targets)
+
+    return _carry_out(plan, **options)
+
+
+@command.command()
+@topics_option
+@click.option("--leaders", "leaders_only", is_flag=True, help="Only spread the leaders, copy nothing.")
+@throttle_option
+@save_option
+@wait_option
+@dry_run_option
+@yes_option
+@connection_options
+@output_option(list[MoveRow])
+def balance(*, topics: tuple[str, ...], leaders_only: bool, **options: Any) -> int:
+    """Spread replicas and leaders evenly over the brokers, with as few moves as possible. Shows the plan, and asks."""
+
+    def plan(picture: "Picture") -> "Plan":
+        from ottla.cli.calls.reassignment_plan import Layout
+
+        chosen = _chosen(sorted(picture.partitions), topics, ())
+        return Layout(picture.partitions, picture.racks, chosen).balanced(leaders_only=leaders_only)
+
+    return _carry_out(plan, **options)
+
+
+@command.command()
+@topics_option
+@partitions_option
+@click.option("--unclean", is_flag=True, help="Of partitions without a leader: take a replica that lacks records.")
+@dry_run_option
+@yes_option
+@connection_options
+@output_option(list[ElectionRow])
+def elect(
+    *,
+    topics: tuple[str, ...],
+    numbers: tuple[int, ...],
+    unclean: bool,
+    dry_run: bool,
+    yes: bool,
+    connection: Connection,
+    output: str,
+) -> int:
+    """Make the preferred replicas leaders: the first ones in REPLICAS.
+
+    With --unclean, partitions without a leader get one that was not in sync. Records that only other replicas have are
+    lost. Asks.
+    """
+    from ottla.cli.errors.messages import say_outcomes
+
+    waiting = run_client(_with(connection, lambda admin: _leaders(admin, topics, numbers)))
+    due = {one: now for one, (now, first) in waiting.items() if (now < 0 if unclean else now != first)}
+    if dry_run or not due:
+        rows = [_election(one, now, -1 if unclean else waiting[one][1]) for one, now in due.items()]
+        if rows or output not in ("table", "wide"):
+            show_all(output, rows, ELECTIONS)
+        say("nothing was changed" + ("" if due else ": every partition has the leader that it should have"))
+        return 0
+    if unclean:
+        names = ", ".join(map(str, due))
+        confirm(f"Elect leaders that lack records, and lose these, for {names}?", (), yes=yes)
+    outcomes = run_client(_with(connection, lambda admin: admin.elect_leaders(list(due), unclean=unclean)))
+    code = say_outcomes("elected", {str(one): error for one, error in outcomes.items() if error is not None})
+    elected = {one: now for one, now in due.items() if outcomes.get(one) is None}
+    after = run_client(_with(connection, lambda admin: _new_leaders(admin, elected)))
+    if elected or output not in ("table", "wide"):
+        show_all(output, [_election(one, now, after.get(one, -1)) for one, now in elected.items()], ELECTIONS)
+    return code
+
+
+@command.command()
+@connection_options
+def wait(*, connection: Connection) -> None:
+    """Follow the moves in progress until all have ended. Then remove their throttle."""
+    run_client(_with(connection, _follow))
+
+
+@command.command()
+@topics_option
+@partitions_option
+@yes_option
+@connection_options
+def cancel(*, topics: tuple[str, ...], numbers: tuple[int, ...], yes: bool, connection: Connection) -> int:
+    """Take back moves that have not ended: the old replicas stay. Asks."""
+    from ottla.cli.calls import reassignment
+    from ottla.cli.calls.partitions import moves_in_progress
+
+    moves = run_client(_with(connection, moves_in_progress))
+    chosen = _chosen(sorted(moves), topics, numbers) if moves else []
+    if not chosen:
+        say("nothing was changed: no partition moves")
+        return 0
+    preview = [
+        f"{one}: keeps {','.join(str(each) for each in moves[one].replicas if each not in moves[one].adding)}"
+        for one in chosen
+    ]
+    confirm(f"Cancel {count_text(len(chosen), 'move')}?", preview, yes=yes)
+    code: int = run_client(_with(connection, lambda admin: reassignment.cancel(admin, chosen)))
+    return code
+
+
+def _carry_out(
+    make_plan: "Callable[[Picture], Plan]",
+    *,
+    throttle: int | None,
+    saved: Any,
+    wait: bool,
+    dry_run: bool,
+    yes: bool,
+    connection: Connection,
+    output: str,
+) -> int:
+    """Make a plan, show it, ask, start it and follow it."""
+    from ottla.cli.calls import reassignment
+    from ottla.cli.calls.partitions import picture
+    from ottla.cli.calls.reassignment_plan import NoPlace
+
+    now = run_client(_with(connection, picture))
+    try:
+        plan = make_plan(now)
+    except NoPlace as error:
+        raise Failure(str(error), "start more brokers, or lower the number of replicas with -r.") from None
+    offline = sorted(now.offline & plan.keys())
+    if offline:
+        say(f"left out, because they have no leader to copy from: {', '.join(map(str, offline))}")
+        plan = {partition: replicas for partition, replicas in plan.items() if partition not in now.offline}
+    rows = reassignment.rows_of(now, plan)
+    if rows or output not in ("table", "wide"):
+        show_all(output, rows, MOVES)
+    if saved is not None:
+        saved.write(reassignment.write_plan(plan))
+    if dry_run or not plan:
+        say("nothing was changed" + ("" if plan or offline else ": every replica is where it should be"))
+        return 1 if offline else 0
+    size = sum(row.bytes_to_copy for row in rows)
+    confirm(f"Change {count_text(len(plan), 'partition')} and copy {size_text(size)}?", (), yes=yes)
+
+    async def act(admin: "Admin") -> int:
+        code = await reassignment.start(admin, now, plan, throttle)
+        if wait:
+            await reassignment.follow(admin, plan)
+            await reassignment.remove_throttle(admin)
+            others = await reassignment.not_moved(admin, plan)
+            say(f"changed {count_text(len(plan) - len(others), 'partition')}")
+            if others:
+                say(f"not changed, refused or cancelled: {', '.join(map(str, others))}")
+            return 1 if others or offline else code
+        return code
+
+    try:
+        code: int = run_client(_with(connection, act))
+    except KeyboardInterrupt:
+        say(GOES_ON)
+        raise
+    if not wait:
+        say(GOES_ON)
+    return code
+
+
+async def _follow(admin: "Admin") -> None:
+    from ottla.cli.calls import reassignment
+    from ottla.cli.calls.partitions import moves_in_progress
+
+    moves = await moves_in_progress(admin)
+    await reassignment.follow(admin, moves)
+    throttled = await reassignment.remove_throttle(admin)
+    ended = f"{count_text(len(moves), 'partition')} moved" if moves else "no partition moves"
+    say(ended + ("; removed the throttle" if throttled else ""))
+
+
+def _read_file(content: bytes) -> "Plan":
+    from ottla.cli.calls.reassignment import read_plan
+
+    try:
+        return read_plan(content)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--file") from None
+
+
+def _chosen(known: "Sequence[TopicPartition]", topics: Sequence[str], numbers: Sequence[int]) -> "list[TopicPartition]":
+    """Return the partitions that --topic and --partition select."""
+    from fnmatch import fnmatchcase
+
+    from ottla.cli.calls.offset_reset import parse_chosen
+
+    found: dict[TopicPartition, None] = {}
+    for topic, number in parse_chosen(topics) or [("*", None)]:
+        matching = [
+            one
+            for one in known
+            if fnmatchcase(one.topic, topic)
+            and number in (None, one.partition)
+            and one.partition in (numbers or (one.partition,))
+        ]
+        if not matching and topics:
+            raise Failure(f"no such partition: {topic}", "`ottla partition list` shows what there is.")
+        found |= dict.fromkeys(matching)
+    return list(found)
+
+
+def _check_brokers(picture: "Picture", brokers: Sequence[int]) -> None:
+    """Refuse brokers that cannot take a replica now. A move to them would never end."""
+    missing = sorted(set(brokers) - picture.racks.keys())
+    if missing:
+        raise Failure(
+            f"these brokers do not run: {', '.join(map(str, missing))}", "`ottla cluster brokers` shows those that do."
+        )
+
+
+async def _leaders(
+    admin: "Admin", topics: Sequence[str], numbers: Sequence[int]
+) -> "dict[TopicPartition, tuple[int, int]]":
+    """Return the leader of each partition, and the preferred one."""
+    from ottla.model import TopicPartition
+
+    known = {
+        TopicPartition(topic.name, one.partition): (one.leader, one.replicas[0])
+        for topic in await admin.list_topics(internal=True)
+        for one in topic.partitions.values()
+    }
+    return {partition: known[partition] for partition in _chosen(sorted(known), topics, numbers)}
+
+
+async def _new_leaders(admin: "Admin", before: "Mapping[TopicPartition, int]") -> "dict[TopicPartition, int]":
+    """Return the leaders when all have changed, or after two seconds: brokers hear of elections a little later."""
+    import asyncio
+
+    leaders: dict[TopicPartition, int] = {}
+    for _ in range(20):
+        leaders = {partition: now for partition, (now, _) in (await _leaders(admin, (), ())).items()}
+        if all(leaders.get(partition) != now for partition, now in before.items()):
+            break
+        await asyncio.sleep(0.1)
+    return leaders
+
+
+def _election(partition: "TopicPartition", before: int, leader: int) -> ElectionRow:
+    return ElectionRow(topic=partition.topic, partition=partition.partition, before=before, leader=leader)
+
+
+async def _with(connection: Connection, act: "Callable[[Admin], Awaitable[Any]]") -> Any:
+    async with connection.admin() as admin:
+        return await act(admin)

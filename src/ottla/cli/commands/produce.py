@@ -1,0 +1,318 @@
+"""`ottla produce`: send the lines of stdin or of files to a topic, in the chunks in which they are read."""
+
+import os
+import sys
+from collections.abc import Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import click
+
+from ottla.cli.connection import Connection, run_client
+from ottla.cli.options import HELP_NAMES, Failure, Number, complete_topic, connection_options
+from ottla.cli.output.printing import Progress, say
+from ottla.cli.records.csv.options import CsvOptions, csv_options
+from ottla.cli.records.input_detection import quoted_csv_line, with_arrays_split
+from ottla.cli.records.lines import Chunk, Input
+from ottla.cli.records.parsers import Parse, Parsed, ProduceOptions, parser, read_chunk, read_separator, split
+from ottla.cli.records.schema_values import SchemaOptions, Schemas, registry_option
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from ottla.client import Producer
+
+BATCH_BYTES: Final = 256 * 1024
+PACE_SECONDS: Final = 0.005
+DRAIN_SECONDS: Final = 10.0
+"""How long the command waits for acknowledgements after the first Ctrl-C. A second Ctrl-C ends it at once."""
+EXAMPLES: Final = """\b
+Examples:
+  echo 'hello, world' | ottla produce greetings
+  ottla produce events events.jsonl                     # any JSON: a line is a value
+  ottla produce orders -f csv --key-column id a.csv     # a row is a JSON object
+  ottla produce prices -K : prices.txt                  # key:value
+  ottla produce orders -f '%k\\t%h\\t%v' a.tsv b.tsv      # key, headers, value
+  ottla consume a -e -f json | ottla produce b -f json  # an exact copy
+  echo '{"id": 7}' | ottla produce orders --schema order.avsc
+"""
+
+
+@click.command(name="produce", context_settings=HELP_NAMES, epilog=EXAMPLES)
+@click.argument("topic", shell_complete=complete_topic)
+@click.argument("files", metavar="[FILE]...", nargs=-1, type=click.Path(exists=True, dir_okay=False, allow_dash=True))
+@click.option(
+    "-f",
+    "--format",
+    "form",
+    default="lines",
+    show_default=True,
+    metavar="lines|csv|json|TEMPLATE",
+    help="lines: a line is a value, JSON or not. csv: a row is a JSON object of strings, or a value of --schema. "
+    "json: only for what `consume -f json` or `kcat -J` printed, with keys and headers. Or fields with text between "
+    "them: %k %v %p %T %h, %k{hex}, %v{base64}.",
+)
+@click.option("-k", "--key", help="The key of every record.")
+@click.option("-K", "--key-separator", metavar="SEP", help="A line is KEY SEP VALUE; SEP may be \\t.")
+@click.option("-p", "--partition", type=Number(0), help="Send everything to this partition.")
+@click.option("-H", "--header", "headers", metavar="NAME=VALUE", multiple=True, help="A header; repeatable.")
+@click.option("-Z", "--empty-is-null", is_flag=True, help="An empty value is null: on a compacted topic, a deletion.")
+@click.option("--raw", is_flag=True, help="Keep all bytes of a line: CR at its end, a byte-order mark, UTF-16.")
+@click.option(
+    "--schema",
+    metavar="FILE|latest",
+    help="Values are JSON or CSV, and are written with this schema: the one in FILE, which is registered for the "
+    "topic, or the latest that is.",
+)
+@click.option("--key-schema", metavar="FILE|latest", help="The same for keys.")
+@click.option("--message", metavar="NAME", help="Which message of a .proto FILE.  [default: the first]")
+@registry_option
+@csv_options
+@click.option("--timestamp", "timestamp_ms", type=Number(0), metavar="MS", help="The time of every record.")
+@click.option("--keep-partitions", is_flag=True, help="JSON: send each record to the partition it names.")
+@click.option(
+    "--acks",
+    type=click.Choice(["all", "1", "0"]),
+    default="all",
+    show_default=True,
+    help="Which replicas must confirm a record.",
+)
+@click.option(
+    "-z",
+    "--compression",
+    type=click.Choice(["none", "gzip", "snappy", "lz4", "zstd"]),
+    default="none",
+    show_default=True,
+    help="Codec of the batches.",
+)
+@click.option("--rate", type=Number(1), metavar="RECORDS", help="Send no more than this in a second.")
+@connection_options
+def command(
+    form: str, connection: Connection, acks: str, compression: str, *, files: Sequence[str], raw: bool, **rest: Any
+) -> None:
+    """Send the lines of FILEs, or of stdin, to TOPIC: a record a line, without the line's end.
+
+    A line ends with LF or CR LF. UTF-16 with a byte-order mark is converted; other text, Latin-1 for example, is sent
+    as its bytes. A topic that does not exist is created if the broker allows that.
+    """
+    given = {name: rest.pop(name) for name in ("registry", "key_schema", "schema", "message")}
+    schemas = SchemaOptions(connection=connection, **given) if given["schema"] or given["key_schema"] else None
+    csv = CsvOptions(**{name: rest.pop(name) for name in CsvOptions.__struct_fields__})
+    options = _options(**rest)
+    _check_csv(form, csv, options, raw=raw)
+    if schemas is None and (csv.decimal_mark or csv.date_order):
+        raise click.UsageError("--decimal-mark and --date-order need --schema: without it, cells stay text")
+    reading = _Reading(
+        parse=None if form.lower() == "csv" else parser(form, options, always=schemas is not None),
+        csv=csv if form.lower() == "csv" else None,
+        schemas=schemas,
+        splits_arrays=form.lower() == "lines" and options.separator is None and not raw,
+        warns_of_csv=form.lower() == "lines" and schemas is None and not raw,
+    )
+    arguments = {"acks": acks if acks == "all" else int(acks), "compression": compression}
+    run_client(_produce(connection, Input(files, raw=raw), reading, arguments, options))
+
+
+class _Reading(NamedTuple):
+    """How the input becomes records. Without ``parse`` and ``csv``, lines are plain values and are sent in chunks."""
+
+    parse: Parse | None
+    csv: CsvOptions | None
+    schemas: SchemaOptions | None
+    splits_arrays: bool
+    warns_of_csv: bool
+
+
+def _check_csv(form: str, csv: CsvOptions, options: ProduceOptions, *, raw: bool) -> None:
+    """Reject options that would have no effect in the chosen format."""
+    given = [f"--{name.replace('_', '-')}" for name in csv.__struct_fields__ if getattr(csv, name) is not None]
+    if form.lower() != "csv":
+        if given:
+            raise click.UsageError(f"{given[0]} needs -f csv")
+        return
+    if options.separator is not None:
+        raise click.UsageError("-K does not apply to CSV: pass --key-column NAME, and --delimiter if necessary")
+    if options.key is not None and csv.key_column is not None:
+        raise click.UsageError("--key and --key-column exclude each other")
+    if raw or options.keep_partitions:
+        raise click.UsageError(f"{'--raw' if raw else '--keep-partitions'} does not apply to CSV")
+
+
+def _options(*, key: str | None, key_separator: str | None, headers: Sequence[str], **rest: Any) -> ProduceOptions:
+    separator = None if key_separator is None else read_separator(key_separator)
+    if key is not None and separator is not None:
+        raise click.UsageError("--key and --key-separator exclude each other")
+    if separator == b"":
+        raise click.UsageError("--key-separator must not be empty")
+    return ProduceOptions(
+        key=None if key is None else os.fsencode(key),
+        separator=separator,
+        headers=tuple(_header(text) for text in headers),
+        **rest,
+    )
+
+
+def _header(text: str) -> tuple[str, bytes]:
+    name, equals, value = text.partition("=")
+    if not equals:
+        raise click.BadParameter(f"{text!r} is not of the form NAME=VALUE", param_hint="-H")
+    return name, os.fsencode(value)
+
+
+async def _produce(
+    connection: Connection,
+    source: Input,
+    reading: _Reading,
+    arguments: dict[str, Any],
+    options: ProduceOptions,
+) -> None:
+    progress = Progress("sent", total=source.size(), shown=not source.typed)
+    sending: _Sending | None = None
+    try:
+        async with connection.producer(batch_size=BATCH_BYTES, **arguments) as producer:
+            schemas = None if reading.schemas is None else await reading.schemas.register(producer, options.topic)
+            if source.typed:
+                say("type a record a line; Ctrl-D ends")
+            sending = _Sending(producer, source, options, progress)
+            await sending.run(reading, schemas)
+    except (Exception, KeyboardInterrupt) as error:
+        progress.end()
+        if sending is not None and (sending.records or isinstance(error, Failure)):
+            say(sending.outcome())
+        raise (click.Abort if isinstance(error, KeyboardInterrupt) else error) from None
+    progress.end()
+    if sys.stderr.isatty() or options.rate is not None:
+        say(progress.text())
+
+
+class _Sending:
+    """Sends the input with the producer, at most at the requested rate, and counts the acknowledged records."""
+
+    def __init__(self, producer: "Producer", source: Input, options: ProduceOptions, progress: Progress) -> None:
+        import asyncio
+
+        from ottla.client import Delivery
+
+        self.records = 0
+        """The number of records that were passed to the producer."""
+        self._producer = producer
+        self._source = source
+        self._options = options
+        self._delivery: Delivery = Delivery()
+        self._progress = progress
+        self._began = asyncio.get_running_loop().time()
+
+    async def run(self, reading: _Reading, schemas: Schemas | None) -> None:
+        """Send the input and wait until it is acknowledged. Raises ``KeyboardInterrupt`` after Ctrl-C.
+
+        Ctrl-C only ends the input. Records that were read before are still sent, so the topic has a prefix of the
+        input.
+        """
+        import asyncio
+
+        try:
+            async with asyncio.timeout(None) as limit:
+                _stop_on_interrupt(self._source, limit)
+                await self._send(reading, schemas)
+        except TimeoutError:
+            if not self._source.stopped:
+                raise
+        if self._source.stopped:
+            raise KeyboardInterrupt
+
+    async def _send(self, reading: _Reading, schemas: Schemas | None) -> None:
+        if reading.csv is not None:
+            await self._send_csv(reading.csv, schemas or Schemas(self._options.topic, {}))
+        else:
+            await self._send_chunks(reading, schemas)
+        await self._delivery.wait()
+
+    async def _send_csv(self, csv: CsvOptions, schemas: Schemas) -> None:
+        from ottla.cli.records.csv.records import csv_records
+
+        async for records, size in csv_records(self._source, csv, self._options, schemas):
+            before = self.records
+            await self._send_records(records)
+            self._advance(self.records - before, size)
+
+    async def _send_chunks(self, reading: _Reading, schemas: Schemas | None) -> None:
+        parse, chunks = reading.parse, self._source.chunks()
+        if schemas is not None and parse is not None:
+            parse = schemas.parser(parse)
+            chunks = with_arrays_split(chunks, schemas.takes_arrays) if reading.splits_arrays else chunks
+        separator = self._options.separator if reading.warns_of_csv else None
+        async for chunk in chunks:
+            if separator is not None and (line := quoted_csv_line(chunk, separator)) is not None:
+                say(
+                    f"warning: {chunk.source}line {line} looks like CSV, but -K only splits at the first separator and "
+                    "keeps quotes and header; -f csv --key-column NAME parses CSV (--raw omits this warning)"
+                )
+                separator = None
+            before = self.records
+            await (self._send_lines(chunk) if parse is None else self._send_records(read_chunk(chunk, parse)))
+            self._advance(self.records - before, chunk.size)
+
+    def _advance(self, records: int, size: int) -> None:
+        self._progress.add(records, size, size)
+        if self._delivery.error is not None:
+            raise self._delivery.error
+
+    def outcome(self) -> str:
+        """Return a text with the number of acknowledged records, after which another attempt must continue."""
+        if not self.records:
+            return "nothing was sent"
+        text = f"{self._delivery.acknowledged:,} of {self.records:,} records were acknowledged"
+        pending = self._delivery.pending
+        return text + (f"; whether {pending:,} more arrived is not known" if pending else "")
+
+    async def _send_lines(self, chunk: Chunk) -> None:
+        """Send a whole chunk of lines in one call, which is the fast way."""
+        options = self._options
+        records: Sequence[Any]
+        if options.separator is None:
+            records = chunk.lines if options.key is None else [(options.key, line) for line in chunk.lines]
+        else:
+            records = read_chunk(chunk, partial(split, separator=options.separator))
+        self.records += len(records)
+        await self._producer.send_many(options.topic, records, partition=options.partition, delivery=self._delivery)
+
+    async def _send_records(self, records: Sequence[Parsed]) -> None:
+        """Send single records, because each can have its own headers and timestamp."""
+        for key, value, headers, partition, timestamp in records:
+            await self._keep_pace()
+            if self._source.stopped:
+                return
+            self.records += 1
+            await self._producer.send_counted(
+                self._options.topic,
+                value,
+                key=key,
+                partition=partition,
+                headers=headers,
+                timestamp_ms=timestamp,
+                delivery=self._delivery,
+            )
+
+    async def _keep_pace(self) -> None:
+        import asyncio
+
+        if self._options.rate is not None:
+            ahead = self._began + (self.records + 1) / self._options.rate - asyncio.get_running_loop().time()
+            if ahead > PACE_SECONDS:
+                await asyncio.sleep(ahead)
+
+
+def _stop_on_interrupt(source: Input, limit: "asyncio.Timeout") -> None:
+    """Make Ctrl-C end the input and start the timeout for the rest. A second Ctrl-C ends the command at once."""
+    import asyncio
+    import signal
+
+    loop = asyncio.get_running_loop()
+
+    def interrupt() -> None:
+        source.stop()
+        limit.reschedule(loop.time() + DRAIN_SECONDS)
+        loop.remove_signal_handler(signal.SIGINT)
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+
+    loop.add_signal_handler(signal.SIGINT, interrupt)

@@ -1,0 +1,88 @@
+"""`ottla sql`: a prompt and scripts for an SQL server, and the server for any Kafka cluster."""
+
+import os
+from typing import Any
+
+import click
+
+from ottla.cli.launch.services_process import SERVICES
+from ottla.cli.launch.standalone_service import start_command
+from ottla.cli.options import HELP_NAMES, output_option
+from ottla.cli.records.encodings import encoding_option
+from ottla.cli.records.lines import STDIN
+
+
+class _SqlGroup(click.Group):
+    """Takes a file's name in the place of a command for ``-f FILE``."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        while not ctx.resilient_parsing:
+            _, rest, _ = self.make_parser(ctx).parse_args(list(args))
+            if not rest or rest[0] in self.commands or not _names_file(rest[0]):
+                break
+            args = [*args[: -len(rest)], "-f", *rest]
+        return super().parse_args(ctx, args)
+
+
+def _names_file(argument: str) -> bool:
+    return argument == STDIN or (not argument.startswith("-") and ("." in argument or os.path.exists(argument)))
+
+
+@click.group(name="sql", cls=_SqlGroup, invoke_without_command=True, context_settings=HELP_NAMES)
+@click.option(
+    "--server",
+    metavar="URL",
+    envvar="OTTLA_SQL_SERVER",
+    default=f"http://127.0.0.1:{SERVICES['sql'].port}",
+    show_default=True,
+    show_envvar=True,
+    help="The SQL server to speak to; ksqlDB's do too.",
+)
+@click.option("-e", "--execute", "texts", metavar="STATEMENTS", multiple=True, help="Run these and exit; repeatable.")
+@click.option(
+    "-f",
+    "--file",
+    "files",
+    multiple=True,
+    type=click.Path(exists=True, dir_okay=False, allow_dash=True),
+    help="Run this script and exit; repeatable. `ottla sql FILE` does the same.",
+)
+@encoding_option
+@output_option(list[dict[str, Any]])
+@click.pass_context
+def command(
+    ctx: click.Context,
+    server: str,
+    output: str,
+    *,
+    texts: tuple[str, ...],
+    files: tuple[str, ...],
+    encoding: str | None,
+) -> None:
+    """SQL over topics, with ksqlDB's API.
+
+    Without a command this is a prompt. The statements of -e, then those of files, or else those of standard input, are
+    run one after the other, until one fails.
+    """
+    if ctx.invoked_subcommand is not None:
+        if texts or files or encoding:
+            option = "-e" if texts else "-f" if files else "--encoding"
+            ctx.fail(f"{option} runs statements on a server: leave out {ctx.invoked_subcommand!r}")
+        return
+    from ottla.cli.sql.client import SqlClient
+    from ottla.cli.sql.scripts import read_script, script_of_arguments
+    from ottla.cli.sql.session import Session, interactive, run_prompt
+
+    client = SqlClient(server)
+    session = Session(client, output, encoding)
+    if not texts and not files and interactive():
+        run_prompt(session, client)
+        return
+    # All are read first, so that none is run if one cannot be decoded.
+    scripts = [script_of_arguments(texts)] if texts else []
+    scripts += [read_script(path, encoding) for path in files or (() if texts else (STDIN,))]
+    for script in scripts:
+        session.run_script(script)
+
+
+command.add_command(start_command("sql"))

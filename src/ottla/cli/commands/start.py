@@ -1,0 +1,422 @@
+"""`ottla start`: a broker in the foreground, until SIGINT, SIGTERM or SIGHUP."""
+
+import errno
+import signal
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from ottla.cli.output.printing import say
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Callable
+
+    from ottla.broker.controller_node import ControllerNode
+    from ottla.broker.node import Node
+    from ottla.cli.launch.embedded_services import ServicesPlan
+    from ottla.config.broker import BrokerConfig
+    from ottla.config.sources import Settings
+    from ottla.services.launcher import ServicesProcess
+
+DEFAULT_HOST: Final = "127.0.0.1"
+DEFAULT_PORT: Final = 9092
+SERVICE_SETTINGS: Final = ("ottla.services.", "ottla.connect.")
+
+
+@click.command(name="start", context_settings={"help_option_names": ["-h", "--help"]})
+@click.option("--host", help=f"Address to listen on.  [default: {DEFAULT_HOST}]")
+@click.option("--port", type=click.IntRange(0, 65535), help=f"Port, 0 for a free one.  [default: {DEFAULT_PORT}]")
+@click.option("--data", type=click.Path(path_type=Path, file_okay=False), help="Data directory.  [default: ./.ottla]")
+@click.option("--ephemeral", is_flag=True, help="Keep data in a temporary directory and remove it at the end.")
+@click.option(
+    "--config",
+    "config_file",
+    type=click.Path(path_type=Path, dir_okay=False, exists=True),
+    help="A server.properties or a .toml file.",
+)
+@click.option(
+    "--services",
+    metavar="NAME[:PORT],...",
+    help="Services beside the broker: registry, connect, sql, console, or all or none.  [default: all with port 9092, "
+    "else none]",
+)
+@click.option(
+    "--brokers",
+    type=click.IntRange(1, 99),
+    default=1,
+    show_default=True,
+    help="Run a cluster of so many brokers on this machine, with the next ports and data directories.",
+)
+@click.option("--ends-with-stdin", is_flag=True, hidden=True, help="End when standard input is closed.")
+@click.option("-c", "assignments", metavar="KEY=VALUE", multiple=True, help="A configuration; repeatable.")
+@click.option(
+    "--log-level",
+    type=click.Choice(["debug", "info", "warning", "error"]),
+    default="warning",
+    show_default=True,
+    help="What to tell on stderr.",
+)
+def command(
+    *,
+    host: str | None,
+    port: int | None,
+    data: Path | None,
+    ephemeral: bool,
+    config_file: Path | None,
+    services: str | None,
+    brokers: int,
+    ends_with_stdin: bool,
+    assignments: tuple[str, ...],
+    log_level: str,
+) -> int:
+    """Run a broker, with the services that belong to the platform.
+
+    When it can serve, the first line on stdout is `ready bootstrap=HOST:PORT`. A line follows for each service, such as
+    `ready registry=http://HOST:PORT`. A service takes no memory before its first client connects. A node that is only
+    a controller has no clients, and prints `ready controller=HOST:PORT`.
+    """
+    from ottla.runtime import garbage_collector
+
+    garbage_collector.relax()
+    import shutil
+    import tempfile
+
+    from ottla.config.broker import BrokerConfig
+    from ottla.runtime import loop
+    from ottla.runtime.logging import log_to_stderr
+
+    if ephemeral and data is not None:
+        raise click.UsageError("--data and --ephemeral exclude each other")
+    log_to_stderr(log_level)
+    settings = read_settings(host, port, data, config_file, assignments)
+    temporary = tempfile.mkdtemp(prefix="ottla-") if ephemeral else None
+    try:
+        if temporary is not None:
+            # The other nodes of a cluster have their directories beside the first one's.
+            settings.add({"log.dirs": str(Path(temporary, "node-1"))}, "--ephemeral")
+        config = BrokerConfig.parse(settings.values, settings.origins)
+        _warn_without_effect(settings)
+        if brokers > 1:
+            if not config.is_broker:
+                raise click.UsageError("--brokers starts brokers, but process.roles is just 'controller'")
+            if {*config.log_dirs, config.metadata_log_dir} != {config.log_dirs[0]}:
+                raise click.UsageError(
+                    "--brokers gives each broker one directory. With several log.dirs or a metadata.log.dir, start "
+                    "each node with its own `ottla start`"
+                )
+            shared = ["--log-level", log_level, *(part for one in assignments for part in ("-c", one))]
+            shared += [] if config_file is None else ["--config", str(config_file)]
+            return loop.run(_serve_cluster(config, services, brokers, shared))
+        if not config.has_other_voters:
+            _check_starts_alone(config)
+        if not config.is_broker:
+            return loop.run(_serve_controller(config, services, ephemeral=ephemeral))
+        return loop.run(_serve(config, services, ephemeral=ephemeral, ends_with_stdin=ends_with_stdin))
+    finally:
+        if temporary is not None:
+            shutil.rmtree(temporary, ignore_errors=True)
+
+
+def read_settings(
+    host: str | None, port: int | None, data: Path | None, config_file: Path | None, assignments: tuple[str, ...]
+) -> "Settings":
+    """Combine the file, ``-c`` and the other options; later ones override earlier ones. Raises ``ConfigError``."""
+    from ottla.config.addresses import place_listener
+    from ottla.config.key import ConfigError
+    from ottla.config.sources import COMMAND_LINE, Settings, decode_text
+
+    settings = Settings()
+    if config_file is not None:
+        settings.add_file(decode_text(config_file.read_bytes()), str(config_file))
+        _drop_unknown(settings)
+    settings.add_assignments(assignments)
+    if host is not None or port is not None:
+        typed = settings.origins.get("advertised.listeners") == COMMAND_LINE
+        try:
+            placed = place_listener(settings.values, host, port, advertised_as_typed=typed)
+        except ConfigError as error:
+            error.origin = settings.origins[error.key]
+            raise
+        settings.add(placed, "--host or --port")
+    if data is not None:
+        settings.add({"log.dirs": str(data)}, "--data")
+    return settings
+
+
+def _drop_unknown(settings: "Settings") -> None:
+    """Remove unknown keys with a warning, because a file may have been written for another broker."""
+    from ottla.config.without_effect import explain_unknown
+    from ottla.runtime.logging import get_logger
+
+    for name, origin in tuple(settings.origins.items()):
+        reason = explain_unknown(name)
+        if reason is not None:
+            settings.remove(name)
+            get_logger(__name__).warning("setting ignored", key=name, source=origin, reason=reason)
+
+
+def _warn_without_effect(settings: "Settings") -> None:
+    from ottla.config.without_effect import find_without_effect
+    from ottla.runtime.logging import get_logger
+
+    for name, reason in find_without_effect(settings.values):
+        get_logger(__name__).warning("setting without effect", key=name, source=settings.origins[name], reason=reason)
+
+
+def _check_starts_alone(config: "BrokerConfig") -> None:
+    from ottla.cli.launch.node_directories import WrongBrokers, check_starts_alone, check_voter_survives
+
+    try:
+        check_starts_alone(Path(config.metadata_log_dir))
+        if not config.quorum.bootstrap_servers:
+            check_voter_survives(Path(config.metadata_log_dir))
+    except WrongBrokers as error:
+        raise click.UsageError(str(error)) from None
+
+
+async def _serve_cluster(config: "BrokerConfig", services: str | None, brokers: int, shared: list[str]) -> int:
+    import asyncio
+
+    from ottla.cli.launch.local_cluster import plan_cluster, run_cluster
+    from ottla.cli.launch.node_directories import WrongBrokers
+
+    stop = asyncio.Event()
+    _stop_on_signals(stop)
+    listener = config.broker_listeners[0]
+    chosen = _plan_services(services, config)
+    try:
+        plan = plan_cluster(brokers, host=listener.host, port=listener.port, data=Path(config.log_dirs[0]))
+    except WrongBrokers as error:
+        raise click.UsageError(str(error)) from None
+
+    def holds_records(topic: str) -> bool:
+        files = (file for node in plan.nodes for file in (node.directory / f"{topic}-0").glob("*.log"))
+        return any(file.stat().st_size for file in files)
+
+    return await run_cluster(plan, shared, stop, lambda bootstrap: _start_services(chosen, bootstrap, holds_records))
+
+
+def _plan_services(services: str | None, config: "BrokerConfig") -> "ServicesPlan | None":
+    """Return the services to serve beside the broker, None if there are none."""
+    usual_port = config.broker_listeners[0].port == DEFAULT_PORT
+    if services is None and not usual_port:
+        _warn_without_services(config)
+        return None
+    from ottla.cli.launch.embedded_services import chosen_services, plan_services
+
+    try:
+        ports = chosen_services(services, usual_port=usual_port)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--services") from None
+    try:
+        return plan_services(ports, config) if ports else None
+    except ValueError as error:
+        raise click.UsageError(str(error)) from None
+
+
+def _warn_without_services(config: "BrokerConfig") -> None:
+    from ottla.runtime.logging import get_logger
+
+    reason = f"on another port than {DEFAULT_PORT} there are no services without --services"
+    for name in config.properties:
+        if name.startswith(SERVICE_SETTINGS):
+            get_logger(__name__).warning("setting without effect", key=name, reason=reason)
+
+
+async def _serve(
+    config: "BrokerConfig", services: str | None, *, ephemeral: bool, ends_with_stdin: bool = False
+) -> int:
+    import asyncio
+
+    from ottla.broker.node import Node
+    from ottla.config.addresses import explain_reach
+    from ottla.runtime import garbage_collector
+    from ottla.runtime.limits import raise_open_files_limit
+
+    chosen = _plan_services(services, config)
+    raise_open_files_limit()
+    stop = asyncio.Event()
+    _stop_on_signals(stop)
+    cluster_stops = asyncio.Event()
+    if ends_with_stdin:
+        _stop_with_stdin(stop, cluster_stops)
+    node = Node(config, ephemeral=ephemeral)
+    status = await _start(node, stop)
+    if status is not None:
+        return status
+    garbage_collector.settle()
+    try:
+        _greet(node.bootstrap)
+        hint = explain_reach(config.broker_listeners, config.advertised_listeners, node.bootstrap)
+        if hint is not None:
+            say(hint)
+        process = _start_services(chosen, node.bootstrap, lambda topic: _holds_records(node, topic))
+        await _watch(node, stop)
+        if process is not None:
+            await process.stop()
+    finally:
+        await node.stop(with_all_others=cluster_stops.is_set())
+    return 0
+
+
+async def _serve_controller(config: "BrokerConfig", services: str | None, *, ephemeral: bool) -> int:
+    import asyncio
+
+    from ottla.broker.controller_node import ControllerNode
+    from ottla.runtime.limits import raise_open_files_limit
+
+    if services not in (None, "none"):
+        raise click.UsageError("--services needs a broker, but process.roles is just 'controller'")
+    raise_open_files_limit()
+    stop = asyncio.Event()
+    _stop_on_signals(stop)
+    node = ControllerNode(config, ephemeral=ephemeral)
+    status = await _start(node, stop)
+    if status is not None:
+        return status
+    try:
+        sys.stdout.write(f"ready controller={node.address}\n")
+        sys.stdout.flush()
+        await _watch(node, stop)
+    finally:
+        await node.stop()
+    return 0
+
+
+async def _start(node: "Node | ControllerNode", stop: "asyncio.Event") -> int | None:
+    """Start the node. Return the exit status if it was stopped before it serves, or cannot use an address or a
+    directory."""
+    from ottla.broker.server.listeners import AddressError
+
+    try:
+        return None if await _start_unless_stopped(node, stop) else 0
+    except AddressError as error:
+        return _explain_address(node.config, error)
+    except OSError as error:
+        if error.filename is None:
+            raise
+        return _explain_directory(error)
+
+
+async def _watch(node: "Node | ControllerNode", stop: "asyncio.Event") -> None:
+    """Wait for ``stop``. Raises the failure that stops the node."""
+    import asyncio
+
+    async with asyncio.TaskGroup() as group:
+        watch = group.create_task(node.wait_stopped(), name="watch the node")
+        await stop.wait()
+        watch.cancel()
+
+
+async def _start_unless_stopped(node: "Node | ControllerNode", stop: "asyncio.Event") -> bool:
+    """Start the node. Return False if ``stop`` is set before it serves: a node waits for the others of its cluster."""
+    import asyncio
+
+    from ottla.runtime.supervisor import Supervisor
+
+    async def end_start(limit: asyncio.Timeout) -> None:
+        await stop.wait()
+        limit.reschedule(0)
+
+    watcher = Supervisor()
+    try:
+        async with asyncio.timeout(None) as limit:
+            watcher.spawn(end_start(limit), "stop during the start")
+            await node.start()
+        return True
+    except TimeoutError:
+        if not stop.is_set():
+            raise
+        return False
+    finally:
+        await watcher.stop()
+
+
+def _start_services(
+    plan: "ServicesPlan | None", bootstrap: str, holds_records: "Callable[[str], bool]"
+) -> "ServicesProcess | None":
+    if plan is None:
+        return None
+    from ottla.cli.launch.embedded_services import start_services
+
+    return start_services(plan, bootstrap, holds_records)
+
+
+def _holds_records(node: "Node", topic: str) -> bool:
+    from ottla.wire.errors import KafkaError
+
+    try:
+        return node.partitions.get(topic, 0).log.log_end_offset > 0
+    except KafkaError:
+        return False
+
+
+def _stop_on_signals(stop: "asyncio.Event") -> None:
+    import asyncio
+
+    loop = asyncio.get_running_loop()
+
+    def on_signal(number: signal.Signals) -> None:
+        stop.set()
+        # The second signal ends the process at once.
+        loop.remove_signal_handler(number)
+        signal.signal(number, signal.SIG_DFL)
+
+    for number in (signal.SIGINT, signal.SIGTERM):
+        loop.add_signal_handler(number, on_signal, number)
+    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
+        # The terminal was closed, and the command runs without nohup. Both the system and the shell send the signal, so
+        # only the first one is handled.
+        loop.add_signal_handler(signal.SIGHUP, stop.set)
+
+
+def _stop_with_stdin(*events: "asyncio.Event") -> None:
+    """Set the events when the other end of standard input is closed: by `ottla start --brokers` that stops all nodes,
+    or because it was killed."""
+    import asyncio
+
+    running, descriptor = asyncio.get_running_loop(), sys.stdin.fileno()
+
+    def on_parent_gone() -> None:
+        running.remove_reader(descriptor)
+        for event in events:
+            event.set()
+
+    running.add_reader(descriptor, on_parent_gone)
+
+
+def _greet(bootstrap: str) -> None:
+    sys.stdout.write(f"ready bootstrap={bootstrap}\n")
+    if sys.stdout.isatty():
+        option = "" if bootstrap == f"{DEFAULT_HOST}:{DEFAULT_PORT}" else f" -b {bootstrap}"
+        sys.stdout.write(
+            f"  ottla topic create hello{option}\n"
+            f"  echo 'hello, world' | ottla produce hello{option}\n"
+            f"  ottla consume hello -n 1{option}\n"
+        )
+    sys.stdout.flush()
+
+
+def _explain_address(config: "BrokerConfig", error: OSError) -> int:
+    if not config.is_broker:
+        say(f"error: cannot listen on {error.strerror}")
+        say("fix: choose a free address of this machine in `listeners`, the same as in controller.quorum.voters.")
+        return 1
+    listeners = ", ".join(f"{one.host or '*'}:{one.port}" for one in config.broker_listeners)
+    if error.errno == errno.EADDRINUSE:
+        port = config.broker_listeners[0].port
+        say(f"error: {listeners} is taken by another process")
+        say(f"fix: stop that one, or choose another port: `ottla start --port {port + 1}`, or 0 for any free one.")
+    else:
+        say(f"error: cannot listen on {listeners}: {error.strerror}")
+        say("fix: choose an address of this machine with --host and a port above 1023 with --port.")
+    return 1
+
+
+def _explain_directory(error: OSError) -> int:
+    say(f"error: the broker cannot use {error.filename}: {error.strerror}")
+    say("fix: let this user write there, or choose another directory with --data.")
+    return 1

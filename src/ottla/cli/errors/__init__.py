@@ -1,0 +1,1 @@
+"""Error messages, the catalog of Kafka's error codes, and suggestions for wrong command lines."""

@@ -1,0 +1,114 @@
+"""Error messages for people: the cause, and what to do about it."""
+
+import os
+import sys
+from collections.abc import Mapping
+from typing import Any, Final
+
+from ottla.cli.errors.catalog import MEANINGS
+from ottla.cli.output.printing import say
+from ottla.client import ClusterUnreachable, ErrorCode, KafkaError
+from ottla.client import ConfigError as ClientConfigError
+from ottla.config.key import ConfigError
+from ottla.storage.errors import CorruptLogError, LogDirectoryError, LogDirectoryFailed
+from ottla.wire import DecodeError
+
+FAILED: Final = 1
+WRONG_USE: Final = 2
+UNREACHABLE: Final = 3
+
+_LOOK: Final = "`ottla cluster brokers` lists the brokers, `ottla doctor` looks for what is wrong."
+_START_ONE: Final = "start a broker with `ottla start`, or name another with -b HOST:PORT or KAFKA_BOOTSTRAP_SERVERS."
+_OTHER_PROTOCOL: Final = "is it a broker, and does it want TLS or SASL? Then pass -X security.protocol=SASL_SSL, say."
+_NO_FILE: Final = "is it there, and may this user read and write it?"
+_DAMAGED: Final = "restore the file from a copy. Nothing has been cut or changed; the disk may be failing."
+_CLIENT_LIMIT: Final = "pass -X max.request.size=BYTES. The topic has a limit too: max.message.bytes."
+
+
+def fix_of(error: KafkaError) -> str | None:
+    """Return the advice for an error; if it can come from several limits, the advice for the one that was exceeded."""
+    if error.code is ErrorCode.MESSAGE_TOO_LARGE and "max_request_size" in (error.message or ""):
+        return _CLIENT_LIMIT
+    return MEANINGS[error.code].advice
+
+
+def raise_first(results: Mapping[Any, object]) -> None:
+    """Raise the first error among the results of many items."""
+    for one in results.values():
+        if isinstance(one, KafkaError):
+            raise one
+
+
+def say_outcomes(done: str, results: Mapping[str, KafkaError | None]) -> int:
+    """Print for each item that it was ``done``, or the error and what to do about it. Return the exit code."""
+    failed = {name: error for name, error in results.items() if error is not None}
+    for name, error in failed.items():
+        cause = _kafka_cause(error)
+        text = _text(cause if name in cause else f"{name}: {cause}", fix_of(error), _page(error))
+        sys.stderr.write(text)
+    carried_out = [name for name in results if name not in failed]
+    if carried_out:
+        say(f"{done} {', '.join(carried_out)}")
+    return FAILED if failed else 0
+
+
+def explain(error: Exception) -> tuple[str | None, int]:
+    """Return the text for stderr and the exit code. A bug has no text, so that its traceback is printed."""
+    match error:
+        case ClusterUnreachable():
+            hint = _START_ONE if "cannot connect" in str(error) else _OTHER_PROTOCOL
+            return _text(f"the cluster is not reachable: {error}", hint, "`ottla profile --help`"), UNREACHABLE
+        case CorruptLogError():
+            return _text(error.message or str(error), _DAMAGED), FAILED
+        case KafkaError():
+            return _text(_kafka_cause(error), fix_of(error), _page(error)), FAILED
+        case ClientConfigError():
+            return _text(str(error), "check -X, --command-config and the profile."), WRONG_USE
+        case ConfigError():
+            return _text(str(error), "`ottla config table` shows every key with its values."), WRONG_USE
+        case ConnectionError():
+            return _text(str(error) or type(error).__name__, _LOOK), UNREACHABLE
+        case OSError():
+            name = f": {error.filename}" if error.filename else ""
+            return _text(f"{error.strerror or error}{name}", _NO_FILE if name else None), FAILED
+        case DecodeError():
+            return _text(f"the broker sent something malformed: {error}", _OTHER_PROTOCOL), FAILED
+        case ExceptionGroup() if len(error.exceptions) == 1:
+            return explain(error.exceptions[0])
+        case _ if (fix := _fix_of_directory(error)) is not None:
+            return _text(str(error), fix), FAILED
+        case _:
+            return None, FAILED
+
+
+def _fix_of_directory(error: Exception) -> str | None:
+    match error:
+        case LogDirectoryFailed() if not os.path.exists(error.path):
+            return (
+                "the directory is gone: mount or restore it. A node of a cluster may also start with an empty one, and "
+                "copies its replicas from the others."
+            )
+        case LogDirectoryFailed():
+            return "look at the disk; what was acknowledged is found again at the next start."
+        case LogDirectoryError():
+            return "stop the other process, or choose another directory with --data."
+        case _ if type(error).__name__ == "FormatError":
+            # Compared by name, so that the broker is not imported to explain an error of a client.
+            return "choose another directory with --data, or the node.id it was written with."
+        case _:
+            return None
+
+
+def _kafka_cause(error: KafkaError) -> str:
+    return (
+        f"{error.message} ({error.code.name})" if error.message else f"{MEANINGS[error.code].text} ({error.code.name})"
+    )
+
+
+def _page(error: KafkaError) -> str:
+    return f"`ottla explain {error.code.name}`"
+
+
+def _text(cause: str, fix: str | None, read: str | None = None) -> str:
+    lines = (("error", cause), ("fix", fix), ("read", read))
+    return "".join(f"{name}: {text}\n" for name, text in lines if text)

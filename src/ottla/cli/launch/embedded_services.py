@@ -1,0 +1,112 @@
+"""The services beside a broker: which ones `ottla start` serves, where, and whether there is work to resume.
+
+Imported by every start that has services, before there is anything to serve: it loads nothing of theirs.
+"""
+
+import errno
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Final
+
+from msgspec import Struct
+
+from ottla.cli.launch.services_process import (
+    REGISTRY_URL,
+    SERVICES,
+    Specification,
+    child_command,
+    exposure_warning,
+    listen_failure,
+    open_socket,
+    url_of,
+)
+from ottla.cli.output.printing import say
+from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
+from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, access_rules
+from ottla.services.launcher import ServicesProcess
+
+if TYPE_CHECKING:
+    import socket
+
+    from ottla.config.broker import BrokerConfig
+
+SERVICES_HOST: Final = "ottla.services.host"
+WORK: Final = {"connect": "connect-configs", "sql": "_confluent-ksql-default__command_topic"}
+"""The topic of each service that goes on with something after a restart."""
+
+
+class ServicesPlan(Struct, frozen=True, kw_only=True):
+    """The services of one `ottla start`."""
+
+    ports: Mapping[str, int]
+    host: str
+    settings: Mapping[str, str]
+    advertised_hosts: tuple[str, ...]
+
+
+def plan_services(ports: Mapping[str, int], config: "BrokerConfig") -> ServicesPlan:
+    """Take the settings of the services from those of the broker. Raises ``ValueError`` for an invalid one."""
+    given = config.properties
+    settings = {key: given[key] for key in (ALLOWED_ORIGINS, ALLOWED_HOSTS, ALLOWED_DIRECTORIES) if given.get(key)}
+    # The services start later, in another process: an invalid setting has to fail this command.
+    access_rules(settings)
+    AllowedDirectories.parse(settings.get(ALLOWED_DIRECTORIES, ""))
+    host = given.get(SERVICES_HOST, "").strip("[] ") or config.broker_listeners[0].host
+    names = (host, *(listener.host for listener in (*config.listeners, *config.advertised_listeners)))
+    return ServicesPlan(ports=ports, host=host, settings=settings, advertised_hosts=tuple(dict.fromkeys(names)))
+
+
+def chosen_services(text: str | None, *, usual_port: bool) -> dict[str, int]:
+    """Return the services that `--services` names, each with its port; 0 is a free one.
+
+    Without the option these are all if the broker has its usual port, else none. Raises ``ValueError`` for a name that
+    there is not.
+    """
+    if text is None:
+        text = "all" if usual_port else "none"
+    if text.strip().lower() == "none":
+        return {}
+    chosen = {}
+    for part in ",".join(SERVICES).split(",") if text.strip().lower() == "all" else text.split(","):
+        name, _, port = part.strip().lower().partition(":")
+        if name not in SERVICES:
+            raise ValueError(f"there is no service {name!r}; there are {', '.join(SERVICES)}, and all and none")
+        if port and not (port.isdecimal() and int(port) < 65536):
+            raise ValueError(f"{port!r} is no port for {name}")
+        chosen[name] = int(port) if port else SERVICES[name].port if usual_port else 0
+    return chosen
+
+
+def open_sockets(services: Mapping[str, int], host: str) -> "dict[str, socket.socket]":
+    """Listen for each service. One whose port is taken is left out, with a line that says so."""
+    sockets = {}
+    for name, port in services.items():
+        try:
+            sockets[name] = open_socket(host, port)
+        except OSError as error:
+            address = f"port {port}" if error.errno == errno.EADDRINUSE else f"{host}, port {port}"
+            say(f"{name} is not served: it cannot listen on {address}: {listen_failure(error)}")
+    return sockets
+
+
+def start_services(plan: ServicesPlan, bootstrap: str, holds_records: Callable[[str], bool]) -> ServicesProcess | None:
+    """Open the sockets, have them served by a process that starts when it is needed, and print where they are."""
+    sockets = open_sockets(plan.ports, plan.host)
+    if not sockets:
+        return None
+    config = {"bootstrap.servers": bootstrap, **plan.settings}
+    if (warning := exposure_warning(sockets, config, f"-c {SERVICES_HOST}=")) is not None:
+        say(warning)
+    if "registry" in sockets:
+        config[REGISTRY_URL] = url_of(sockets["registry"])
+
+    def with_work() -> tuple[str, ...]:
+        return tuple(name for name, topic in WORK.items() if name in sockets and holds_records(topic))
+
+    def command(descriptors: Mapping[str, int]) -> list[str]:
+        return child_command(Specification(config, dict(descriptors), with_work(), plan.advertised_hosts))
+
+    process = ServicesProcess(sockets, command)
+    process.start(at_once=bool(with_work()))
+    for name, one in sockets.items():
+        print(f"ready {name}={url_of(one)}", flush=True)  # noqa: T201
+    return process

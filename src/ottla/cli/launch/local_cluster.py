@@ -1,0 +1,214 @@
+"""`ottla start --brokers N`: a cluster on this machine, with a process of its own for each node.
+
+Each process is an ordinary `ottla start` with its own node id, port and data directory. This process starts the nodes,
+starts those again that end, prints their log with the node's number in front, and stops them all after one Ctrl-C. The
+nodes also end if this process is killed.
+
+The first three nodes are the voters of the metadata quorum. Of two nodes only the first one is: two voters would not
+survive the loss of either.
+"""
+
+import asyncio
+import errno
+import secrets
+import socket
+import sys
+from base64 import urlsafe_b64encode
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import click
+from msgspec import Struct
+
+from ottla.cli.launch.node_directories import node_directory, prepare_directories, stored_cluster_id
+from ottla.cli.output.printing import say
+from ottla.runtime.children import module_command
+from ottla.services.launcher import ServicesProcess, restart_seconds
+
+LOCAL: Final = "127.0.0.1"
+"""The address of the metadata quorum, which only the nodes themselves use."""
+PORTS: Final = range(12_000, 32_000)
+READY: Final = "ready bootstrap="
+STOP_SECONDS: Final = 30.0
+
+
+class NodePlan(Struct, frozen=True, kw_only=True):
+    """One node: its number, its address for clients, and its data directory."""
+
+    node_id: int
+    host: str
+    port: int
+    directory: Path
+    settings: tuple[str, ...]
+    """Assignments KEY=VALUE."""
+
+    @property
+    def bootstrap(self) -> str:
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return f"{host}:{self.port}"
+
+
+class ClusterPlan(Struct, frozen=True, kw_only=True):
+    nodes: tuple[NodePlan, ...]
+
+    @property
+    def bootstrap(self) -> str:
+        return ",".join(node.bootstrap for node in self.nodes)
+
+
+def plan_cluster(count: int, *, host: str, port: int, data: Path) -> ClusterPlan:
+    """Choose ports and prepare the directories. With ``port`` 0 all ports are free ones, else clients use the next
+    ``count`` ports. Raises ``WrongBrokers``. Blocking."""
+    cluster_id = stored_cluster_id(data, count) or new_cluster_id()
+    voters = prepare_directories(data, count)
+    ports = free_ports(host, count) if port == 0 else [port + index for index in range(count)]
+    directories = [node_directory(data, number) for number in range(1, count + 1)]
+    listed = [f"{number}@{LOCAL}:{free}" for number, free in enumerate(free_ports(LOCAL, voters), 1)]
+    shared = (f"controller.quorum.voters={','.join(listed)}", f"ottla.cluster.id={cluster_id}")
+    return ClusterPlan(
+        nodes=tuple(
+            NodePlan(
+                node_id=number,
+                host=host,
+                port=port,
+                directory=directory,
+                settings=(*shared, f"node.id={number}", *(() if number <= voters else ("process.roles=broker",))),
+            )
+            for number, (port, directory) in enumerate(zip(ports, directories, strict=True), 1)
+        )
+    )
+
+
+def new_cluster_id() -> str:
+    return urlsafe_b64encode(secrets.token_bytes(16)).decode().rstrip("=").replace("-", "A", 1)
+
+
+def free_ports(host: str, count: int) -> list[int]:
+    """Return different free ports that systems do not use for outgoing connections, so that a node that starts again
+    gets its port again."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    found: list[int] = []
+    while len(found) < count:
+        port = PORTS.start + secrets.randbelow(len(PORTS))
+        try:
+            socket.create_server((host, port), family=family).close()
+        except OSError as error:
+            if error.errno not in (errno.EADDRINUSE, errno.EACCES):
+                raise
+            continue
+        if port not in found:
+            found.append(port)
+    return found
+
+
+class NodeProcess:
+    """Runs one node, and starts it again when it ends."""
+
+    def __init__(self, plan: NodePlan, command: Sequence[str], on_ready: Callable[[int], None]) -> None:
+        """``on_ready`` gets the node's number whenever the node has started and accepts connections."""
+        self.plan = plan
+        self._command = command
+        self._on_ready = on_ready
+        self._process: asyncio.subprocess.Process | None = None
+        self._was_ready = False
+        self._stopping = asyncio.Event()
+
+    async def run(self, stop_cluster: asyncio.Event) -> bool:
+        """Run the node until ``stop`` is called. If its first start fails, set ``stop_cluster`` and return False."""
+        loop, wait = asyncio.get_running_loop(), 0.0
+        while not self._stopping.is_set():
+            started = loop.time()
+            status = await self._run_once()
+            if self._stopping.is_set():
+                break
+            if not self._was_ready:
+                say(f"error: broker {self.plan.node_id} could not start and ended with status {status}")
+                stop_cluster.set()
+                return False
+            wait = restart_seconds(wait, loop.time() - started)
+            say(f"broker {self.plan.node_id} ended with status {status} and starts again in {wait:g} s")
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._stopping.wait(), wait)
+        return True
+
+    async def stop(self) -> None:
+        """Stop the node together with all others. If that takes too long, kill it."""
+        self._stopping.set()
+        process = self._process
+        if process is None or process.returncode is not None:
+            return
+        assert process.stdin is not None
+        process.stdin.close()
+        try:
+            async with asyncio.timeout(STOP_SECONDS):
+                await process.wait()
+        except TimeoutError:
+            say(f"broker {self.plan.node_id} did not stop within {STOP_SECONDS:g} s and was killed")
+            process.kill()
+            await process.wait()
+
+    async def _run_once(self) -> int:
+        # A session of its own: Ctrl-C in the terminal reaches this process only, which stops the nodes in order.
+        self._process = process = await asyncio.create_subprocess_exec(
+            *self._command,
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.PIPE,
+            start_new_session=True,
+        )
+        assert process.stdout is not None
+        assert process.stderr is not None
+        await asyncio.gather(self._read_stdout(process.stdout), self._pass_on(process.stderr))
+        return await process.wait()
+
+    async def _read_stdout(self, lines: asyncio.StreamReader) -> None:
+        async for line in lines:
+            if line.startswith(READY.encode()):
+                self._was_ready = True
+                self._on_ready(self.plan.node_id)
+
+    async def _pass_on(self, lines: asyncio.StreamReader) -> None:
+        async for line in lines:
+            sys.stderr.write(f"[{self.plan.node_id}] {line.decode(errors='replace')}")
+            sys.stderr.flush()
+
+
+def node_command(plan: NodePlan, shared: Sequence[str]) -> list[str]:
+    """Return the command line of one node. ``shared``: the options that all nodes get from this command."""
+    command = module_command("ottla", "start", *shared, "--ends-with-stdin")
+    command += ["--host", plan.host, "--port", str(plan.port), "--data", str(plan.directory), "--services", "none"]
+    return [*command, *(part for setting in plan.settings for part in ("-c", setting))]
+
+
+async def run_cluster(
+    cluster: ClusterPlan,
+    shared: Sequence[str],
+    stop: asyncio.Event,
+    start_services: Callable[[str], ServicesProcess | None],
+) -> int:
+    """Run all nodes until ``stop`` is set. Return the exit status.
+
+    When all of them accept connections, print the first line and call ``start_services`` with their addresses.
+    """
+    starting = {plan.node_id for plan in cluster.nodes}
+    services: list[ServicesProcess] = []
+
+    def on_ready(node_id: int) -> None:
+        if node_id not in starting:
+            return
+        starting.remove(node_id)
+        if not starting:
+            click.echo(f"{READY}{cluster.bootstrap}")
+            process = start_services(cluster.bootstrap)
+            services.extend(() if process is None else (process,))
+
+    nodes = [NodeProcess(plan, node_command(plan, shared), on_ready) for plan in cluster.nodes]
+    async with asyncio.TaskGroup() as group:
+        runs = [group.create_task(node.run(stop), name=f"broker {node.plan.node_id}") for node in nodes]
+        await stop.wait()
+        for process in services:
+            await process.stop()
+        await asyncio.gather(*(node.stop() for node in nodes))
+    return 0 if all(run.result() for run in runs) else 1

@@ -1,0 +1,193 @@
+"""The services above the broker: which there are, their sockets, and the process that serves them.
+
+`python -m ottla.cli.launch.services_process SPECIFICATION` is the child process that `ottla start` hands its sockets
+to.
+"""
+
+import errno
+import signal
+import sys
+from collections.abc import Mapping
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+from msgspec import Struct
+
+from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES
+from ottla.runtime.children import module_command
+
+if TYPE_CHECKING:
+    import socket
+
+    from starlette.responses import Response
+
+    from ottla.services.access import AccessRules
+    from ottla.services.server import Service
+
+DEFAULT_HOST: Final = "127.0.0.1"
+BACKLOG: Final = 128
+REGISTRY_URL: Final = "schema.registry.url"
+REGISTRY_USERS: Final = ("sql", "console")
+"""The services that read values themselves; the clients of the others do not know the registry's settings."""
+
+
+class KnownService(Struct, frozen=True):
+    """One service: its usual port, and the class that serves it, called with the settings of a client. Its module has
+    ``write_error``, too."""
+
+    port: int
+    module: str
+    name: str
+
+
+SERVICES: Final[Mapping[str, KnownService]] = {
+    "registry": KnownService(8081, "ottla.registry.service", "Registry"),
+    "connect": KnownService(8083, "ottla.connect.service", "Connect"),
+    "sql": KnownService(8088, "ottla.sql.service", "Sql"),
+    "console": KnownService(8080, "ottla.console.service", "Console"),
+}
+
+
+class Specification(Struct, frozen=True):
+    """What the child process is told: the settings of the services, and the descriptor of each service's socket."""
+
+    config: dict[str, str]
+    descriptors: dict[str, int]
+    at_once: tuple[str, ...] = ()
+    """Services that have work to resume."""
+    advertised_hosts: tuple[str, ...] = ()
+
+
+def child_command(specification: Specification) -> list[str]:
+    """Return the command line of the services' process."""
+    return module_command("ottla.cli.launch.services_process", msgspec.json.encode(specification).decode())
+
+
+def open_socket(host: str, port: int) -> "socket.socket":
+    """Listen on an address. Raises ``OSError``."""
+    import socket
+
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    return socket.create_server((host, port), family=family, backlog=BACKLOG)
+
+
+def listen_failure(error: OSError) -> str:
+    """Return the reason why ``open_socket`` has failed."""
+    return "another process has it" if error.errno == errno.EADDRINUSE else str(error.strerror)
+
+
+def url_of(listening: "socket.socket") -> str:
+    """Return the address of a service as clients on this machine write it."""
+    from ottla.config.addresses import LOCAL_ADDRESSES
+
+    host, port = listening.getsockname()[:2]
+    # A socket that listens on all addresses has one that browsers refuse to open.
+    host = LOCAL_ADDRESSES.get(host, host)
+    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+
+
+def exposure_warning(sockets: "Mapping[str, socket.socket]", config: Mapping[str, str], host_option: str) -> str | None:
+    """Return a warning that names the services which other machines can reach; None if there are none.
+
+    ``host_option`` is how this command sets their address, up to the value.
+    """
+    from ottla.services.access import is_loopback
+
+    addresses = {name: listening.getsockname()[:2] for name, listening in sockets.items()}
+    exposed = {
+        name: f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        for name, (host, port) in addresses.items()
+        if not is_loopback(host)
+    }
+    if not exposed:
+        return None
+    listed = ", ".join(f"{name} ({address})" for name, address in exposed.items())
+    warning = f"warning: exposed to the network without authentication: {listed}."
+    if "connect" in exposed and not config.get(ALLOWED_DIRECTORIES):
+        warning += f" Connectors can read and write any file of this user until {ALLOWED_DIRECTORIES} is set."
+    return f"{warning} For local access only, use {host_option}{DEFAULT_HOST}."
+
+
+def make_service(name: str, config: Mapping[str, str], listening: "socket.socket") -> "Service":
+    """Make a service that serves ``listening``."""
+    from ottla.services import access
+
+    known = SERVICES[name]
+    foreign = access.SETTINGS if name == "connect" else (*access.SETTINGS, ALLOWED_DIRECTORIES)
+    config = {key: value for key, value in config.items() if key not in foreign}
+    if name not in REGISTRY_USERS:
+        config = {key: value for key, value in config.items() if key != REGISTRY_URL}
+    host, port = listening.getsockname()[:2]
+    if name == "connect":
+        config = {"rest.advertised.host.name": host, "rest.advertised.port": str(port), **config}
+    elif name == "registry":
+        config = {"host.name": host, **config, "port": str(port)}
+    service: Service = getattr(import_module(known.module), known.name)(config)
+    return service
+
+
+def write_error(name: str, status: int, code: int | None, message: str) -> "Response":
+    """Return an error in the form of a service's API."""
+    response: Response = import_module(SERVICES[name].module).write_error(status, code, message)
+    return response
+
+
+async def serve(
+    config: Mapping[str, str],
+    sockets: "Mapping[str, socket.socket]",
+    *,
+    access: "AccessRules",
+    at_once: tuple[str, ...],
+    announce: bool,
+) -> None:
+    """Serve until SIGTERM or SIGINT."""
+    import asyncio
+    from functools import partial
+
+    from ottla.runtime.limits import raise_open_files_limit
+    from ottla.services.server import ServiceServer, ServiceSocket
+
+    raise_open_files_limit()
+    services = [
+        ServiceSocket(name, one, partial(make_service, name, config, one), partial(write_error, name))
+        for name, one in sockets.items()
+    ]
+    server = ServiceServer(services, access=access)
+    running = asyncio.get_running_loop()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        running.add_signal_handler(number, server.stop)
+    if not announce:
+
+        def on_parent_gone() -> None:
+            # The end of a file stays readable, so the reader would be called in every turn of the loop.
+            running.remove_reader(sys.stdin.fileno())
+            server.stop()
+
+        running.add_reader(sys.stdin.fileno(), on_parent_gone)
+    async with asyncio.TaskGroup() as group:
+        group.create_task(server.run(), name="services")
+        for service in services:
+            if service.name in at_once and await server.wake(service) is None:
+                return
+            if announce:
+                sys.stdout.write(f"ready {service.name}={url_of(service.socket)}\n")
+                sys.stdout.flush()
+
+
+def _child(text: str) -> None:
+    import socket
+
+    from ottla.runtime import loop
+    from ottla.runtime.logging import log_to_stderr
+    from ottla.services.access import access_rules
+
+    log_to_stderr("warning")
+    given = msgspec.json.decode(text, type=Specification)
+    sockets = {name: socket.socket(fileno=descriptor) for name, descriptor in given.descriptors.items()}
+    access = access_rules(given.config, given.advertised_hosts)
+    loop.run(serve(given.config, sockets, access=access, at_once=given.at_once, announce=False))
+
+
+if __name__ == "__main__":
+    _child(sys.argv[1])

@@ -1,0 +1,1 @@
+"""The output of commands: their rows, printed as tables, JSON or YAML."""

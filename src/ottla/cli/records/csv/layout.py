@@ -1,0 +1,115 @@
+"""Finds the delimiter and the header of CSV from its first lines.
+
+``csv.Sniffer`` is not used: it guesses without saying so, and takes neither title lines nor the expected column names
+into account.
+"""
+
+import csv
+import re
+from collections.abc import Collection, Sequence
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from ottla.cli.records.csv.options import CsvOptions
+
+SAMPLE_LINES: Final = 30
+_DELIMITERS: Final = ",;\t|"
+_SEP_LINE: Final = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)
+
+
+class Layout(NamedTuple):
+    """``start`` is the index of the header line or, without a header, of the first row."""
+
+    delimiter: str
+    start: int
+    has_titles: bool = False
+    """Lines with text precede ``start``, and the user has not asked to skip them."""
+    pads_cells: bool = False
+    """A space follows every delimiter."""
+
+
+class _Row(NamedTuple):
+    line: int
+    text: str
+    cells: list[str]
+    before_blank: bool = False
+
+    @property
+    def filled(self) -> int:
+        return sum(bool(cell.strip()) for cell in self.cells)
+
+
+class _Candidate(NamedTuple):
+    score: tuple[int, bool, int]
+    """Expected names in the header, whether the rows have its width, and that width."""
+    layout: Layout
+
+
+def folded(name: str) -> str:
+    """Return a column's name without case, spaces and punctuation: ``Order ID`` is ``order_id``."""
+    return re.sub(r"[\W_]+", "", name.casefold()) or name
+
+
+def detect_layout(
+    lines: Sequence[str], options: CsvOptions, expected: Collection[str], *, final: bool
+) -> Layout | None:
+    """Return the layout of CSV that begins with ``lines``, or None if more lines are needed. ``expected`` are names
+    that the header may have. Raises ``ValueError`` if two delimiters fit equally well."""
+    start, delimiters = options.skip_lines or 0, options.delimiter or _DELIMITERS
+    if lines and (declared := _SEP_LINE.fullmatch(lines[0])):
+        start, delimiters = max(start, 1), options.delimiter or declared[1]
+    sample = lines[start : start + SAMPLE_LINES]
+    names = {folded(name) for name in expected}
+    candidates = [_candidate(_rows(sample, start, delimiter), delimiter, options, names) for delimiter in delimiters]
+    best, *others = sorted(candidates, key=lambda candidate: candidate.score, reverse=True)
+    matched, consistent, width = best.score
+    # A pipe may stay open: do not wait for a whole sample if the first lines leave no doubt.
+    is_plain = not best.layout.has_titles and (consistent or matched > 1) and (width > 1 or matched > 0)
+    if not (final or is_plain or len(sample) == SAMPLE_LINES):
+        return None
+    if others and others[0].score == best.score and width > 1:
+        raise ValueError(f"both {best.layout.delimiter!r} and {others[0].layout.delimiter!r} could be the delimiter")
+    return best.layout if width else Layout(delimiters[0], start)
+
+
+def _rows(sample: Sequence[str], start: int, delimiter: str) -> list[_Row]:
+    """Return the rows that are not blank."""
+    reader = csv.reader(sample, delimiter=delimiter, skipinitialspace=delimiter != " ")
+    rows, line = [], start
+    for cells in reader:
+        rows.append(_Row(line, sample[line - start], cells))
+        line = start + reader.line_num
+    followed = pairwise([*rows, _Row(line, "", ["end"])])
+    return [row._replace(before_blank=not following.filled) for row, following in followed if row.filled]
+
+
+def _candidate(rows: Sequence[_Row], delimiter: str, options: CsvOptions, names: Collection[str]) -> _Candidate:
+    if not rows:
+        return _Candidate((0, False, 0), Layout(delimiter, 0))
+    if options.columns is not None:
+        fits = len(rows[0].cells) == len(options.columns)
+        return _Candidate((0, fits, len(rows[0].cells)), Layout(delimiter, rows[0].line))
+    matches = [len({folded(cell) for cell in row.cells}.intersection(names)) for row in rows]
+    if options.skip_lines is not None:
+        index = 0
+    else:
+        index = matches.index(max(matches)) if any(matches) else _count_titles(rows)
+    header, body = rows[index], rows[index + 1 :]
+    width = len(header.cells)
+    consistent = width > 1 and 2 * sum(len(row.cells) == width for row in body) > len(body)
+    if index and not consistent and not matches[index]:
+        index, header, width = 0, rows[0], len(rows[0].cells)
+    pads_cells = width > 1 and header.text.count(f"{delimiter} ") >= width - 1
+    return _Candidate((matches[index], consistent, width), Layout(delimiter, header.line, index > 0, pads_cells))
+
+
+def _count_titles(rows: Sequence[_Row]) -> int:
+    """Return how many rows are titles or comments above a header."""
+    for index, row in enumerate(rows[:-1]):
+        # With two cells, the second one may be a column without a name.
+        is_single = row.filled == 1 and bool(row.cells[0].strip()) and len(row.cells) != 2
+        is_set_off = row.before_blank or row.cells[0].startswith("#")
+        is_narrow = row.filled < len(rows[-1].cells) and row.filled < max(later.filled for later in rows[index + 1 :])
+        if not (is_single or (is_set_off and is_narrow)):
+            return index
+    return len(rows) - 1

@@ -1,0 +1,69 @@
+"""The options of `ottla produce -f csv`."""
+
+from collections.abc import Callable
+from typing import Any, Literal
+
+import click
+from msgspec import Struct
+
+from ottla.cli.options import Number
+from ottla.cli.records.encodings import encoding_option
+from ottla.cli.records.parsers import read_separator
+
+
+class CsvOptions(Struct, frozen=True, kw_only=True):
+    """What is ``None`` is detected from the input."""
+
+    key_column: str | None = None
+    delimiter: str | None = None
+    columns: tuple[str, ...] | None = None
+    """The names of the columns of input without a header."""
+    drop_column: tuple[str, ...] | None = None
+    skip_lines: int | None = None
+    encoding: str | None = None
+    decimal_mark: Literal[".", ","] | None = None
+    date_order: Literal["dmy", "mdy"] | None = None
+
+
+def csv_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add an option for each field of ``CsvOptions``."""
+    options = [
+        click.option("--key-column", metavar="NAME", help="CSV: the column that is the key."),
+        click.option(
+            "--delimiter",
+            metavar="CHAR",
+            callback=_delimiter,
+            help="CSV: what separates cells; may be \\t.  [default: a sep= line, else one of , ; tab |]",
+        ),
+        click.option(
+            "--columns",
+            metavar="NAME,...",
+            callback=lambda _context, _parameter, names: None if names is None else tuple(names.split(",")),
+            help="CSV: the input has no header, and these are its columns.",
+        ),
+        click.option(
+            "--drop-column",
+            metavar="NAME",
+            multiple=True,
+            callback=lambda _context, _parameter, names: names or None,
+            help="CSV: leave this column out of the value; repeatable.",
+        ),
+        click.option("--skip-lines", type=Number(0), metavar="N", help="CSV: ignore the first N lines of each file."),
+        encoding_option,
+        click.option("--decimal-mark", type=click.Choice([".", ","]), help="CSV with a schema: how to read 1,234."),
+        click.option(
+            "--date-order", type=click.Choice(["dmy", "mdy"]), help="CSV with a schema: how to read 01/02/2026."
+        ),
+    ]
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
+def _delimiter(_context: click.Context, _parameter: click.Parameter, text: str | None) -> str | None:
+    if text is None:
+        return None
+    delimiter = read_separator(text).decode(errors="replace")
+    if len(delimiter) != 1 or delimiter in '"\r\n':
+        raise click.BadParameter("must be one character, and neither a quote nor a line end")
+    return delimiter

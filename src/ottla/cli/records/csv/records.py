@@ -1,0 +1,221 @@
+"""Turns the rows of CSV into records: a row is a JSON object, or a value of the topic's schema."""
+
+from collections import Counter
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from typing import Any, Final
+
+from ottla.cli.options import Failure
+from ottla.cli.output.printing import say
+from ottla.cli.records.csv.cells import OMITTED, CellReader
+from ottla.cli.records.csv.layout import folded
+from ottla.cli.records.csv.options import CsvOptions
+from ottla.cli.records.csv.rows import Row, RowReader
+from ottla.cli.records.encodings import TextDecoder
+from ottla.cli.records.lines import Input
+from ottla.cli.records.parsers import FIX_LINE, Parsed, ProduceOptions
+from ottla.cli.records.schema_values import Schemas
+from ottla.formats.values.field_types import FieldType
+from ottla.formats.values.json_numbers import encode_decimals
+
+_TEXT: Final = FieldType(kinds=("string",))
+_FIX_HEADER: Final = (
+    "--delimiter and --skip-lines locate the header, --columns names the columns, --drop-column omits a column."
+)
+Columns = Mapping[str, tuple[int, FieldType]]
+"""The index and the type of each field's column."""
+
+
+async def csv_records(
+    source: Input, csv: CsvOptions, options: ProduceOptions, schemas: Schemas
+) -> AsyncIterator[tuple[list[Parsed], int]]:
+    """Yield the records of each piece of the input, and its size in bytes. Raises ``Failure``."""
+    async for name, pieces in source.files():
+        file = CsvFile(name, csv, options, schemas)
+        async for piece in pieces:
+            yield file.feed(piece), len(piece)
+        if not source.stopped:
+            yield file.feed(b"", final=True), 0
+
+
+class CsvFile:
+    """Reads the records of one file."""
+
+    def __init__(self, name: str, csv: CsvOptions, options: ProduceOptions, schemas: Schemas) -> None:
+        self._name = name
+        self._csv = csv
+        self._options = options
+        self._schemas = schemas
+        fields = [field for kind in schemas.types.values() for field in kind.fields or ()]
+        self._decoder = TextDecoder(name, csv.encoding)
+        self._rows = RowReader(name, csv, fields if csv.key_column is None else [*fields, csv.key_column])
+        self._table: _Table | None = None
+
+    def feed(self, piece: bytes, *, final: bool = False) -> list[Parsed]:
+        """Return the records that ``piece`` completes. Raises ``Failure`` that names line and column."""
+        rows = self._rows.feed(self._decoder.decode(piece, final=final), final=final)
+        if self._table is None and rows:
+            self._table = self._begin(rows.pop(0) if self._csv.columns is None else Row(0, list(self._csv.columns)))
+        table = self._table
+        return [self._record(table, row) for row in rows if not table.is_header(row.cells)] if table else []
+
+    def _begin(self, header: Row) -> "_Table":
+        assert self._rows.layout is not None
+        place = f"{self._name}, line {header.line}" if header.line else "--columns"
+        cells = CellReader(self._csv, self._rows.layout.delimiter)
+        try:
+            table = _Table(header.cells, self._csv, self._options, self._schemas.types, cells)
+        except ValueError as error:
+            raise Failure(f"{place}: {error}", _FIX_HEADER) from None
+        if header.line and any(cell.strip().replace(".", "", 1).isdigit() for cell in header.cells):
+            say(
+                f"note: {place} is read as the header, but has a number; if it is data, name the columns with --columns"
+            )
+        return table
+
+    def _record(self, table: "_Table", row: Row) -> Parsed:
+        options = self._options
+        try:
+            cells = table.checked(row.cells)
+        except ValueError as error:
+            raise Failure(
+                f"{self._name}, line {row.line}: {error}", f"quote cells that contain the delimiter. {_FIX_HEADER}"
+            ) from None
+        try:
+            record = table.key(cells), table.value(cells), options.headers, options.partition, options.timestamp_ms
+            return self._schemas.encode(record)
+        except ValueError as error:
+            raise Failure(f"{self._name}, line {row.line}: {error}", FIX_LINE) from None
+
+
+class _Table:
+    """Which column goes where. Methods raise ``ValueError``."""
+
+    def __init__(
+        self,
+        header: Sequence[str],
+        csv: CsvOptions,
+        options: ProduceOptions,
+        types: Mapping[str, FieldType],
+        cells: CellReader,
+    ) -> None:
+        self._names = [name.strip() for name in header]
+        self._has_header = csv.columns is None
+        self._options = options
+        self._cells = cells
+        self._key_type = types.get("key")
+        self._value_type = types.get("value", FieldType(kinds=("object",), fields={}, is_open=True))
+        indexes = {name: index for index, name in enumerate(self._names) if name}
+        if repeated := [name for name, count in Counter(self._names).items() if name and count > 1]:
+            raise ValueError(f"there is more than one column {repeated[0]!r}")
+        self._key_columns = self._find_key(indexes, csv.key_column)
+        self._key_indexes = {index for index, _ in self._key_columns.values()}
+        self._drops_unnamed = "" in self._names and "" in (csv.drop_column or ())
+        dropped = [_column_named(name, indexes) for name in csv.drop_column or () if name or not self._drops_unnamed]
+        self._value_columns = self._find_value({name: index for name, index in indexes.items() if name not in dropped})
+
+    def is_header(self, cells: Sequence[str]) -> bool:
+        """Return True for a repetition of the header, as in files that were concatenated."""
+        return self._has_header and len(cells) > 1 and [cell.strip("\ufeff ") for cell in cells] == self._names
+
+    def checked(self, cells: list[str]) -> list[str]:
+        """Return the cells of a row that has one for each named column, and no text in any other that is kept."""
+        width = len(self._names)
+        if any(self._names[len(cells) :]) or any(map(str.strip, cells[width:])):
+            raise ValueError(f"the row has {len(cells)} cells, but there are {width} columns: {_listed(self._names)}")
+        if "" in self._names and not self._drops_unnamed:
+            for index, (name, cell) in enumerate(zip(self._names, cells, strict=False), 1):
+                if not name and cell.strip():
+                    raise ValueError(f"column {index} has a value, but no name; --drop-column '' omits such columns")
+        return cells
+
+    def key(self, cells: Sequence[str]) -> bytes | None:
+        """Return a row's key: text, or JSON if the key has a schema."""
+        if not self._key_columns:
+            return self._options.key
+        if not any(cells[index] for index in self._key_indexes):
+            return None
+        if self._key_type is None:
+            return cells[min(self._key_indexes)].encode()
+        return self._json(cells, self._key_columns, self._key_type)
+
+    def value(self, cells: Sequence[str]) -> bytes | None:
+        """Return a row's value as JSON."""
+        if self._options.empty_is_null and not any(
+            cells[index] for index, _ in self._value_columns.values() if index not in self._key_indexes
+        ):
+            return None
+        return self._json(cells, self._value_columns, self._value_type)
+
+    def _json(self, cells: Sequence[str], columns: Columns, kind: FieldType) -> bytes:
+        values: dict[str, Any] = {}
+        for name, (index, field) in columns.items():
+            try:
+                value = self._cells.value(cells[index], field)
+            except ValueError as error:
+                raise ValueError(f"column {self._names[index]!r}: {error}") from None
+            if value is not OMITTED:
+                values[name] = value
+        return encode_decimals(values if kind.fields is not None else values[""])
+
+    def _find_key(self, indexes: Mapping[str, int], key_column: str | None) -> Columns:
+        kind = self._key_type
+        if key_column is not None:
+            name = _column_named(key_column, indexes)
+            if kind is None or kind.fields is None:
+                return {"": (indexes[name], kind or _TEXT)}
+            return _columns({name: indexes[name]}, kind, may_drop=())
+        if kind is None or self._options.key is not None:
+            return {}
+        if kind.fields is None:
+            raise ValueError("the key's schema is not a record: name the key's column with --key-column")
+        return _columns(indexes, FieldType(kinds=kind.kinds, fields=kind.fields), may_drop=indexes.values())
+
+    def _find_value(self, indexes: Mapping[str, int]) -> Columns:
+        if self._value_type.fields is not None:
+            return _columns(indexes, self._value_type, may_drop=self._key_indexes)
+        others = [index for index in indexes.values() if index not in self._key_indexes]
+        if len(others) != 1:
+            raise ValueError(f"the schema is not a single record, so it takes one column, not {len(others)}")
+        return {"": (others[0], self._value_type)}
+
+
+def _columns(indexes: Mapping[str, int], record: FieldType, *, may_drop: Collection[int]) -> Columns:
+    """Return the columns of a record's fields. Only the columns of ``may_drop`` need not have a field."""
+    fields = record.fields or {}
+    columns: dict[str, tuple[int, FieldType]] = {}
+    for column, index in indexes.items():
+        name = _match(column, fields)
+        if name is not None and name != column and name in indexes:
+            name = None  # Another column has exactly this name.
+        if name in columns:
+            raise ValueError(f"more than one column matches the field {name!r}")
+        if name is not None:
+            columns[name] = index, fields[name]
+        elif record.is_open:
+            columns[column] = index, _TEXT
+        elif index not in may_drop:
+            raise ValueError(f"the schema has no field for column {column!r}; its fields are {_listed(fields)}")
+    for name, field in fields.items():
+        if name not in columns and not field.optional and "null" not in field.kinds:
+            raise ValueError(f"there is no column for the field {name!r}; the columns are {_listed(indexes)}")
+    return columns
+
+
+def _column_named(name: str, columns: Collection[str]) -> str:
+    column = _match(name, columns)
+    if column is None:
+        raise ValueError(f"there is no column {name!r}; the columns are {_listed(columns)}")
+    return column
+
+
+def _match(name: str, known: Collection[str]) -> str | None:
+    """Return the known name that is ``name``, or the only one that differs from it just in case and punctuation."""
+    if name in known:
+        return name
+    similar = [other for other in known if folded(other) == folded(name)]
+    return similar[0] if len(similar) == 1 else None
+
+
+def _listed(names: Collection[str]) -> str:
+    text = ", ".join(map(repr, names))
+    return text if len(text) <= 200 else f"{text[:200]}..."

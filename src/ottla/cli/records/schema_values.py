@@ -1,0 +1,265 @@
+"""Keys and values with a registered schema, in `ottla produce` and `ottla consume`: JSON on this side."""
+
+import re
+from collections.abc import Callable, Mapping
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Final, Literal
+
+import click
+from msgspec.structs import replace
+
+from ottla.cli.connection import DEFAULT_BOOTSTRAP, Connection
+from ottla.cli.options import Failure
+from ottla.cli.output.printing import say
+
+if TYPE_CHECKING:
+    from ottla.cli.records.parsers import Parse, Parsed
+    from ottla.client import ConsumerRecord, Producer, RecordBatch
+    from ottla.formats.registry_client import RegistryClient
+    from ottla.formats.texts import SchemaTexts, TextSerializer
+    from ottla.formats.values.field_types import FieldType
+
+DEFAULT_REGISTRY: Final = "http://127.0.0.1:8081"
+REGISTRY_DEFAULTS: Final = {"retries.wait.ms": "100"}
+"""A user at a terminal should learn within a second that no registry is running."""
+LATEST: Final = "latest"
+BYTES: Final = re.compile(r"%[kvs]\{(hex|base64)\}|%[KS]")
+"""Fields of a template that are about the bytes of a record."""
+Encode = Callable[[Any], bytes | None]
+
+
+class JsonText(bytes):
+    """A JSON text. In the format `json` it is the value that it stands for, and no string."""
+
+
+def registry_option(command: Callable[..., Any]) -> Callable[..., Any]:
+    """``--registry``: the parameter ``registry`` of the command, an address or None."""
+    return click.option(
+        "--registry",
+        metavar="URL",
+        envvar="SCHEMA_REGISTRY_URL",
+        help="The schema registry.  [env: SCHEMA_REGISTRY_URL; default: schema.registry.url of the profile, else "
+        f"{DEFAULT_REGISTRY} for a broker at {DEFAULT_BOOTSTRAP}]",
+    )(command)
+
+
+def known_registry(named: str | None, config: Mapping[str, str]) -> str | None:
+    """Return the address of the registry that belongs to a cluster, if it is known: `ottla start` serves both."""
+    if named is not None:
+        return named
+    local = config["bootstrap.servers"].replace("localhost", "127.0.0.1") == DEFAULT_BOOTSTRAP
+    return (
+        config.get("ksql.schema.registry.url")
+        or config.get("schema.registry.url")
+        or (DEFAULT_REGISTRY if local else None)
+    )
+
+
+def reader(registry: str | None, connection: Connection, form: str, *, wanted: bool | None) -> "Readable | None":
+    """Return what makes records readable for a format; None if they are printed as bytes. ``wanted`` is None if nothing
+    was said: the formats for exact copies have bytes then."""
+    exact = form.lower() == "json" or BYTES.search(form) is not None
+    if wanted is False or (wanted is None and exact):
+        return None
+    url = known_registry(registry, connection.config)
+    if url is None:
+        if wanted:
+            raise click.UsageError("--schema needs a registry: pass --registry URL")
+        return None
+    return Readable(url, connection.config, required=bool(wanted or registry))
+
+
+class Readable:
+    """Makes JSON of keys and values with a registered schema. Everything else stays as it is."""
+
+    def __init__(self, url: str, config: Mapping[str, str], *, required: bool) -> None:
+        """With ``required`` it is an error if the registry does not answer."""
+        self._url = url
+        self._config = config if required else {"max.retries": "0", **config}
+        self._required = required
+        self._texts: SchemaTexts | None = None
+        self._warned = False
+
+    async def batch(self, batch: "RecordBatch") -> "RecordBatch":
+        """Return a batch with readable records. Raises ``Failure``."""
+        if not any(
+            record.headers or (record.value or b"")[:1] == b"\0" or (record.key or b"")[:1] == b"\0" for record in batch
+        ):
+            return batch
+        from ottla.formats.registry_client import RegistryClientError
+        from ottla.formats.texts import SchemaTexts, schema_named
+
+        if self._texts is None:
+            self._texts = SchemaTexts(registry_client(self._url, self._config))
+        numbers = {schema_named(batch.topic, "value", record.value, record.headers) for record in batch}
+        numbers |= {schema_named(batch.topic, "key", record.key, record.headers) for record in batch}
+        try:
+            await self._texts.fetch(numbers)
+        except RegistryClientError as error:
+            if self._required:
+                raise _failure(error) from None
+            if not self._warned:
+                say(f"values with a registered schema are printed as bytes: {error}")
+            self._warned = True
+        return batch.through(self._record) if any(map(self._texts.knows, numbers)) else batch
+
+    def _record(self, record: "ConsumerRecord") -> "ConsumerRecord":
+        key, value = self._text("key", record.key, record), self._text("value", record.value, record)
+        return record if key is record.key and value is record.value else replace(record, key=key, value=value)
+
+    def _text(self, part: Literal["key", "value"], data: bytes | None, record: "ConsumerRecord") -> bytes | None:
+        if data is None or self._texts is None:
+            return data
+        try:
+            text = self._texts.text(record.topic, part, data, record.headers)
+        except Exception:
+            # Of any kind: these may be bytes of something else, which only look as if an id came first.
+            return data
+        return data if text is None else JsonText(text)
+
+
+class SchemaOptions:
+    """The schemas that `ottla produce` writes with: files, or ``latest``."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        *,
+        registry: str | None,
+        key_schema: str | None,
+        schema: str | None,
+        message: str | None,
+    ) -> None:
+        self._url = known_registry(registry, connection.config) or DEFAULT_REGISTRY
+        self._config = connection.config
+        self._message = message
+        named: dict[Literal["key", "value"], str | None] = {"key": key_schema, "value": schema}
+        self._given = {part: one for part, one in named.items() if one is not None}
+
+    async def register(self, producer: "Producer", topic: str) -> "Schemas":
+        """Register or look up the schemas. Raises ``Failure``."""
+        import asyncio
+
+        await producer.partitions_for(topic)  # A topic that does not exist gets no schema.
+        return await asyncio.to_thread(self._schemas, topic)
+
+    def _schemas(self, topic: str) -> "Schemas":
+        from ottla.formats.registry_client import RegistryClientError
+        from ottla.formats.texts import TextSerializer
+
+        registry = registry_client(self._url, self._config)
+        try:
+            serializers = {
+                part: TextSerializer(registry, _schema_in(name), message=self._message)
+                for part, name in self._given.items()
+            }
+            return Schemas(topic, serializers)
+        except RegistryClientError as error:
+            raise _failure(error) from None
+        except ValueError as error:
+            raise Failure(f"{' '.join(self._given.values())}: {error}") from None
+
+
+class Schemas:
+    """Writes the keys and values of a topic, given as JSON texts, with the schemas that they have."""
+
+    def __init__(self, topic: str, serializers: "Mapping[Literal['key', 'value'], TextSerializer]") -> None:
+        self._serializers = serializers
+        self._encoders = {part: serializer.for_topic(topic, part) for part, serializer in serializers.items()}
+
+    @cached_property
+    def types(self) -> "Mapping[str, FieldType]":
+        """The types of ``key`` and ``value``, as far as they have a schema. Raises ``Failure``."""
+        try:
+            return {part: serializer.value_type() for part, serializer in self._serializers.items()}
+        except ValueError as error:
+            raise Failure(f"the types of the schema's fields cannot be determined: {error}") from None
+
+    def takes_arrays(self) -> bool:
+        """Return False if a JSON array cannot be a value."""
+        try:
+            return "value" not in self.types or not {"array", "any"}.isdisjoint(self.types["value"].kinds)
+        except Failure:
+            return True
+
+    def encode(self, record: "Parsed") -> "Parsed":
+        """Return a record with the bytes of its schemas. Raises ``ValueError`` that names the field."""
+        key, value, headers, partition, timestamp = record
+        if "key" in self._encoders:
+            key = encode_text("key", self._encoders["key"], key)
+        if "value" in self._encoders:
+            value = encode_text("value", self._encoders["value"], value)
+        return key, value, headers, partition, timestamp
+
+    def parser(self, parse: "Parse") -> "Parse":
+        """Return a parser that encodes the records of ``parse``, and skips blank lines."""
+
+        def parse_and_encode(line: bytes) -> "Parsed | None":
+            record = parse(line) if line.strip() else None
+            return None if record is None else self.encode(record)
+
+        return parse_and_encode
+
+
+def registry_client(url: str, config: Mapping[str, str]) -> "RegistryClient":
+    """Return the client of the registry at ``url``, with the settings of a connection. Raises ``click.UsageError``."""
+    from ottla.formats.registry.config import RegistryConfigError, configured_url, split_config
+    from ottla.formats.registry_client import RegistryClient
+
+    settings, _ = split_config(config)
+    if "@" in url and url != configured_url(settings):
+        # Credentials on the command line override those of the profile.
+        settings = {key: value for key, value in settings.items() if ".auth." not in key}
+    try:
+        return RegistryClient(url, REGISTRY_DEFAULTS | settings)
+    except ValueError as error:
+        if isinstance(error, RegistryConfigError) and error.key == "url":
+            raise click.BadParameter(error.reason, param_hint="--registry") from None
+        raise click.UsageError(str(error)) from None
+
+
+def _schema_in(name: str) -> tuple[str, str] | None:
+    """Return the type and the text of the schema in a file. Raises ``Failure``."""
+    if name == LATEST:
+        return None
+    from pathlib import Path
+
+    from ottla.cli.calls.schemas import schema_body
+
+    try:
+        body = schema_body(name, Path(name).read_bytes(), None, ())
+    except OSError as error:
+        raise Failure(f"the schema {name} cannot be read: {error.strerror}") from None
+    return body["schemaType"], body["schema"]
+
+
+def encode_text(part: str, write: Encode, text: bytes | None) -> bytes | None:
+    """Return a JSON text as bytes of its schema. Raises ``ValueError`` that names the place."""
+    import msgspec
+
+    from ottla.formats.values.json_numbers import decode_decimals
+
+    if text is None:
+        return None
+    try:
+        value = decode_decimals(text)
+    except msgspec.ValidationError as error:
+        raise ValueError(f"the {part} has a number out of range: {error}") from None
+    except (msgspec.DecodeError, RecursionError) as error:
+        hint = (
+            "each line is a whole value, as `jq -c` prints them"
+            if text.lstrip()[:1] in b"[{"
+            else "for CSV, pass -f csv"
+        )
+        raise ValueError(f"the {part} is not valid JSON: {error}; {hint}") from None
+    try:
+        return write(value)
+    except (ValueError, TypeError) as error:
+        reason = str(error).removeprefix("the value does not fit its schema: ")
+        raise ValueError(f"the {part} does not fit its schema: {reason}") from None
+
+
+def _failure(error: Exception) -> Failure:
+    from ottla.cli.calls.schemas import failure_of
+
+    return failure_of(error)

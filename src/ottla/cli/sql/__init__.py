@@ -1,0 +1,1 @@
+"""The client side of `ottla sql`: the prompt, scripts and results."""

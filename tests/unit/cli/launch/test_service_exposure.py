@@ -1,0 +1,107 @@
+"""Where the services listen, and the warning if that is not a loopback address.
+Covers: cli/launch/embedded_services, cli/launch/standalone_service.
+
+No test binds such an address: the sockets are mocks.
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from ottla.cli.commands import start
+from ottla.cli.launch import embedded_services, standalone_service
+from ottla.cli.main import run
+from ottla.config.broker import BrokerConfig
+from ottla.runtime import logging as telemetry
+from ottla.runtime import loop
+
+PORTS = {"registry": 8081, "connect": 8083, "sql": 8088, "console": 8080}
+EVERYWHERE = {"listeners": "PLAINTEXT://0.0.0.0:9092", "advertised.listeners": "PLAINTEXT://kafka.example.org:9092"}
+
+
+@pytest.fixture(autouse=True)
+def nothing_listens(monkeypatch: pytest.MonkeyPatch) -> None:
+    def open_socket(host: str, port: int) -> Mock:
+        return Mock(spec=socket.socket, getsockname=lambda: (host, port))
+
+    monkeypatch.setattr(embedded_services, "open_socket", open_socket)
+    monkeypatch.setattr(embedded_services, "ServicesProcess", Mock())
+    monkeypatch.setattr(standalone_service, "open_socket", open_socket)
+    monkeypatch.setattr(loop, "run", lambda coroutine: coroutine.close())
+    monkeypatch.setattr(telemetry, "log_to_stderr", Mock())
+
+
+def start_beside(settings: dict[str, str]) -> embedded_services.ServicesPlan:
+    plan = embedded_services.plan_services(PORTS, BrokerConfig.parse(settings))
+    embedded_services.start_services(plan, "kafka.example.org:9092", lambda _: False)
+    return plan
+
+
+def test_one_warning_names_each_exposed_service(capsys: pytest.CaptureFixture[str]) -> None:
+    start_beside(EVERYWHERE)
+    assert capsys.readouterr().err == (
+        "warning: exposed to the network without authentication: registry (0.0.0.0:8081), connect (0.0.0.0:8083), "
+        "sql (0.0.0.0:8088), console (0.0.0.0:8080). Connectors can read and write any file of this user until "
+        "ottla.connect.allowed.directories is set. For local access only, use -c ottla.services.host=127.0.0.1.\n"
+    )
+
+
+def test_with_an_allowlist_the_warning_does_not_mention_files(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    start_beside({"ottla.services.host": "[::]", "ottla.connect.allowed.directories": str(tmp_path)})
+    warning = capsys.readouterr().err
+    assert ("connect ([::]:8083)" in warning, "any file" in warning) == (True, False)
+
+
+@pytest.mark.parametrize("settings", [{}, {**EVERYWHERE, "ottla.services.host": "127.0.0.1"}])
+def test_services_on_loopback_start_without_a_warning(
+    settings: dict[str, str], capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert start_beside(settings).host == "127.0.0.1"
+    assert capsys.readouterr().err == ""
+
+
+@pytest.mark.parametrize("name", PORTS)
+def test_a_standalone_service_warns_too(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run([name, "start"]) == 0
+    assert capsys.readouterr().err == ""
+    assert run([name, "start", "--host", "192.0.2.1"]) == 0
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert f"without authentication: {name} (192.0.2.1:{PORTS[name]})." in warning
+    assert warning.endswith("use --host 127.0.0.1.")
+
+
+@pytest.mark.parametrize(
+    ("name", "setting", "message"),
+    [
+        *((name, "ottla.services.allowed.origins=localhost", "is not an origin") for name in PORTS),
+        *((name, "ottla.services.allowed.origin=*", "unknown setting") for name in PORTS),
+        ("connect", "ottla.connect.allowed.directories=/no/such/directory", "is not a directory"),
+    ],
+)
+def test_an_invalid_setting_stops_a_standalone_service(
+    name: str, setting: str, message: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run([name, "start", "-c", setting]) == 2
+    assert message in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "key", ["ottla.services.allowed.origins", "ottla.services.allowed.hosts", "ottla.connect.allowed.directories"]
+)
+def test_an_invalid_setting_is_found_before_the_services_process_starts(key: str) -> None:
+    with pytest.raises(ValueError, match=f"{key}: '/no/such/thing' is not"):
+        start_beside({key: "/no/such/thing"})
+
+
+def test_a_setting_for_services_that_do_not_run_is_reported(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.WARNING, "ottla")
+    config = BrokerConfig.parse({"listeners": "PLAINTEXT://127.0.0.1:0", "ottla.services.host": "127.0.0.1"})
+    assert start._plan_services(None, config) is None
+    assert ["ottla.services.host" in record.getMessage() for record in caplog.records] == [True]

@@ -1,0 +1,238 @@
+"""`ottla sql` speaks to any server of ksqlDB's API: here to one that answers from a table."""
+
+from __future__ import annotations
+
+import json
+import os
+import pty
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from harness.clusters import ottla_command
+from ottla.cli.sql.results import Table, cut, fitted
+from ottla.cli.sql.scripts import Script
+from ottla.sql.syntax.lexer import split
+
+HEADER = {"queryId": "q", "columnNames": ["ID", "NAME"], "columnTypes": ["INTEGER", "STRING"]}
+
+
+class Handler(BaseHTTPRequestHandler):
+    """Answers for a server; a query with EMIT CHANGES sends rows until its client is gone."""
+
+    server: Server
+
+    def log_message(self, *_: object) -> None:
+        return
+
+    def do_GET(self) -> None:
+        self._answer(200, {"KsqlServerInfo": {"version": "8"}})
+
+    def do_POST(self) -> None:
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.server.seen.append(body)
+        text = body.get("ksql") or body["sql"]
+        if "typo" in text:
+            before = text.partition("typo")[0].split("\n")
+            self._answer(400, {"error_code": 40001, "message": f"line {len(before)}:{len(before[-1]) + 1}: a typo"})
+        elif "wrong" in text:
+            self._answer(400, {"@type": "statement_error", "error_code": 40001, "message": "this is wrong"})
+        elif self.path == "/ksql":
+            status = {"@type": "currentStatus", "commandStatus": {"message": "done \x1b[31m"}}
+            self._answer(200, [] if text.startswith("SET") else [status])
+        else:
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(json.dumps(HEADER).encode() + b'\n[1,"ann"]\n\n[20,null]\n')
+            try:
+                while "EMIT" in text:
+                    time.sleep(0.01)
+                    self.wfile.write(b"\n")
+            except OSError:
+                self.server.gone.set()
+
+    def _answer(self, status: int, body: Any) -> None:
+        data = json.dumps(body).encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(data)))
+        self.end_headers()
+        self.wfile.write(data)
+
+
+class Server(ThreadingHTTPServer):
+    """Keeps what it was sent."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.seen: list[Any] = []
+        self.gone = threading.Event()
+        self.url = f"http://127.0.0.1:{self.server_port}"
+
+
+@pytest.fixture
+def server() -> Iterator[Server]:
+    running = Server()
+    thread = threading.Thread(target=running.serve_forever)
+    thread.start()
+    yield running
+    running.shutdown()
+    thread.join()
+    running.server_close()
+
+
+def run(server: Server, *arguments: str, text: str = "") -> subprocess.CompletedProcess[str]:
+    command = [*ottla_command(), "sql", "--server", server.url, *arguments]
+    return subprocess.run(command, input=text, capture_output=True, text=True, timeout=60, check=False)
+
+
+@pytest.mark.parametrize(
+    ("text", "statements", "rest"),
+    [
+        ("SELECT 1; SHOW ';' ;", ["SELECT 1;", "SHOW ';' ;"], ""),
+        ("a; b", ["a;"], " b"),
+        ("a 'x;", [], "a 'x;"),
+        ("a /* ; ", [], "a /* ; "),
+        ("a; -- the end;", ["a;"], ""),
+        ("a ? ${b};;", ["a ? ${b};"], ""),
+    ],
+)
+def test_a_statement_ends_with_its_semicolon(text: str, statements: list[str], rest: str) -> None:
+    assert split(text) == (statements, rest)
+
+
+def test_a_table_fits_its_line(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+    assert fitted([10, 30, 4], 30) == [10, 12, 4]
+    assert fitted([10, 30, 4], None) == [10, 30, 4]
+    assert cut("abcdef", 4) == "abc…"
+    table = Table(["N", "TEXT"], 20)
+    table.show([[1, "a\nb"], [200, "x" * 40]])
+    table.show([[3, None]])
+    lines = capfdbinary.readouterr().out.decode().splitlines()
+    assert lines == ["  N  TEXT", r"  1  a\x0ab", "200  xxxxxxxxxxxxxx…", "  3  -"]
+
+
+def test_a_script_stops_at_the_first_error(server: Server) -> None:
+    done = run(server, text="SET 'a'='b';\nSHOW wrong;\nSHOW STREAMS;")
+    assert (done.returncode, done.stderr) == (1, "error: this is wrong. In: SHOW wrong;\n")
+    assert [one["ksql"] for one in server.seen] == ["SET 'a'='b';", "SHOW wrong;"]
+    assert server.seen[1]["streamsProperties"] == {"a": "b"}
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
+def test_an_error_has_its_line_in_the_script(server: Server, tmp_path: Path, line_end: str) -> None:
+    script = tmp_path / "s.sql"
+    script.write_bytes(line_end.join(["-- setup", "SHOW a;", "", "SHOW b; SHOW", "  typo;"]).encode())
+    assert run(server, str(script)).stderr == f"error: {script}, line 5:3: a typo. In: SHOW typo;\n"
+    assert len(server.seen) == 3
+
+
+@pytest.mark.parametrize(
+    ("text", "located"),
+    [("SHOW a;\nSHOW b; typo;", "s.sql, line 2:10: no"), ("SHOW a;\n-- next\n\nwrong -- last", "s.sql, line 4: no")],
+)
+def test_errors_with_and_without_a_place_are_located(text: str, located: str) -> None:
+    script = Script(text, "s.sql")
+    *_, (statement, position) = script.statements()
+    assert split(statement)[1] == ""
+    assert script.locate("line 1:2: no" if "typo" in text else "no", statement, position) == located
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+def test_a_script_is_decoded_whatever_the_locale(server: Server, encoding: str) -> None:
+    command = [*ottla_command(), "sql", "--server", server.url]
+    ascii_locale = os.environ | {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}
+    statement = "INSERT INTO s VALUES ('café €');"
+    subprocess.run(
+        command, input=statement.encode(encoding), env=ascii_locale, capture_output=True, timeout=60, check=True
+    )
+    assert [body["ksql"] for body in server.seen] == [statement]
+
+
+def test_files_are_named_with_f_as_arguments_or_by_run_script(server: Server, tmp_path: Path) -> None:
+    first, second = tmp_path / "a.sql", tmp_path / "b.sql"
+    first.write_text("SHOW a;")
+    second.write_text(f"RUN SCRIPT '{first}'; SHOW b;")
+    assert run(server, "-f", str(first), str(second), "-e", "SHOW e;").returncode == 0
+    assert [body["ksql"] for body in server.seen] == ["SHOW e;", "SHOW a;", "SHOW a;", "SHOW b;"]
+    first.write_text(f"RUN SCRIPT '{second}';")
+    assert "runs itself" in run(server, str(first)).stderr
+    assert "missing.sql' does not exist" in run(server, "missing.sql").stderr
+
+
+def test_rows_have_the_formats_of_every_command(server: Server) -> None:
+    assert run(server, "-e", "SELECT 1").stdout == "ID  NAME\n 1  ann\n20  -\n"
+    assert run(server, "-e", "SELECT 1;", "-o", "ndjson").stdout == '{"ID":1,"NAME":"ann"}\n{"ID":20,"NAME":null}\n'
+    assert json.loads(run(server, "-e", "SELECT 1;", "-o", "json").stdout)[0] == {"ID": 1, "NAME": "ann"}
+    assert "\x1b" not in run(server, "-e", "DROP STREAM s;").stdout
+
+
+def test_rows_are_shown_while_a_query_waits_for_its_limit(server: Server) -> None:
+    command = [*ottla_command(), "sql", "--server", server.url, "-e", "SELECT * FROM s EMIT CHANGES LIMIT 9;"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        assert process.stdout is not None
+        late = threading.Timer(20, process.kill)
+        late.start()
+        try:
+            assert process.stdout.readline() == b"ID  NAME\n"
+            assert process.stdout.readline() == b" 1  ann\n"
+        finally:
+            late.cancel()
+            process.kill()
+
+
+def test_a_server_that_is_not_there_is_named() -> None:
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as taken:
+        port = taken.server_port
+    command = [*ottla_command(), "sql", "--server", f"127.0.0.1:{port}", "-e", "SHOW STREAMS;"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 3
+    assert done.stderr.startswith(f"error: there is no SQL server at http://127.0.0.1:{port}")
+
+
+def test_the_prompt_takes_lines_and_outlives_its_queries(server: Server, tmp_path: Path) -> None:
+    controller, terminal = pty.openpty()
+    # A terminal that is opened by the first process of a session is the one whose Ctrl-C reaches it.
+    own = "import os, sys; os.open(os.ttyname(0), os.O_RDWR); os.execv(sys.argv[1], sys.argv[1:])"
+    process = subprocess.Popen(
+        [sys.executable, "-c", own, *ottla_command(), "sql", "--server", server.url],
+        stdin=terminal,
+        stdout=terminal,
+        stderr=terminal,
+        env={**os.environ, "XDG_CACHE_HOME": str(tmp_path), "TERM": "dumb"},
+        start_new_session=True,
+    )
+    os.close(terminal)
+    seen = b""
+
+    def wait(text: bytes) -> None:
+        nonlocal seen
+        while text not in seen:
+            seen += os.read(controller, 4096)
+        seen = seen.partition(text)[2]
+
+    try:
+        wait(b"sql> ")
+        os.write(controller, b"SELECT *\n")
+        wait(b"...> ")
+        os.write(controller, b"FROM s EMIT CHANGES;\n")
+        wait(b"ann")
+        os.write(controller, b"\x03")
+        assert server.gone.wait(30)
+        wait(b"sql> ")
+        os.write(controller, b"SHOW wrong;\n")
+        wait(b"error: this is wrong")
+        wait(b"sql> ")
+        os.write(controller, b"exit\n")
+        assert process.wait(30) == 0
+    finally:
+        process.kill()
+        process.wait()
+        os.close(controller)
+    assert "FROM s EMIT CHANGES;" in (tmp_path / "ottla" / "sql_history").read_text()
