@@ -21,7 +21,7 @@ def start(self) -> None:
     Records that have no fate when the interpreter ends are sent then, within a few seconds; call ``close`` before.
     """
     self._portal.run(self._client.start())
-    self._hand_over.flush_at_exit(self._client.flush)
+    self._send_queue.flush_at_exit(self._client.flush)
 ''',
     "send": '''
 def send(BLOCK_PARAMETERS) -> RecordMetadata:
@@ -31,7 +31,7 @@ def send(BLOCK_PARAMETERS) -> RecordMetadata:
     "send_soon": '''
 def send_soon(BLOCK_PARAMETERS) -> Future[RecordMetadata]:
     """Queue a record; the future tells its fate. Waits only while the client is far behind."""
-    return self._hand_over.put((BLOCK_POSITIONAL), {BLOCK_KEYWORDS})
+    return self._send_queue.put((BLOCK_POSITIONAL), {BLOCK_KEYWORDS})
 ''',
     "send_counted": "",
     "send_many": '''
@@ -51,13 +51,13 @@ def send_many(
     async def sent() -> int:
         return await (await self._client.send_many(topic, records, partition=partition, timestamp_ms=timestamp_ms))
 
-    self._hand_over.wait_empty()
+    self._send_queue.wait_empty()
     return self._portal.run(sent())
 ''',
     "flush": '''
 def flush(self, timeout_ms: float | None = None) -> None:
     """Wait until the fate of everything queued so far is known. Raises ``TimeoutError``."""
-    self._hand_over.wait_empty()
+    self._send_queue.wait_empty()
     self._portal.run(self._client.flush(timeout_ms))
 ''',
     "close": '''
@@ -66,15 +66,15 @@ def close(self, *, flush: bool = True) -> None:
 
     In a child process after ``os.fork()`` nothing happens: the producer belongs to the parent process.
     """
-    if self._hand_over.forked:
+    if self._send_queue.forked:
         return
     try:
         if flush:
-            self._hand_over.wait_empty()
+            self._send_queue.wait_empty()
         self._portal.run(self._client.close(flush=flush))
     finally:
         self._portal.close()
-        self._hand_over.drop_queued()
+        self._send_queue.drop_queued()
 ''',
     "commit_transaction": '''
 def commit_transaction(self) -> None:
@@ -83,13 +83,13 @@ def commit_transaction(self) -> None:
     Raises ``KafkaError``. If it is not ``fatal``, abort the transaction and do all of it again; if it is, this
     producer can do nothing more: close it and make another one. That holds for ``send`` and ``send_offsets``, too.
     """
-    self._hand_over.wait_empty()
+    self._send_queue.wait_empty()
     self._portal.run(self._client.commit_transaction())
 ''',
     "abort_transaction": '''
 def abort_transaction(self) -> None:
     """Undo everything since its beginning. Raises ``KafkaError``; if it is not ``fatal``, abort again."""
-    self._hand_over.wait_empty()
+    self._send_queue.wait_empty()
     self._portal.run(self._client.abort_transaction())
 ''',
     "transaction": '''
@@ -103,6 +103,6 @@ def transaction(self) -> Iterator[Self]:
         try:
             yield self
         finally:
-            self._hand_over.wait_empty()
+            self._send_queue.wait_empty()
 ''',
 }

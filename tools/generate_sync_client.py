@@ -72,7 +72,7 @@ def __enter__(self) -> Self:
     return self
 """.strip()
 _COMPANIONS = {
-    "Producer": ["SELF._hand_over = SendQueue(SELF._portal, SELF._client.send_soon)"],
+    "Producer": ["SELF._send_queue = SendQueue(SELF._portal, SELF._client.send_soon)"],
     "Consumer": ["SELF._records = RecordCalls(SELF._portal, SELF._client)"],
 }
 """The attributes of a blocking client besides its portal and the asynchronous client."""
@@ -128,7 +128,7 @@ def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
 def _exit(owner: str, node: ast.AsyncFunctionDef | ast.FunctionDef) -> str:
     lines = [f"self._portal.finish(self._client.__aexit__({_arguments(node)}))"]
     if owner == "Producer":
-        lines = ["if error is None or isinstance(error, Exception):", "    self._hand_over.wait_empty()", *lines]
+        lines = ["if error is None or isinstance(error, Exception):", "    self._send_queue.wait_empty()", *lines]
         lines = ["try:", *(f"    {line}" for line in lines), "finally:", "    self._portal.close()"]
     return f"def __exit__({_parameters(node)}) -> None:\n" + _indent("\n".join(lines))
 

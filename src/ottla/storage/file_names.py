@@ -6,7 +6,7 @@ from typing import Final
 from ottla.model import TopicPartition
 
 FILLER: Final = b"\x7f"
-"""The byte that pads the active segment behind its last batch (``fill_ahead``)."""
+"""The byte that pads the active segment behind its last batch (``flush/preallocation``)."""
 LOG_SUFFIX: Final = ".log"
 OFFSET_INDEX_SUFFIX: Final = ".index"
 TIME_INDEX_SUFFIX: Final = ".timeindex"

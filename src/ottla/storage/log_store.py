@@ -7,8 +7,8 @@ point is written with those of its directory, because one file holds them all.
 If the disk of a directory fails, the directory goes offline with all its logs. If the files of one partition are
 damaged, or its topic id cannot be read, only that partition goes offline, and its files stay as they are.
 
-``storage/directories/log_table`` has the tables, ``checkpointing`` writes the checkpoints, ``log_removal`` deletes, and
-``future_logs`` moves replicas between directories.
+``storage/directories/log_table`` has the tables, ``checkpoint_writer`` writes the checkpoints, ``log_removal`` deletes,
+and ``future_logs`` moves replicas between directories.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""The mold for the most frequent answer of a fetch session: records of one partition. Broker and client use it."""
+"""The template for the most frequent answer of a fetch session: records of one partition. Broker and client use it."""
 
 from ottla.model import Uuid
 from ottla.wire.apis import ApiKey
@@ -6,10 +6,10 @@ from ottla.wire.messages.fetch_response import FetchableTopicResponse, FetchResp
 from ottla.wire.template import ResponseTemplate
 
 
-def fetch_mold(
+def fetch_template(
     version: int, session_id: int, topic_id: Uuid, partition: int, *, looks_for_aborted: bool
 ) -> ResponseTemplate:
-    """Return the mold; its numbers are high watermark, last stable offset and log start offset.
+    """Return the template; its numbers are high watermark, last stable offset and log start offset.
 
     It needs version 13 or higher, which has topic ids. ``looks_for_aborted`` is set for consumers with read_committed:
     their answers have an empty list of aborted transactions, those of other consumers have null.

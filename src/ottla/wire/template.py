@@ -1,9 +1,9 @@
-"""Molds: templates for messages that are repeated with other numbers or other records.
+"""Templates for messages that are repeated with other numbers or other records.
 
-A mold encodes the message once and then only replaces the bytes that differ. An ``ResponseTemplate`` reads an answer by
-its few variable bytes.
+A template encodes the message once and then only replaces the bytes that differ. A ``ResponseTemplate`` reads an answer
+by its few variable bytes.
 
-The positions of the numbers are not listed anywhere. The mold encodes the message twice with different numbers and
+The positions of the numbers are not listed anywhere. The template encodes the message twice with different numbers and
 compares the bytes, so it is correct for every version of the ordinary encoder. ``tests/unit/wire/test_template.py``
 compares the results of both.
 """
@@ -152,7 +152,8 @@ class ResponseTemplate:
             self._records_at = self._rest_at + len(self._rest)
 
     def read(self, frame: bytes) -> Filled | None:
-        """Return the numbers and the records of a frame (without its length); ``None`` if it does not fit the mold."""
+        """Return the numbers and the records of a frame (without its length); ``None`` if it does not fit the
+        template."""
         if not (frame.startswith(self._head, _ID_BYTES) and frame.startswith(self._rest, self._rest_at)):
             return None
         if not self._records_at:

@@ -23,9 +23,9 @@ def output_of(program: str) -> str:
 
 
 def test_collections_are_rare_from_the_start_and_permanent_objects_are_frozen() -> None:
-    program = "from ottla.runtime import garbage_collector as collector; collector.relax()"
+    program = "from ottla.runtime import garbage_collector; garbage_collector.relax()"
     assert output_of(program) == "(50000, 20, 50) False"
-    assert output_of(f"{program}; collector.settle()") == "(50000, 20, 50) True"
+    assert output_of(f"{program}; garbage_collector.settle()") == "(50000, 20, 50) True"
 
 
 def test_the_clients_and_the_testing_broker_leave_it_alone() -> None:

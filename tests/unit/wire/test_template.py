@@ -1,4 +1,4 @@
-"""Molds write what the ordinary encoder writes, and read what the ordinary decoder reads, in every version."""
+"""Templates write what the ordinary encoder writes, and read what the ordinary decoder reads, in every version."""
 
 from random import Random
 from typing import Any
@@ -45,11 +45,11 @@ def test_a_fetch_that_moves_on(
 
     codes = "iq" if version >= 7 else "q"
     make = request if version >= 7 else lambda offset: request(-1, offset)
-    mold = NumbersTemplate(RequestHeader(ApiKey.FETCH, version, 99, client_id), codes, make)
+    template = NumbersTemplate(RequestHeader(ApiKey.FETCH, version, 99, client_id), codes, make)
     for correlation_id, epoch, offset in again:
         header = RequestHeader(ApiKey.FETCH, version, correlation_id, client_id)
         numbers = (correlation_id, epoch, offset) if version >= 7 else (correlation_id, offset)
-        assert mold.frame(*numbers) == encode_request(header, request(epoch, offset))
+        assert template.frame(*numbers) == encode_request(header, request(epoch, offset))
 
 
 def test_a_number_that_lies_in_two_places_is_refused() -> None:
@@ -78,11 +78,11 @@ def test_a_produce_of_one_partition(
         topic.partition_data = [PartitionProduceData(index=3, records=records)]
         return ProduceRequest(transactional_id=transactional_id, acks=acks, timeout_ms=30_000, topic_data=[topic])
 
-    mold = RecordsTemplate(RequestHeader(ApiKey.PRODUCE, version, 99, client_id), request(b""))
+    template = RecordsTemplate(RequestHeader(ApiKey.PRODUCE, version, 99, client_id), request(b""))
     for correlation_id, size in again:
         records = b"r" * size
         header = RequestHeader(ApiKey.PRODUCE, version, correlation_id, client_id)
-        parts = mold.parts(correlation_id, records)
+        parts = template.parts(correlation_id, records)
         assert b"".join(parts) == encode_request(header, request(records))
         assert size < INLINE_BYTES_MAX or any(part is records for part in parts)
 
@@ -118,9 +118,9 @@ OFFSETS = st.tuples(INT64, INT64, INT64)
     size=st.sampled_from((0, 1, 126, 127, 128, 16_382, 16_383, 70_000)),
 )
 def test_a_fetch_is_read_as_the_decoder_reads_it(version: int, numbers: tuple[int, ...], size: int) -> None:
-    mold = ResponseTemplate(ApiKey.FETCH, version, "qqq", lambda *ends: fetched(ends, b""), records=True)
+    template = ResponseTemplate(ApiKey.FETCH, version, "qqq", lambda *ends: fetched(ends, b""), records=True)
     frame = frame_of(ApiKey.FETCH, version, fetched(numbers, b"r" * size))
-    read = mold.read(frame)
+    read = template.read(frame)
     assert read is not None
     assert read.numbers == numbers
     assert read.records == b"r" * size
@@ -140,27 +140,27 @@ OTHERWISE = (
 
 @pytest.mark.parametrize("number", range(len(OTHERWISE)))
 def test_an_answer_of_another_shape_is_left_to_the_decoder(number: int) -> None:
-    mold = ResponseTemplate(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
-    assert mold.read(frame_of(ApiKey.FETCH, 18, OTHERWISE[number])) is None
+    template = ResponseTemplate(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
+    assert template.read(frame_of(ApiKey.FETCH, 18, OTHERWISE[number])) is None
 
 
 def test_null_records_are_left_to_the_decoder() -> None:
-    mold = ResponseTemplate(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
+    template = ResponseTemplate(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
     nothing = fetched((1, 2, 3), b"")
     nothing.responses[0].partitions[0].records = None
-    assert mold.read(frame_of(ApiKey.FETCH, 18, nothing)) is None
+    assert template.read(frame_of(ApiKey.FETCH, 18, nothing)) is None
 
 
 @settings(max_examples=200, deadline=None, derandomize=True)
 @given(data=st.data())
 def test_a_damaged_answer_is_read_right_or_not_at_all(data: st.DataObject) -> None:
     """Cut or with bytes changed: either it still has the shape, and the decoder agrees, or it is not read."""
-    mold = ResponseTemplate(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
+    template = ResponseTemplate(ApiKey.FETCH, 18, "qqq", lambda *ends: fetched(ends, b""), records=True)
     frame = bytearray(frame_of(ApiKey.FETCH, 18, fetched((7, 8, 9), b"r" * 200)))
     for _ in range(data.draw(st.integers(0, 3))):
         frame[data.draw(st.integers(0, len(frame) - 1))] = data.draw(st.integers(0, 255))
     cut = bytes(frame[: data.draw(st.integers(0, len(frame)))])
-    read = mold.read(cut)
+    read = template.read(cut)
     if read is None:
         return
     partition = decode(FetchResponse, cut, 18, start=5).responses[0].partitions[0]
@@ -181,9 +181,9 @@ def test_an_acknowledgement(version: int, numbers: tuple[int, ...]) -> None:
             topic.name = "orders"
         return ProduceResponse(responses=[topic])
 
-    mold = ResponseTemplate(ApiKey.PRODUCE, version, "qqq", acknowledged, records=False)
-    read = mold.read(frame_of(ApiKey.PRODUCE, version, acknowledged(*numbers)))
+    template = ResponseTemplate(ApiKey.PRODUCE, version, "qqq", acknowledged, records=False)
+    read = template.read(frame_of(ApiKey.PRODUCE, version, acknowledged(*numbers)))
     assert read is not None
     assert (read.numbers, read.records) == (numbers, None)
-    assert mold.read(frame_of(ApiKey.PRODUCE, version, acknowledged(*numbers, error_code=6))) is None
-    assert mold.read(frame_of(ApiKey.PRODUCE, version, acknowledged(*numbers)) + b"?") is None
+    assert template.read(frame_of(ApiKey.PRODUCE, version, acknowledged(*numbers, error_code=6))) is None
+    assert template.read(frame_of(ApiKey.PRODUCE, version, acknowledged(*numbers)) + b"?") is None

@@ -142,7 +142,7 @@ class Consumer(Generic[KeyT, ValueT]):
     def _prepare(self) -> None:
         """Set the attributes that exist before ``start``."""
         self._fetcher: Fetcher
-        self._hands: DeliveredRecords
+        self._delivered: DeliveredRecords
         self._participation: Participation | None = None
         self._waiting: asyncio.Task[None] | None = None
         """Looks for topics that do not exist yet."""
@@ -183,7 +183,7 @@ class Consumer(Generic[KeyT, ValueT]):
                 metadata_seconds=self._metadata_seconds,
             )
             self._fetcher.readings.only_stored = self._only_stored
-            self._hands = DeliveredRecords(self._fetcher, check_crcs=self._check_crcs, make=self._make)
+            self._delivered = DeliveredRecords(self._fetcher, check_crcs=self._check_crcs, make=self._make)
             self._stack.callback(self._fetcher.stop)
             group.create_task(self._fetcher.run(), name="consumer")
             if settings is not None:
@@ -229,11 +229,11 @@ class Consumer(Generic[KeyT, ValueT]):
         above all as columns.
         """
         self._require_entered()
-        hands = self._hands
+        delivered = self._delivered
         while True:
-            batch = hands.batch_at_hand()
+            batch = delivered.batch_at_hand()
             if batch is None:
-                batch = await hands.batch(None)
+                batch = await delivered.batch(None)
             if batch is not None:
                 yield self._interceptors.batch(batch)
 
@@ -245,8 +245,8 @@ class Consumer(Generic[KeyT, ValueT]):
         configured, a batch is damaged, or access is denied.
         """
         self._require_entered()
-        first = await self._hands.batch(seconds)
-        batches = [] if first is None else [first, *self._hands.more_batches()]
+        first = await self._delivered.batch(seconds)
+        batches = [] if first is None else [first, *self._delivered.more_batches()]
         return [self._interceptors.batch(batch) for batch in batches]
 
     async def get_many(
@@ -256,7 +256,7 @@ class Consumer(Generic[KeyT, ValueT]):
         ``seconds`` for the first one.
         """
         self._require_entered()
-        records = await self._hands.many(self._many if max_records is None else max_records, seconds)
+        records = await self._delivered.many(self._many if max_records is None else max_records, seconds)
         return list(self._interceptors.consumed(records))
 
     # Positions
@@ -266,7 +266,7 @@ class Consumer(Generic[KeyT, ValueT]):
         the partition is not assigned.
         """
         self._require_entered()
-        self._hands.settle()
+        self._delivered.settle()
         reading = self._fetcher.readings.get(place)
         return -1 if reading is None or reading.reset_to is not None else reading.position
 
@@ -296,7 +296,7 @@ class Consumer(Generic[KeyT, ValueT]):
             raise RuntimeError("this consumer subscribes: its group assigns")
         if self._waiting is not None:
             self._waiting.cancel()
-        self._hands.settle()
+        self._delivered.settle()
         wanted = dict(places) if isinstance(places, Mapping) else {}
         without_offset = [] if isinstance(places, Mapping) else list(places)
         await self._require_topics({partition.topic for partition in (*wanted, *without_offset)})
@@ -372,7 +372,7 @@ class Consumer(Generic[KeyT, ValueT]):
         if self._commits is None:
             raise RuntimeError("to commit a consumer needs a group")
         if offsets is None:
-            self._hands.settle()
+            self._delivered.settle()
             self._fetcher.readings.finish()
             chosen = {
                 partition: OffsetAndMetadata(offset=offset, leader_epoch=epoch)
@@ -468,13 +468,13 @@ class Consumer(Generic[KeyT, ValueT]):
         thread.
         """
         self._require_entered()
-        while (records := await self._hands.records(None)) is None:
+        while (records := await self._delivered.records(None)) is None:
             pass
         return iter(self._interceptors.consumed(records))
 
     async def _next_batch(self) -> RecordBatch:
         self._require_entered()
-        while (batch := await self._hands.batch(None)) is None:
+        while (batch := await self._delivered.batch(None)) is None:
             pass
         return self._interceptors.batch(batch)
 
@@ -552,7 +552,7 @@ class Consumer(Generic[KeyT, ValueT]):
 
     def _set_paused(self, partitions: Sequence[TopicPartition], *, paused: bool) -> None:
         self._require_entered()
-        self._hands.settle()
+        self._delivered.settle()
         for partition in partitions or sorted(self.assignment()):
             reading = self._fetcher.readings.get(partition)
             if reading is None:
@@ -578,7 +578,7 @@ class Consumer(Generic[KeyT, ValueT]):
 
         return Participation(
             self._cluster,
-            (self._fetcher, self._hands),
+            (self._fetcher, self._delivered),
             settings,
             self._subscription,
             listener=self._listener,
@@ -597,7 +597,7 @@ class Consumer(Generic[KeyT, ValueT]):
     async def _leave(self, *, handed_out_is_done: bool) -> None:
         if not self._entered:
             return
-        self._hands.stop(finished=handed_out_is_done)
+        self._delivered.stop(finished=handed_out_is_done)
         if self._participation is not None:
             await self._participation.leave(self._api_seconds)
 

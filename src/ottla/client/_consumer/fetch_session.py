@@ -13,7 +13,7 @@ from msgspec import Struct
 from ottla.model import TopicPartition, Uuid
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode
-from ottla.wire.fetch_template import fetch_mold
+from ottla.wire.fetch_template import fetch_template
 from ottla.wire.frame import RequestHeader
 from ottla.wire.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic, ForgottenTopic
 from ottla.wire.template import Filled, NumbersTemplate
@@ -64,7 +64,7 @@ class _Templates(NamedTuple):
 class FetchSession:
     """The partitions that the broker keeps for this client, and the next request."""
 
-    __slots__ = ("_molds", "_moved", "_sent", "_spoken", "epoch", "session_id")
+    __slots__ = ("_moved", "_sent", "_spoken", "_templates", "epoch", "session_id")
 
     def __init__(self) -> None:
         self.session_id = 0
@@ -72,7 +72,7 @@ class FetchSession:
         self._sent: dict[TopicPartition, Wanted] = {}
         self._moved: dict[TopicPartition, int] = {}
         """The offsets that ``frame`` has sent since the last ``request``."""
-        self._molds: dict[TopicPartition, _Templates] = {}
+        self._templates: dict[TopicPartition, _Templates] = {}
         self._spoken: tuple[FetchSettings, int] | None = None
         """Settings and version of the last request."""
 
@@ -81,7 +81,7 @@ class FetchSession:
         changed, forgotten = self._changes(wanted)
         if self._spoken != (settings, version):
             self._spoken = settings, version
-            self._molds.clear()
+            self._templates.clear()
         return self._request(changed, forgotten, self.epoch)
 
     def frame(
@@ -93,16 +93,16 @@ class FetchSession:
         The function reads an answer that holds records of that partition only: high watermark, last stable offset, log
         start offset. It returns ``None`` for any other answer.
         """
-        molds = self._molds.get(partition)
-        if molds is None:
-            molds = self._molds[partition] = self._make_molds(partition, client_id)
+        templates = self._templates.get(partition)
+        if templates is None:
+            templates = self._templates[partition] = self._make_templates(partition, client_id)
         self._moved[partition] = offset
-        return molds.request.frame(correlation_id, self.epoch, offset), molds.read
+        return templates.request.frame(correlation_id, self.epoch, offset), templates.read
 
     def answered(self, session_id: int) -> None:
         """Note the session id of an answer; 0 means that the broker keeps no session."""
         if session_id != self.session_id:
-            self._molds.clear()
+            self._templates.clear()
         self.session_id = session_id
         self.epoch = 0 if session_id == 0 else self.epoch % EPOCH_MAX + 1
 
@@ -111,9 +111,9 @@ class FetchSession:
         self.session_id = self.epoch = 0
         self._sent = {}
         self._moved.clear()
-        self._molds.clear()
+        self._templates.clear()
 
-    def _make_molds(self, partition: TopicPartition, client_id: str) -> _Templates:
+    def _make_templates(self, partition: TopicPartition, client_id: str) -> _Templates:
         assert self._spoken is not None, "the first request names everything"
         want, (settings, version) = self._sent[partition], self._spoken
 
@@ -123,7 +123,7 @@ class FetchSession:
         request = NumbersTemplate(RequestHeader(ApiKey.FETCH, version, 0, client_id), "iq", moved)
         if version < TOPIC_ID_VERSION:
             return _Templates(request, None)
-        answer = fetch_mold(
+        answer = fetch_template(
             version, self.session_id, want.topic_id, partition.partition, looks_for_aborted=settings.read_committed
         )
         return _Templates(request, answer.read)
@@ -176,7 +176,7 @@ class FetchSession:
         changed = {partition: want for partition, want in wanted.items() if sent.get(partition) != want}
         for partition, before in sent.items():
             if partition not in wanted or wanted[partition][1:] != before[1:]:
-                self._molds.pop(partition, None)
+                self._templates.pop(partition, None)
         forgotten = [
             (partition.topic, want.topic_id, partition.partition)
             for partition, want in sent.items()

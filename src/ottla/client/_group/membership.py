@@ -41,7 +41,7 @@ class Participation:
     ) -> None:
         """``stored`` is called with the offsets that the coordinator has stored."""
         self._cluster = cluster
-        self._fetcher, self._hands = reading
+        self._fetcher, self._delivered = reading
         self._settings = settings
         self._subscription = subscription
         self._next_protocol = next_protocol
@@ -58,7 +58,7 @@ class Participation:
         self.commits = Commits(cluster, coordinator, self.identity, require_stable=stable, committed=self._remember)
         self._coordinator = coordinator
         self._ownership = Ownership(
-            self._fetcher, settings, listener=listener, settle=self._hands.settle, reset_timestamp=reset_timestamp
+            self._fetcher, settings, listener=listener, settle=self._delivered.settle, reset_timestamp=reset_timestamp
         )
         self._ownership.commits = self.commits
         if subscription:
@@ -157,12 +157,12 @@ class Participation:
                 self._settings,
                 topics=subscription.topics,
                 pattern=lambda: None if subscription.pattern is None else subscription.pattern.pattern,
-                activity=self._hands,
+                activity=self._delivered,
             )
         from ottla.client._group.classic_member import ClassicMembership  # noqa: PLC0415
 
         return ClassicMembership(
-            cluster, coordinator, self._ownership, self._settings, topics=subscription.topics, activity=self._hands
+            cluster, coordinator, self._ownership, self._settings, topics=subscription.topics, activity=self._delivered
         )
 
     async def _be_member(self, membership: Membership) -> None:
@@ -199,7 +199,7 @@ class Participation:
 
     def _uncommitted(self) -> dict[TopicPartition, OffsetAndMetadata]:
         """Return the offsets that were finished since the last commit."""
-        self._hands.settle()
+        self._delivered.settle()
         return {
             partition: OffsetAndMetadata(offset=offset, leader_epoch=epoch)
             for partition, (offset, epoch) in self._fetcher.readings.finished().items()

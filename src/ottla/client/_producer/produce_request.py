@@ -36,7 +36,7 @@ class Form(Struct, eq=False):
     peer: Peer
     generation: int
     version: int
-    mold: RecordsTemplate
+    template: RecordsTemplate
     read: Callable[[bytes], Filled | None] | None
     """Reads the usual answer; ``None`` if there is no template for the version."""
 
@@ -78,9 +78,9 @@ class ProduceRequests:
         """Return the template for requests with a single batch of this partition."""
         version, request = self.request(peer, [batch])
         request.topic_data[0].partition_data[0].records = b""
-        mold = RecordsTemplate(RequestHeader(ApiKey.PRODUCE, version, 0, peer.client_id), request)
+        template = RecordsTemplate(RequestHeader(ApiKey.PRODUCE, version, 0, peer.client_id), request)
         read = _answers(version, request).read if version >= LOG_START_VERSION else None
-        return Form(peer, self._cluster.generation, version, mold, read)
+        return Form(peer, self._cluster.generation, version, template, read)
 
     def topic_id(self, name: str) -> Uuid:
         """Return the id of a topic; zero if it is not known."""

@@ -252,7 +252,7 @@ class Sender:
                 if form is None or form.peer is not peer or form.generation != self.cluster.generation:
                     form = lane.forms[batch.queue] = self._requests.form(peer, batch)
                 correlation_id, seconds = peer.next_correlation_id(), self._seconds_for(batch)
-                parts = form.mold.parts(correlation_id, batch.encoded())
+                parts = form.template.parts(correlation_id, batch.encoded())
                 answer = peer.submit_frame(
                     ApiKey.PRODUCE, form.version, correlation_id, parts, seconds=seconds, read=form.read
                 )

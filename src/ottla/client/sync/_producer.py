@@ -77,7 +77,7 @@ class Producer:
     ) -> None:
         self._portal = Portal("ottla producer")
         self._client = AsynchronousProducer(**given(locals()))
-        self._hand_over = SendQueue(self._portal, self._client.send_soon)
+        self._send_queue = SendQueue(self._portal, self._client.send_soon)
 
     @classmethod
     def from_config(cls, config: Mapping[str, Any], *, dialect: Dialect | None = None, **options: Any) -> Self:
@@ -90,7 +90,7 @@ class Producer:
         client = cls.__new__(cls)
         client._portal = Portal("ottla producer")
         client._client = AsynchronousProducer.from_config(config, dialect=dialect, **options)
-        client._hand_over = SendQueue(client._portal, client._client.send_soon)
+        client._send_queue = SendQueue(client._portal, client._client.send_soon)
         return client
 
     def __enter__(self) -> Self:
@@ -112,22 +112,22 @@ class Producer:
         Records that have no fate when the interpreter ends are sent then, within a few seconds; call ``close`` before.
         """
         self._portal.run(self._client.start())
-        self._hand_over.flush_at_exit(self._client.flush)
+        self._send_queue.flush_at_exit(self._client.flush)
 
     def close(self, *, flush: bool = True) -> None:
         """Send what is queued, unless ``flush`` is false, and close. What is not acknowledged by then fails.
 
         In a child process after ``os.fork()`` nothing happens: the producer belongs to the parent process.
         """
-        if self._hand_over.forked:
+        if self._send_queue.forked:
             return
         try:
             if flush:
-                self._hand_over.wait_empty()
+                self._send_queue.wait_empty()
             self._portal.run(self._client.close(flush=flush))
         finally:
             self._portal.close()
-            self._hand_over.drop_queued()
+            self._send_queue.drop_queued()
 
     def send(
         self,
@@ -155,7 +155,7 @@ class Producer:
         timestamp_ms: int | None = None,
     ) -> Future[RecordMetadata]:
         """Queue a record; the future tells its fate. Waits only while the client is far behind."""
-        return self._hand_over.put(
+        return self._send_queue.put(
             (
                 topic,
                 value,
@@ -179,7 +179,7 @@ class Producer:
         async def sent() -> int:
             return await (await self._client.send_many(topic, records, partition=partition, timestamp_ms=timestamp_ms))
 
-        self._hand_over.wait_empty()
+        self._send_queue.wait_empty()
         return self._portal.run(sent())
 
     def send_columns(
@@ -202,7 +202,7 @@ class Producer:
 
     def flush(self, timeout_ms: float | None = None) -> None:
         """Wait until the fate of everything queued so far is known. Raises ``TimeoutError``."""
-        self._hand_over.wait_empty()
+        self._send_queue.wait_empty()
         self._portal.run(self._client.flush(timeout_ms))
 
     def partitions_for(self, topic: str) -> TopicMetadata:
@@ -219,7 +219,7 @@ class Producer:
             try:
                 yield self
             finally:
-                self._hand_over.wait_empty()
+                self._send_queue.wait_empty()
 
     def begin_transaction(self) -> None:
         """Open a transaction. ``transaction`` does this, and commits or aborts as well."""
@@ -231,12 +231,12 @@ class Producer:
         Raises ``KafkaError``. If it is not ``fatal``, abort the transaction and do all of it again; if it is, this
         producer can do nothing more: close it and make another one. That holds for ``send`` and ``send_offsets``, too.
         """
-        self._hand_over.wait_empty()
+        self._send_queue.wait_empty()
         self._portal.run(self._client.commit_transaction())
 
     def abort_transaction(self) -> None:
         """Undo everything since its beginning. Raises ``KafkaError``; if it is not ``fatal``, abort again."""
-        self._hand_over.wait_empty()
+        self._send_queue.wait_empty()
         self._portal.run(self._client.abort_transaction())
 
     def send_offsets(

@@ -54,7 +54,7 @@ class RecordCalls:
             _call(method, partitions, outcome)
 
     def _hand_out_again(self) -> None:
-        self._client._hands.hand_out_again()
+        self._client._delivered.hand_out_again()
 
     async def _call(self, method: Method, partitions: Collection[TopicPartition]) -> None:
         """Let a thread of the program call the listener. This runs in the client's loop."""

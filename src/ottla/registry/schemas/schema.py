@@ -32,7 +32,7 @@ class Schema(Struct, frozen=True, kw_only=True):
     text: str
     references: tuple[Reference, ...] = ()
     metadata: str = ""
-    """As ``contracts`` writes them, like the rules."""
+    """As ``data_contracts`` writes them, like the rules."""
     rules: str = ""
 
     @property

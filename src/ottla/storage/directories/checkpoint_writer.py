@@ -1,7 +1,8 @@
 """Write the checkpoints of all log directories: recovery points, log start offsets, high watermarks, clean points.
 
 One file holds the offsets of all logs in a directory. The event loop and worker threads both write them, so each file
-is put together and written under the directory's lock ``checkpointing``. ``checkpoints`` knows the format of the files.
+is put together and written under the directory's lock ``checkpointing``. ``checkpoint_files`` knows the format of the
+files.
 """
 
 from collections.abc import Callable, Mapping, Sequence

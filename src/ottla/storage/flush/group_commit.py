@@ -2,7 +2,7 @@
 
 Appends that arrive while a flush runs share the next flush. A flush takes one of two ways:
 
-- The kernel syncs the files (``kernel_sync``), with one system call for all logs of a round. This is the usual way. It
+- The kernel syncs the files (``aio_fsync``), with one system call for all logs of a round. This is the usual way. It
   works if only the file of the active segment has to be synced.
 - A thread of the log directory flushes the log. This is needed for a new segment or a new directory, and for all logs
   on systems without such a call. The thread takes all queued requests, flushes each of their logs once, and wakes the

@@ -11,8 +11,8 @@ the segment that holds the recovery point:
 The indexes and the producer state of the checked segments are rebuilt. The indexes of older segments are checked on
 their first use.
 
-Before all that, interrupted changes are finished or undone (``leftovers``). Loading a directory twice gives the same
-result.
+Before all that, interrupted changes are finished or undone (``temporary_files``). Loading a directory twice gives the
+same result.
 """
 
 import os

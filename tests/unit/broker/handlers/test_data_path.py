@@ -344,7 +344,7 @@ def test_sessions_answer_only_news(serve, make_batch):
 @pytest.mark.parametrize("isolation_level", [0, 1])
 @pytest.mark.parametrize("version", [12, 13, FETCH_VERSIONS[-1]])
 def test_a_session_that_is_read_on_answers_as_without_one(serve, make_batch, version, isolation_level):
-    """From the second answer of a kind on it is written from a mold; what is in it is what a plain fetch gets."""
+    """From the second answer of a kind on it is written from a template; what is in it is what a plain fetch gets."""
 
     async def main():
         served = serve()

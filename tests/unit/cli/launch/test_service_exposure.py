@@ -17,7 +17,7 @@ from ottla.cli.commands import start
 from ottla.cli.launch import embedded_services, standalone_service
 from ottla.cli.main import run
 from ottla.config.broker import BrokerConfig
-from ottla.runtime import logging as telemetry
+from ottla.runtime import logging as runtime_logging
 from ottla.runtime import loop
 
 PORTS = {"registry": 8081, "connect": 8083, "sql": 8088, "console": 8080}
@@ -33,7 +33,7 @@ def nothing_listens(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(embedded_services, "ServicesProcess", Mock())
     monkeypatch.setattr(standalone_service, "open_socket", open_socket)
     monkeypatch.setattr(loop, "run", lambda coroutine: coroutine.close())
-    monkeypatch.setattr(telemetry, "log_to_stderr", Mock())
+    monkeypatch.setattr(runtime_logging, "log_to_stderr", Mock())
 
 
 def start_beside(settings: dict[str, str]) -> embedded_services.ServicesPlan:

@@ -11,7 +11,7 @@ import pytest
 
 from harness.scripted import TOPIC, TOPIC_ID, ScriptedCluster
 from ottla.client import Admin, Consumer, Producer, TopicPartition
-from ottla.client._cluster import cluster as _cluster
+from ottla.client._cluster import cluster as cluster_module
 from ottla.client._cluster import failure_detector
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.coordinator_lookup import CoordinatorKind, CoordinatorLink
@@ -31,7 +31,7 @@ PATIENT = PeerLimits(connect_seconds=600, request_seconds=600)
 
 @pytest.fixture(autouse=True)
 def _short_silence(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (failure_detector, _cluster):
+    for module in (failure_detector, cluster_module):
         monkeypatch.setattr(module, "SILENCE_SECONDS", 0.03)
 
 

@@ -155,7 +155,7 @@ def test_a_request_that_changes_only_an_offset_uses_the_template(
 
 
 @pytest.mark.parametrize("change", ["seek", "pause"])
-def test_an_answer_in_the_mold_that_comes_too_late_is_dropped(monkeypatch: pytest.MonkeyPatch, change: str) -> None:
+def test_an_answer_in_the_template_that_comes_too_late_is_dropped(monkeypatch: pytest.MonkeyPatch, change: str) -> None:
     """The partition moves, or rests, while the request that only reads on is at the broker."""
     read: list[int] = []
     read_of = ResponseTemplate.read

@@ -43,43 +43,43 @@ def portal() -> Iterator[Portal]:
     portal.close()
 
 
-def put(hand_over: SendQueue, value: Any) -> Future[RecordMetadata]:
-    return hand_over.put((value,), {})
+def put(send_queue: SendQueue, value: Any) -> Future[RecordMetadata]:
+    return send_queue.put((value,), {})
 
 
 def test_a_cancelled_future_does_not_keep_others_from_their_fate(portal: Portal) -> None:
     records = Records()
-    hand_over = SendQueue(portal, records.send)
-    futures = [put(hand_over, value) for value in (1, None, 3, None, 5)]
+    send_queue = SendQueue(portal, records.send)
+    futures = [put(send_queue, value) for value in (1, None, 3, None, 5)]
     assert futures[1].cancel()
     assert futures[2].cancel()
     records.let.set()
     assert futures[4].result(10).offset == 5
     assert isinstance(futures[3].exception(10), ValueError)
-    hand_over.wait_empty()
-    assert hand_over not in _UNFINISHED
+    send_queue.wait_empty()
+    assert send_queue not in _UNFINISHED
 
 
 def test_closing_fails_records_that_the_loop_has_not_taken(portal: Portal) -> None:
     records = Records()
-    hand_over = SendQueue(portal, records.send)
-    futures = [put(hand_over, value) for value in range(3_000)]
-    assert hand_over in _UNFINISHED
+    send_queue = SendQueue(portal, records.send)
+    futures = [put(send_queue, value) for value in range(3_000)]
+    assert send_queue in _UNFINISHED
     portal.close()
-    hand_over.drop_queued()
+    send_queue.drop_queued()
     assert all(isinstance(future.exception(10), ClientClosedError) for future in futures)
-    assert hand_over not in _UNFINISHED
+    assert send_queue not in _UNFINISHED
     with pytest.raises(RuntimeError, match="closed"):
-        put(hand_over, 1)
+        put(send_queue, 1)
 
 
 def test_a_child_process_leaves_the_records_to_its_parent(portal: Portal) -> None:
     records = Records()
-    hand_over = SendQueue(portal, records.send)
-    future = put(hand_over, 1)
+    send_queue = SendQueue(portal, records.send)
+    future = put(send_queue, 1)
     child = os.fork()
     if not child:
-        os._exit(0 if hand_over.forked and not _UNFINISHED else 1)
+        os._exit(0 if send_queue.forked and not _UNFINISHED else 1)
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
     records.let.set()
     assert future.result(10).offset == 1
