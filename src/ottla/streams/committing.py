@@ -11,7 +11,7 @@ A crash between two steps costs reading the difference from the changelog, never
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -21,13 +21,10 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.streams import checkpoints
 from ottla.streams.checkpoints import ChangelogLostError, Checkpoint
 from ottla.streams.intake import Intake
-from ottla.streams.settings import Settings
+from ottla.streams.settings import Program, Settings
 from ottla.streams.stores import Changes, Store
 from ottla.streams.task import Task
 from ottla.streams.writer import Writer
-
-if TYPE_CHECKING:
-    from ottla.streams.app import App
 
 log = get_logger(__name__)
 
@@ -50,7 +47,7 @@ class Committer:
 
     def __init__(
         self,
-        app: "App",
+        app: Program,
         settings: Settings,
         writer: Writer,
         consumer: Consumer,

@@ -6,7 +6,8 @@ Streams, those are overridden with a warning, so that one configuration can serv
 """
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
@@ -14,9 +15,7 @@ from ottla.client import ConfigError
 from ottla.client._config.keys import COMMON, COMPANIONS, whole
 from ottla.client._config.translation import Kind, applicable, client_arguments
 from ottla.runtime.logging import get_logger
-
-if TYPE_CHECKING:
-    from ottla.streams.app import App
+from ottla.streams.topology import Topology
 
 log = get_logger(__name__)
 
@@ -48,6 +47,18 @@ OWN_SETTINGS: Final = frozenset({*_UNSUPPORTED, *_OVERRIDDEN, *_CONSUMER_SETTING
 """Settings that a program chooses for itself. A service does not pass its own values of them to its programs."""
 
 
+class Program(Protocol):
+    """The part of an ``App`` that a worker reads."""
+
+    name: str
+    topology: Topology
+    exactly_once: bool
+    state_dir: Path | None
+    commit_interval_ms: int
+    skip_errors: bool
+    config: dict[str, Any]
+
+
 class Settings(Struct, frozen=True, kw_only=True):
     """The checked settings of a program. The first four are keyword arguments of its clients."""
 
@@ -62,7 +73,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     max_task_idle_ms: int
 
 
-def settings_of(app: "App") -> Settings:
+def settings_of(app: Program) -> Settings:
     """Check the settings of a program. Raises ``ConfigError``."""
     config = {name: value for name, value in app.config.items() if value is not None}
     for name in sorted(config.keys() & _UNSUPPORTED):
@@ -96,7 +107,7 @@ def _arguments(kind: Kind, config: Mapping[str, Any]) -> dict[str, Any]:
     return client_arguments(kind, applicable(config, kind), {}, "java")
 
 
-def _producer(app: "App", arguments: Mapping[str, Any]) -> Mapping[str, Any]:
+def _producer(app: Program, arguments: Mapping[str, Any]) -> Mapping[str, Any]:
     if not app.exactly_once:
         return arguments
     interval_ms = app.commit_interval_ms
@@ -109,7 +120,7 @@ def _producer(app: "App", arguments: Mapping[str, Any]) -> Mapping[str, Any]:
     return {**arguments, "transaction_timeout_ms": timeout_ms}
 
 
-def _main_consumer(app: "App", arguments: Mapping[str, Any]) -> Mapping[str, Any]:
+def _main_consumer(app: Program, arguments: Mapping[str, Any]) -> Mapping[str, Any]:
     required: list[tuple[str, str, object, str]] = [
         ("group.id", "group", app.name, "the group is named after the program"),
         ("group.protocol", "group_protocol", "classic", _OWN_ASSIGNOR),
@@ -131,7 +142,7 @@ def _restore_consumer(arguments: Mapping[str, Any]) -> Mapping[str, Any]:
     return shared | {"auto_offset_reset": "none", "isolation_level": "read_committed"}
 
 
-def _warn_overridden(app: "App", name: str, reason: str) -> None:
+def _warn_overridden(app: Program, name: str, reason: str) -> None:
     log.warning("the streams program overrides a setting", app=app.name, setting=name, reason=reason)
 
 

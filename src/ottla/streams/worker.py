@@ -10,7 +10,7 @@ import time
 from collections.abc import Collection, Iterable
 from contextlib import AsyncExitStack
 from math import inf
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from uuid import uuid4
 
 from ottla.client import (
@@ -30,15 +30,12 @@ from ottla.streams.committing import Committer
 from ottla.streams.directories import StateDirectory
 from ottla.streams.intake import Intake
 from ottla.streams.restoring import Restorer
-from ottla.streams.settings import settings_of
+from ottla.streams.settings import Program, settings_of
 from ottla.streams.stores import Backend, MemoryBackend, Store
 from ottla.streams.task import Input, RecordError, Task, refuse
 from ottla.streams.topics import create_topics, purge
 from ottla.streams.topology import SubTopology, TopologyError
 from ottla.streams.writer import Writer
-
-if TYPE_CHECKING:
-    from ottla.streams.app import App
 
 log = get_logger(__name__)
 
@@ -55,7 +52,7 @@ MISSING_SECONDS: Final = 2.0
 """How long a topic may be missing before the program ends: not all brokers know a new one at once."""
 
 
-async def run_until_signal(app: "App") -> None:
+async def run_until_signal(app: Program) -> None:
     """Run a program until SIGTERM or SIGINT. A second signal interrupts a function of the program that does not end."""
     worker = Worker(app)
     running = asyncio.get_running_loop()
@@ -76,7 +73,7 @@ async def run_until_signal(app: "App") -> None:
 class Worker(RebalanceListener):
     """One process of a program."""
 
-    def __init__(self, app: "App") -> None:
+    def __init__(self, app: Program) -> None:
         """Raises ``ConfigError`` for a setting that the program cannot obey."""
         self._app = app
         self._settings = settings_of(app)

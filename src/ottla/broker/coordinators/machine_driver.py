@@ -99,6 +99,10 @@ class ProducerMarker(NamedTuple):
     transaction_version: int
 
 
+MarkerErrors = dict[TopicPartition, ErrorCode]
+"""The result of writing a marker, for each partition."""
+
+
 class MachineCodec(Protocol[RecordT]):
     """Converts a machine's records to keys and values and back. ``decode`` returns None for unknown records."""
 

@@ -64,8 +64,9 @@ def _option(context: click.Context, name: str) -> str | None:
 
 def _command(context: click.Context, word: str, rest: Sequence[str]) -> str | None:
     """Return the command that ``word`` and the words after it probably mean."""
-    from ottla.cli.main import COMMANDS
-
+    root = context.find_root()
+    assert isinstance(root.command, click.Group)
+    commands = root.command.list_commands(root)
     verb = _VERBS.get(word, word)
     if context.parent is None:
         # `get topics`, `create topic NAME`
@@ -73,8 +74,8 @@ def _command(context: click.Context, word: str, rest: Sequence[str]) -> str | No
         noun = _NOUNS.get(noun, noun)
         if noun == "cluster":
             return "ottla cluster brokers"
-        return _existing(context, noun, verb, rest[1:]) if noun in COMMANDS else None
-    if word in COMMANDS:
+        return _existing(context, noun, verb, rest[1:]) if noun in commands else None
+    if word in commands:
         # `topic consume NAME`
         return " ".join(["ottla", word, *rest])
     return _existing(context.parent, context.command.name or "", verb, rest)

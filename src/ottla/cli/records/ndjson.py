@@ -15,14 +15,16 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from ottla.cli.records.schema_values import JsonText
-
 if TYPE_CHECKING:
     from ottla.client import ConsumerRecord
 
 FIELDS_SHOWN: Final = 5
 
 Header = tuple[str, bytes | None]
+
+
+class JsonText(bytes):
+    """A JSON text. In the format `json` it is the value that it stands for, and no string."""
 
 
 class Base64(msgspec.Struct, frozen=True):

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from ottla.cli.connection import DEFAULT_BOOTSTRAP, Connection
 from ottla.cli.options import Failure
 from ottla.cli.output.printing import say
+from ottla.cli.records.ndjson import JsonText
 
 if TYPE_CHECKING:
     from ottla.cli.records.parsers import Parse, Parsed
@@ -26,10 +27,6 @@ LATEST: Final = "latest"
 BYTES: Final = re.compile(r"%[kvs]\{(hex|base64)\}|%[KS]")
 """Fields of a template that are about the bytes of a record."""
 Encode = Callable[[Any], bytes | None]
-
-
-class JsonText(bytes):
-    """A JSON text. In the format `json` it is the value that it stands for, and no string."""
 
 
 def registry_option(command: Callable[..., Any]) -> Callable[..., Any]:

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._producer.batch import Batch
+from ottla.client._producer.settings import SenderSettings
 from ottla.model import Uuid
 from ottla.net.peer import Peer
 from ottla.wire.apis import ApiKey
@@ -20,7 +21,7 @@ from ottla.wire.messages.produce_response import PartitionProduceResponse, Produ
 from ottla.wire.template import Filled, RecordsTemplate, ResponseTemplate
 
 if TYPE_CHECKING:
-    from ottla.client._producer.sender import SenderSettings, Transaction
+    from ottla.client._producer.sender import Transaction
 
 TOPIC_ID_VERSION: Final = 13
 """From this version on, Produce names topics by id."""
@@ -44,7 +45,7 @@ class Form(Struct, eq=False):
 class ProduceRequests:
     """Makes the requests of one producer."""
 
-    def __init__(self, cluster: Cluster, settings: "SenderSettings", transaction: "Transaction | None") -> None:
+    def __init__(self, cluster: Cluster, settings: SenderSettings, transaction: "Transaction | None") -> None:
         self._cluster = cluster
         self._settings = settings
         self._transaction = transaction

@@ -34,8 +34,8 @@ from ottla.client._producer.record import (
 )
 from ottla.client._producer.record_fields import header_fault, timestamp_of
 from ottla.client._producer.routing import Route, Router
-from ottla.client._producer.sender import Sender, SenderSettings
-from ottla.client._producer.settings import check_settings, codec_of
+from ottla.client._producer.sender import Sender
+from ottla.client._producer.settings import SenderSettings, check_settings, codec_of
 from ottla.client._serde import Serializer
 from ottla.client._serializers import Serializers
 from ottla.model import TopicPartition

@@ -18,8 +18,6 @@ from functools import partial
 from operator import attrgetter
 from typing import Any, Final, Protocol
 
-from msgspec import Struct
-
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.retry import Backoff, pause_seconds
 from ottla.client._errors import ClientClosedError, KafkaTimeoutError, error_of
@@ -27,6 +25,7 @@ from ottla.client._producer.accumulator import Accumulator, PartitionQueue
 from ottla.client._producer.batch import NO_PRODUCER, Batch
 from ottla.client._producer.broker_sender import ProduceLane
 from ottla.client._producer.produce_request import ProduceRequests
+from ottla.client._producer.settings import SenderSettings
 from ottla.model import TopicPartition, Uuid
 from ottla.net.peer import Peer
 from ottla.runtime.turn import of_running_loop
@@ -45,21 +44,6 @@ UNKNOWN_FATE: Final = (
 )
 TOO_LARGE: Final = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 NUMBERS_REFUSED: Final = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID)
-
-
-class SenderSettings(Struct, frozen=True, kw_only=True):
-    """The options for sending batches. ``acks`` is -1 (all), 1 or 0."""
-
-    acks: int
-    idempotent: bool
-    retries: int
-    in_flight_max: int
-    request_bytes_max: int
-    request_seconds: float
-    delivery_seconds: float
-    retry_seconds: float = 0.1
-    retry_seconds_max: float = 1.0
-    metadata_seconds: float = 300.0
 
 
 class Transaction(Protocol):

@@ -1,8 +1,24 @@
-"""Checks settings of a producer that exclude each other, and finds codecs by name."""
+"""The settings of a producer's sender, the check that they agree, and codecs by name."""
+
+from msgspec import Struct
 
 from ottla.client._errors import ConfigError
-from ottla.client._producer.sender import SenderSettings
 from ottla.records.compression import Codec
+
+
+class SenderSettings(Struct, frozen=True, kw_only=True):
+    """The options for sending batches. ``acks`` is -1 (all), 1 or 0."""
+
+    acks: int
+    idempotent: bool
+    retries: int
+    in_flight_max: int
+    request_bytes_max: int
+    request_seconds: float
+    delivery_seconds: float
+    retry_seconds: float = 0.1
+    retry_seconds_max: float = 1.0
+    metadata_seconds: float = 300.0
 
 
 def check_settings(settings: SenderSettings, transactional_id: str | None) -> None:

@@ -5,7 +5,7 @@ with Connect's form of an error.
 """
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec import Struct
 from starlette.requests import Request
@@ -17,12 +17,10 @@ from ottla.client import Admin
 from ottla.connect.config.secrets import hidden, restored
 from ottla.connect.connectors import CONNECTORS, Connector, connector_named, connector_of, problems
 from ottla.connect.data import ConfigError
+from ottla.connect.rest.herder import Herder
 from ottla.connect.rest.offsets_api import OffsetsApi
 from ottla.connect.runtime.stores import TargetState, texts
 from ottla.services.http import HttpError, flag, json_response, path_value, read_json
-
-if TYPE_CHECKING:
-    from ottla.connect.service import Connect
 
 INITIAL_STATES: Final[dict[str, TargetState]] = {"RUNNING": "STARTED", "PAUSED": "PAUSED", "STOPPED": "STOPPED"}
 
@@ -38,7 +36,7 @@ class NewConnector(Struct, forbid_unknown_fields=True):
 class ConnectApi:
     """The routes of Connect."""
 
-    def __init__(self, connect: "Connect") -> None:
+    def __init__(self, connect: Herder) -> None:
         self._connect = connect
         self._offsets = OffsetsApi(connect)
 

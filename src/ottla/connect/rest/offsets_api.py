@@ -1,6 +1,6 @@
 """The part of Connect's REST API that shows and changes offsets. They can be changed while a connector is stopped."""
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec import Struct
 from starlette.requests import Request
@@ -8,14 +8,12 @@ from starlette.responses import Response
 
 from ottla.client import Admin, ErrorCode, KafkaError, TopicPartition
 from ottla.connect.connectors import connector_of
+from ottla.connect.rest.herder import Herder
 from ottla.connect.runtime.sink_task import sink_group
 from ottla.connect.runtime.source_task import transactional_id
 from ottla.connect.runtime.stores import write_offset
 from ottla.model.machine import Decision
 from ottla.services.http import HttpError, json_response, path_value, read_json
-
-if TYPE_CHECKING:
-    from ottla.connect.service import Connect
 
 ALTERED: Final = "The offsets for this connector have been altered successfully"
 RESET: Final = "The offsets for this connector have been reset successfully"
@@ -35,7 +33,7 @@ class StoredOffsets(Struct, forbid_unknown_fields=True):
 class OffsetsApi:
     """How far connectors are: sources by their own partitions, sinks by those of their topics."""
 
-    def __init__(self, connect: "Connect") -> None:
+    def __init__(self, connect: Herder) -> None:
         self._connect = connect
 
     async def show(self, request: Request) -> Response:

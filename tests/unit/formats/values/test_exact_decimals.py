@@ -17,9 +17,9 @@ from harness.memory_registry import MemoryRegistry
 from ottla.cli.options import Failure
 from ottla.cli.records.csv.options import CsvOptions
 from ottla.cli.records.csv.records import CsvFile
-from ottla.cli.records.ndjson import encode_bytes
+from ottla.cli.records.ndjson import JsonText, encode_bytes
 from ottla.cli.records.parsers import ProduceOptions
-from ottla.cli.records.schema_values import JsonText, Schemas, encode_text
+from ottla.cli.records.schema_values import Schemas, encode_text
 from ottla.connect.connectors.tables import numeric_field
 from ottla.connect.converters.avro_schemas import avro_schema
 from ottla.connect.converters.builtin import JsonConverter, StringConverter

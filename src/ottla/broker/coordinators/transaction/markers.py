@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from ottla.broker.cluster.broker_channel import BrokerChannel
 from ottla.broker.coordinators.group.coordinator import GroupCoordinator
-from ottla.broker.coordinators.machine_driver import ProducerMarker
+from ottla.broker.coordinators.machine_driver import MarkerErrors, ProducerMarker
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.partition import Partition
 from ottla.metadata.image import NO_LEADER, ClusterImage
@@ -28,8 +28,6 @@ log = get_logger(__name__)
 
 RETRY_SECONDS_MIN = 0.05
 RETRY_SECONDS_MAX = 1.0
-
-MarkerErrors = dict[TopicPartition, ErrorCode]
 
 GONE = frozenset((ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT, ErrorCode.UNSUPPORTED_VERSION))
 """With these errors the partition never accepts a marker. The transaction ends without it."""

@@ -6,8 +6,7 @@ Markers of transactions that end while a request is on its way are sent together
 from collections.abc import Mapping, Sequence
 
 from ottla.broker.cluster.broker_channel import BrokerChannel, Rounds
-from ottla.broker.coordinators.machine_driver import ProducerMarker
-from ottla.broker.coordinators.transaction.markers import MarkerErrors
+from ottla.broker.coordinators.machine_driver import MarkerErrors, ProducerMarker
 from ottla.model import TopicPartition
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
