@@ -1,18 +1,11 @@
-"""The image as a client of one listener sees it: partitions with their errors, live brokers, allowed operations."""
+"""The image as a client of one listener sees it: partitions with their errors, and live brokers."""
 
 from collections.abc import Iterator
-from typing import Final
 
 from msgspec import Struct
 
 from ottla.metadata.image import NO_LEADER, BrokerRegistration, ClusterImage, Endpoint, PartitionImage
 from ottla.wire.errors import ErrorCode
-
-TOPIC_OPERATIONS: Final = 0xDF8
-"""Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs: all operations, because there are no
-ACLs."""
-CLUSTER_OPERATIONS: Final = 0x1FA0
-"""Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite."""
 
 
 class PartitionView(Struct, frozen=True, kw_only=True):

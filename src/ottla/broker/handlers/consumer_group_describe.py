@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from msgspec import Struct
 
 from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.server.authorization import GROUP_OPERATIONS, NOT_ASKED
 from ottla.broker.server.request_context import RequestContext
 from ottla.groups.commands import DescribedConsumerGroup, DescribedConsumerMember
 from ottla.model import Uuid
@@ -28,9 +29,6 @@ from ottla.wire.messages.consumer_group_describe_response import (
     TopicPartitions,
 )
 
-NOT_ASKED = -(2**31)
-GROUP_OPERATIONS = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11
-"""Read, Delete, Describe, DescribeConfigs, AlterConfigs."""
 CLASSIC_MEMBER = 0
 CONSUMER_MEMBER = 1
 

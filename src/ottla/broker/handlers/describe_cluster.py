@@ -12,7 +12,8 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from ottla.broker.cluster.metadata_view import CLUSTER_OPERATIONS, brokers_on, contact_id
+from ottla.broker.cluster.metadata_view import brokers_on, contact_id
+from ottla.broker.server.authorization import CLUSTER_OPERATIONS
 from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.image import ClusterImage
 from ottla.wire.errors import ErrorCode

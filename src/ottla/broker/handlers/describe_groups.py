@@ -15,6 +15,7 @@ import asyncio
 from msgspec import Struct
 
 from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.server.authorization import GROUP_OPERATIONS, NOT_ASKED
 from ottla.broker.server.request_context import RequestContext
 from ottla.groups.commands import DescribedGroup
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -28,9 +29,6 @@ from ottla.wire.messages.describe_groups_response import (
 )
 
 FIRST_NOT_FOUND_VERSION = 6
-NOT_ASKED = -(2**31)
-GROUP_OPERATIONS = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11
-"""Read, Delete, Describe, DescribeConfigs, AlterConfigs."""
 
 
 class DescribeGroupsHandler(Struct, frozen=True, kw_only=True):

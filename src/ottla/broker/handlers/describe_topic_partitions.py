@@ -11,7 +11,8 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from ottla.broker.cluster.metadata_view import TOPIC_OPERATIONS, view_partition
+from ottla.broker.cluster.metadata_view import view_partition
+from ottla.broker.server.authorization import TOPIC_OPERATIONS
 from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.topics import topic_name_problem
 from ottla.metadata.image import ClusterImage, TopicImage

@@ -493,7 +493,7 @@ class Subjects:
                     f"Overwrite of version {version} is not permitted. Subject '{subject}' already has it."
                 )
         else:
-            number = ids.numbers.get(schema, ids.highest + 1)
+            number = ids.id_for(schema)
             if draft.version > 0 and draft.version != version:
                 raise errors.version_out_of_sequence(subject, version)
         return StoredSchema(subject=subject, version=version, id=number, schema=schema)
