@@ -1,9 +1,9 @@
 """The style laws that a linter cannot check, read from the syntax tree of every module in `src`.
 
 Pure packages hold no coroutines, no clock, no files, no unseeded randomness, and never iterate over a bare set (its
-order differs from run to run). Tasks are started by a supervisor or a TaskGroup. Functions and files have a size limit,
-class names have a meaning, every module has a docstring. Comments name the part of the program that acts, not
-"somebody". `python tools/tidy.py` prints each breach as `path:line: text`.
+order differs from run to run). Tasks are started by a supervisor or a TaskGroup. Functions, files and folders have a
+size limit, class names have a meaning, every module has a docstring. Comments name the part of the program that acts,
+not "somebody". `python tools/tidy.py` prints each breach as `path:line: text`.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import io
 import re
 import sys
 import tokenize
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -54,6 +55,9 @@ _PERSON = re.compile(r"\b(?:who|whom|whoever|nobody|somebody|everybody|anybody)\
 _CODE = re.compile(r"(`+)[^`]*\1")
 FUNCTION_LINES_MAX = 70
 FILE_LINES_MAX = 700
+FOLDER_MODULES_MAX = 20
+# These folders have one module for each API or command.
+UNLIMITED_FOLDERS = frozenset({"broker/handlers", "cli/commands", "wire/messages"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +79,22 @@ def check_tree(source: Path) -> list[Breach]:
     for path in sorted(package.rglob("*.py")):
         name = path.relative_to(package).as_posix()
         breaches += check_module(name, path.read_text(encoding="utf-8"))
-    return breaches
+    return breaches + check_folders(package)
+
+
+def check_folders(package: Path) -> list[Breach]:
+    """Return a breach for each folder with too many modules; `__init__.py` does not count."""
+    modules = (path.relative_to(package) for path in package.rglob("*.py") if path.name != "__init__.py")
+    counts = Counter(module.parent.as_posix() for module in modules)
+    return [
+        Breach(
+            path=f"{folder}/__init__.py",
+            line=1,
+            text=f"the folder has {count} modules, {FOLDER_MODULES_MAX} are allowed: split it by subject",
+        )
+        for folder, count in sorted(counts.items())
+        if count > FOLDER_MODULES_MAX and folder not in UNLIMITED_FOLDERS
+    ]
 
 
 def check_module(path: str, text: str) -> list[Breach]:

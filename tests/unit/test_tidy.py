@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 import tidy
@@ -102,6 +104,22 @@ def test_words_for_people_are_found_in_comments_and_docstrings():
 def test_a_module_says_what_it_owns():
     assert tidy.check_module("net/x.py", "x = 1\n")[0].text == "the module has no docstring"
     assert tidy.check_module("net/__init__.py", "") == []
+
+
+@pytest.mark.parametrize(
+    ("folder", "modules", "expected"),
+    [
+        ("sql/plan", 20, []),
+        ("sql/plan", 21, ["sql/plan/__init__.py:1: the folder has 21 modules, 20 are allowed: split it by subject"]),
+        ("broker/handlers", 21, []),
+    ],
+)
+def test_a_folder_has_a_limit_of_modules(tmp_path: Path, folder: str, modules: int, expected: list[str]) -> None:
+    package = tmp_path / "ottla" / folder
+    package.mkdir(parents=True)
+    for name in ("__init__", *(f"module_{number}" for number in range(modules))):
+        (package / f"{name}.py").touch()
+    assert [str(breach) for breach in tidy.check_tree(tmp_path)] == expected
 
 
 @pytest.mark.slow
