@@ -27,7 +27,7 @@ nav:
       - security.md
   - How to:
       - how-to/serve-others.md
-      - how-to/run-for-good.md
+      - how-to/systemd.md
       - how-to/containers.md
       - how-to/run-a-cluster.md
       - how-to/grow-a-cluster.md
