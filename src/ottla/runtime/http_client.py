@@ -51,7 +51,10 @@ def parse_endpoint(url: str) -> Endpoint:
     """Parse ``[http[s]://][USER:PASSWORD@]HOST[:PORT][/PATH]``. Raises ``ValueError``, without the password."""
     try:
         parts = urlsplit(url if "://" in url else f"http://{url}")
+        # In ``user:12/ab@host`` the user name and the digits would pass for a host and its port.
+        is_cut_in_password = parts.port is not None and "@" in url and "@" not in parts.netloc
         valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
+        valid = valid and not is_cut_in_password
     except ValueError:
         valid = False
     if not valid:

@@ -34,7 +34,7 @@ def test_an_invalid_url_is_rejected_without_its_password(url: str) -> None:
     assert "secret" not in str(raised.value)
 
 
-@pytest.mark.parametrize("password", ["sec/ret", "sec?ret", "sec#ret", "[secret"])
+@pytest.mark.parametrize("password", ["sec/ret", "sec?ret", "sec#ret", "[secret", "12/secret"])
 def test_a_password_that_breaks_a_url_is_named_as_the_cause(password: str) -> None:
     with pytest.raises(ValueError, match="percent-encode") as raised:
         parse_endpoint(f"https://me:{password}@host:8081")
