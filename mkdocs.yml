@@ -42,6 +42,8 @@ nav:
       - errors.md
       - configuration.md
       - differences.md
+      - durability.md
+      - performance.md
 not_in_nav: |
   /decisions/*
   /maintaining.md
