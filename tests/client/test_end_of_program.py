@@ -104,7 +104,7 @@ def test_a_child_process_cannot_use_the_producer_of_its_parent(
             try:
                 call.send(None)
             except RuntimeError as error:
-                if "make one after the fork" not in str(error):
+                if "create one after the fork" not in str(error):
                     return False
             else:
                 return False

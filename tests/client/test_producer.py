@@ -203,9 +203,9 @@ def test_errors_that_are_known_at_once(bootstrap: str, make_topic: MakeTopic, ru
                 await producer.send_soon(topic, b"x" * 2_000_000)
             with pytest.raises(UnknownTopicError, match="no partition 3"):
                 await producer.send_soon(topic, b"x", partition=3)
-            with pytest.raises(TypeError, match="the value of header 'a' is bytes or None, not str"):
+            with pytest.raises(TypeError, match="the value of header 'a' must be bytes or None, not str"):
                 await producer.send_soon(topic, b"x", headers={"a": "b"})  # type: ignore[dict-item]
-            with pytest.raises(TypeError, match="timestamp_ms is milliseconds"):
+            with pytest.raises(TypeError, match="timestamp_ms must be milliseconds"):
                 await producer.send_soon(topic, b"x", timestamp_ms="5")  # type: ignore[arg-type]
             with pytest.raises(UnknownTopicError, match="does not exist"):
                 await producer.send_soon("never-was", b"x")

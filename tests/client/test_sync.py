@@ -230,7 +230,7 @@ def test_a_client_does_not_outlive_a_fork(bootstrap: str, make_topic: Callable[.
                 try:
                     call()
                 except RuntimeError as error:
-                    refused += b"." if "make one after the fork" in str(error) else b"?"
+                    refused += b"." if "create one after the fork" in str(error) else b"?"
             os.write(writer, refused)
             os._exit(0)
         os.waitpid(child, 0)

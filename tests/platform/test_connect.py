@@ -240,7 +240,7 @@ def test_a_connector_that_fails_says_why_and_starts_again_by_itself(
     trace = worker.ask("GET", "/connectors/out/status")[1]["tasks"][0]["trace"]
     assert trace.startswith(time.strftime("%Y-%m-%dT", time.gmtime()))
     assert "No such file or directory" in trace
-    assert "starts again at" in trace
+    assert "restarts at" in trace
     wait_for_state(worker, "in", "RUNNING")
     out.parent.mkdir()
     wait_until(lambda: len(lines(out)) == 3, seconds=SECONDS, what="the lines", pause=0.1)
@@ -413,18 +413,24 @@ def test_a_client_of_others_finds_what_it_expects(
     [
         ("GET", "/connectors/none", None, 404, "Connector none not found"),
         ("PUT", "/connectors/none/pause", None, 404, "Connector none not found"),
-        ("POST", "/connectors", {"name": "x"}, 400, "the body is not what is expected here"),
+        ("POST", "/connectors", {"name": "x"}, 400, "invalid request body"),
         (
             "POST",
             "/connectors",
             {"name": "x", "config": {}, "initial_state": "UP"},
             400,
-            "initial_state 'UP' is none of",
+            "initial_state 'UP' is not one of",
         ),
-        ("POST", "/connectors", {"name": "x", "config": {"connector.class": "No"}}, 400, "there is no connector 'No'"),
+        (
+            "POST",
+            "/connectors",
+            {"name": "x", "config": {"connector.class": "No"}},
+            400,
+            "unknown connector class 'No'",
+        ),
         ("GET", "/connector-plugins/No/config", None, 404, "Unknown plugin No."),
-        ("GET", "/admin/loggers", None, 404, "Levels of loggers"),
-        ("GET", "/nothing", None, 404, "there is no /nothing"),
+        ("GET", "/admin/loggers", None, 404, "logger levels is not supported"),
+        ("GET", "/nothing", None, 404, "not found: /nothing"),
         ("DELETE", "/connectors", None, 405, "DELETE is not supported here"),
     ],
 )

@@ -118,7 +118,7 @@ def test_a_pause_loses_no_record_and_shows_none_twice(page: Any, cluster: cluste
         page.wait_for_selector("text=first")
         page.click("button:text('Pause')")
         producer.send(topic, b"second")
-        page.click("button:text('Go on')")
+        page.click("button:text('Resume')")
         page.wait_for_selector("text=second")
     assert page.locator("tbody .data").all_inner_texts() == ["second", "first"]
 
@@ -163,7 +163,7 @@ def test_a_refresh_leaves_the_focus_where_it_is(page: Any, cluster: clusters.Clu
 def test_what_does_not_exist_is_said_on_the_page(page: Any) -> None:
     for kind in ("topic", "group"):
         page.goto(f"{page.url.partition('#')[0]}#/{kind}s/nowhere")
-        page.locator("main", has_text=f"there is no {kind} nowhere").wait_for()
+        page.locator("main", has_text=f"{kind} nowhere does not exist").wait_for()
 
 
 def test_records_begin_in_order_of_time(console: Service, cluster: clusters.Cluster) -> None:
@@ -207,13 +207,13 @@ def test_a_cluster_that_is_gone_is_named_in_one_sentence(tmp_path: Path) -> None
 
 
 def test_errors_are_json(console: Service) -> None:
-    missing = {"error": "there is no topic nowhere", "code": 404}
+    missing = {"error": "topic nowhere does not exist", "code": 404}
     assert console.ask("/api/topics/nowhere/records") == (404, missing)
     assert console.ask("/api/topics/nowhere")[0] == 404
     assert console.ask("/static/..%2Fapi.py")[0] == 404
     assert console.ask("/api/topics/x/records?newest=many") == (
         400,
-        {"error": "newest is a number up to 1000", "code": 400},
+        {"error": "newest must be a number up to 1000", "code": 400},
     )
 
 

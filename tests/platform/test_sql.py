@@ -146,7 +146,7 @@ def test_a_request_waits_for_the_command_that_it_names(server: Server, stream: s
     (made,) = server.run(f"CREATE STREAM {stream}_C AS SELECT * FROM {stream};")
     number = made["commandSequenceNumber"]
     assert json.loads(server.ask("/ksql", {"ksql": "SHOW STREAMS;", "commandSequenceNumber": number}))
-    with pytest.raises(Refused, match=f"503: there is no command {number + 1}"):
+    with pytest.raises(Refused, match=f"503: unknown command {number + 1}"):
         server.ask("/ksql", {"ksql": "SHOW STREAMS;", "commandSequenceNumber": number + 1})
 
 
@@ -272,7 +272,7 @@ def test_a_join_of_topics_with_other_partitions_is_refused(server: Server, strea
         f"CREATE TABLE {stream}_U (id INT PRIMARY KEY, name STRING) "
         f"WITH (KAFKA_TOPIC='{stream}_U', VALUE_FORMAT='JSON', PARTITIONS=1);"
     )
-    with pytest.raises(Refused, match=r"has 2 partitions and .* has 1: a join needs equal ones"):
+    with pytest.raises(Refused, match=r"has 2 partitions and .* has 1: a join requires co-partitioned topics"):
         server.run(f"CREATE STREAM {stream}_J AS SELECT s.id, name FROM {stream} s JOIN {stream}_U u ON s.id = u.id;")
     # A stream that is written anew for the join gets as many partitions as the table has.
     server.run(

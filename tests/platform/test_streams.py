@@ -363,7 +363,7 @@ def test_a_program_whose_topics_are_missing_or_do_not_match_does_not_start(clust
         with pytest.raises(TopologyError, match=f"do not exist: {name}-orders, {name}-users"):
             await Worker(app).run()
         await create(cluster.bootstrap, {f"{name}-users": 2, f"{name}-orders": 3})
-        with pytest.raises(TopologyError, match="equal numbers of partitions"):
+        with pytest.raises(TopologyError, match="must be co-partitioned"):
             await Worker(app).run()
 
     run(main())
@@ -381,7 +381,7 @@ def test_a_program_whose_topic_is_deleted_ends_and_says_so(cluster: Cluster, nam
             await asyncio.sleep(0.05)
         async with Admin(cluster.bootstrap) as admin:
             await admin.delete_topics([f"{name}-in"])
-        with pytest.raises(TopologyError, match=f"reads a topic that was deleted: topic '{name}-in' does not exist"):
+        with pytest.raises(TopologyError, match=f"an input topic was deleted: topic '{name}-in' does not exist"):
             await running
 
     run(main(), 30)

@@ -90,7 +90,7 @@ class ProducerTracing:
         self._duration = meter.create_histogram(
             SEND_DURATION,
             "s",
-            "From sending a record to its acknowledgement.",
+            "Time from sending a record to its acknowledgement.",
             explicit_bucket_boundaries_advisory=DURATION_BUCKETS,
         )
         self._open: dict[int, tuple[Span, float, ProducerRecord]] = {}
@@ -147,7 +147,7 @@ class ConsumerTracing:
         self._duration = meter.create_histogram(
             PROCESS_DURATION,
             "s",
-            "What the application takes for a record.",
+            "Time the application spends processing a record.",
             explicit_bucket_boundaries_advisory=DURATION_BUCKETS,
         )
 

@@ -151,7 +151,7 @@ class WorkerGroup:
             if self._member_id:
                 await self._leave()
         except (ConnectionError, KafkaError) as error:
-            log.info("could not leave", group=self._group_id, reason=error)
+            log.info("could not leave the group", group=self._group_id, reason=error)
         finally:
             self._cluster.close()
 

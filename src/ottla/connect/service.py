@@ -128,7 +128,7 @@ class Connect:
                 while self._untold:
                     await self._write_status()
             except (ConnectionError, KafkaError) as error:
-                log.warning("the status of connectors is not written", reason=error)
+                log.warning("cannot write connector status", reason=error)
                 self._told.set()
                 await asyncio.sleep(STATUS_AGAIN_SECONDS)
 

@@ -56,7 +56,7 @@ class ConsoleApi:
     async def _page(self, request: Request) -> Response:
         name = request.path_params.get("file", "index.html")
         if name not in PAGE:
-            raise HttpError(404, f"there is no {name}")
+            raise HttpError(404, f"not found: {name}")
         content = files("ottla.console").joinpath("static", name).read_bytes()
         return Response(content, media_type=PAGE[name], headers=HEADERS)
 
@@ -99,7 +99,7 @@ class ConsoleApi:
             (topic,) = await self._admin.describe_topics([name])
         except KafkaError as error:
             if error.code in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION):
-                raise HttpError(404, f"there is no topic {name}") from None
+                raise HttpError(404, f"topic {name} does not exist") from None
             raise
         return topic
 
@@ -107,7 +107,7 @@ class ConsoleApi:
         name = path_value(request, "topic")
         newest = request.query_params.get("newest", str(NEWEST_DEFAULT))
         if not newest.isdecimal() or int(newest) > NEWEST_MAX:
-            raise HttpError(400, f"newest is a number up to {NEWEST_MAX}")
+            raise HttpError(400, f"newest must be a number up to {NEWEST_MAX}")
         await self._described(name)
         view = LiveView(self._admin, self._config, name, newest=int(newest), registered=self._registered)
         return StreamingResponse(view.events(), media_type="text/event-stream", headers=HEADERS)
@@ -138,7 +138,7 @@ class ConsoleApi:
         description = found[name].description
         if isinstance(description, KafkaError):
             if description.code is ErrorCode.GROUP_ID_NOT_FOUND:
-                raise HttpError(404, f"there is no group {name}")
+                raise HttpError(404, f"group {name} does not exist")
             raise HttpError(503, f"group {name} cannot be read: {description}")
         owners = {place: member.client_id for member in description.members for place in member.assignment}
         places = [
@@ -182,7 +182,7 @@ class ConsoleApi:
                         description = (await self._admin.describe_groups([name]))[name]
                         committed = {} if isinstance(description, KafkaError) else await self._admin.group_offsets(name)
                 except TimeoutError:
-                    return _Group(KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "its coordinator does not answer"))
+                    return _Group(KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "its coordinator does not respond"))
                 except KafkaError as error:
                     return _Group(error)
             known = {place: one.offset for place, one in committed.items() if not isinstance(one, KafkaError)}

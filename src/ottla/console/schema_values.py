@@ -38,6 +38,6 @@ class RegisteredValues:
             text = self._texts.text(topic, part, value)
         except Exception as error:
             # Of any kind: these may be bytes of something else, which only look as if an id came first.
-            log.debug("a value does not fit its schema", reason=error)
+            log.debug("a value does not match its schema", reason=error)
             return None
         return None if text is None else show_text(text.decode(), "json", len(value))

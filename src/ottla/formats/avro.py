@@ -90,11 +90,11 @@ def declared_avro(
             made = ready(value)
             prepared = prepare(made, value)
         except AvroError as error:
-            raise ValueError(f"the value does not fit its schema: {error}") from None
+            raise ValueError(f"the value does not match its schema: {error}") from None
         try:
             fastavro.schemaless_writer(buffer, parsed, prepared, strict_allow_default=strict)
         except (ValueError, TypeError, OverflowError, AttributeError) as error:
-            raise ValueError(f"the value does not fit its schema: {fault_in(schema, made) or error}") from None
+            raise ValueError(f"the value does not match its schema: {fault_in(schema, made) or error}") from None
         return buffer.getvalue()
 
     return Declared(kind="AVRO", text=text, record=schema.name, encode=encode)

@@ -78,7 +78,7 @@ class _Deriving:
             return {"type": "array", "items": self.schema(info.item_type, f"{path}/items")}
         if isinstance(info, inspect.DictType):
             if not isinstance(info.key_type, inspect.StrType):
-                raise AvroError(path, "the keys of an Avro map are text: dict[str, ...]")
+                raise AvroError(path, "the keys of an Avro map must be strings: dict[str, ...]")
             return {"type": "map", "values": self.schema(info.value_type, f"{path}/values")}
         if isinstance(info, inspect.EnumType):
             return self._enum(info.cls, path)
@@ -111,7 +111,9 @@ class _Deriving:
             return {"type": "record", "name": kind.__name__, "fields": fields}
 
         if getattr(info, "array_like", False):
-            raise AvroError(path, f"{kind.__name__} is written as a list (array_like), and Avro's records have names")
+            raise AvroError(
+                path, f"{kind.__name__} is encoded as an array (array_like), but Avro records need named fields"
+            )
         return self._declared(kind, path, declare)
 
     def _declared(self, kind: Any, path: str, declare: Callable[[], Any]) -> Any:
@@ -125,7 +127,7 @@ class _Deriving:
 
     def _field(self, field: _Field, path: str) -> Any:
         if not NAME.fullmatch(field.name):
-            raise AvroError(path, f"{field.name!r} is no name for a field of Avro: letters, digits and _ are")
+            raise AvroError(path, f"{field.name!r} is not a valid Avro field name: use letters, digits and _")
         schema = self.schema(field.type, path)
         written = {"name": field.name, "type": schema}
         default = field.default
@@ -160,16 +162,15 @@ def _common(kinds: list[type], path: str) -> str:
     """Return the type of all values of an enum or a ``Literal``."""
     types = {str: "string", int: "long", bytes: "bytes"}
     if len(set(kinds)) != 1 or kinds[0] not in types:
-        raise AvroError(path, f"values of these types have no common one: {', '.join(one.__name__ for one in kinds)}")
+        raise AvroError(path, f"these values have no common type: {', '.join(one.__name__ for one in kinds)}")
     return types[kinds[0]]
 
 
 def _fault(info: Any) -> str:
     if isinstance(info, inspect.DecimalType):
         return (
-            "Avro has to know how many digits a Decimal has: "
-            "Annotated[Decimal, msgspec.Meta(extra={'avro': "
-            "{'type': 'bytes', 'logicalType': 'decimal', 'precision': 12, 'scale': 2}})]"
+            "Avro needs the precision and scale of a Decimal: Annotated[Decimal, msgspec.Meta(extra={'avro': {'type': "
+            "'bytes', 'logicalType': 'decimal', 'precision': 12, 'scale': 2}})]"
         )
     name = getattr(info, "cls", type(info)).__name__
-    return f"{name.removesuffix('Type')} has no type in Avro: Annotated[..., msgspec.Meta(extra={{'avro': ...}})]"
+    return f"{name.removesuffix('Type')} has no Avro type: Annotated[..., msgspec.Meta(extra={{'avro': ...}})]"

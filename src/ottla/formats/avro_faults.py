@@ -28,7 +28,7 @@ def _faults(schema: AvroSchema, value: Any, path: str) -> Iterator[str]:
         case "record" | "error" if isinstance(value, Mapping):
             names = {field.name: field for field in schema.fields}
             for name in value.keys() - names.keys() - {"-type"}:
-                yield f"{path}/{name}: {schema.short_name} has no such field, but {', '.join(names)}"
+                yield f"{path}/{name}: {schema.short_name} has no such field; available: {', '.join(names)}"
             for name, field in names.items():
                 if name in value:
                     yield from _faults(field.schema, value[name], f"{path}/{name}")
@@ -70,7 +70,7 @@ def _faults_of_union(schema: AvroSchema, value: Any, path: str) -> Iterator[str]
     if len(others) == 1 and others[0] is not None:
         yield others[0]
         return
-    yield f"{path or '/'}: {type(value).__name__} fits none of {', '.join(map(_named, schema.branches))}"
+    yield f"{path or '/'}: {type(value).__name__} matches none of {', '.join(map(_named, schema.branches))}"
 
 
 def _fits(schema: AvroSchema, value: Any) -> bool:

@@ -27,7 +27,7 @@ def frame(schema_id: int, payload: bytes) -> bytes:
 def unframe(data: bytes) -> tuple[int, bytes]:
     """Return the schema's id and the value. Raises ``ValueError`` for bytes without a frame."""
     if len(data) < _FRAME.size or data[0] != 0:
-        raise ValueError(f"no schema id stands before the value: it begins with {data[:8]!r}")
+        raise ValueError(f"the value has no schema id prefix: it begins with {data[:8]!r}")
     return _FRAME.unpack_from(data)[1], data[_FRAME.size :]
 
 
@@ -74,13 +74,13 @@ def read_indexes(data: bytes) -> tuple[tuple[int, ...], bytes]:
     try:
         count, at = _read_zigzag(data, 0)
         if not 0 <= count <= INDEXES_MAX:
-            raise ValueError(f"no message of a Protobuf schema stands before the value: it begins with {data[:8]!r}")
+            raise ValueError(f"the value has no valid Protobuf message index: it begins with {data[:8]!r}")
         indexes = []
         for _ in range(count):
             number, at = _read_zigzag(data, at)
             indexes.append(number)
     except IndexError:
-        raise ValueError("the value ends before it names its message of the Protobuf schema") from None
+        raise ValueError("the value ends within its Protobuf message index") from None
     return tuple(indexes) or (0,), data[at:]
 
 

@@ -148,7 +148,9 @@ def _draft(name: Any) -> str:
     """Return the exact name of a draft. Under any other one jsonschema_rs would look for it in the network."""
     found = DRAFT.fullmatch(name) if isinstance(name, str) else None
     if found is None:
-        raise JsonSchemaError(f"$schema {name!r} is none of the drafts 4, 6, 7, 2019-09 and 2020-12 of json-schema.org")
+        raise JsonSchemaError(
+            f"$schema {name!r} is not one of the drafts 4, 6, 7, 2019-09 and 2020-12 of json-schema.org"
+        )
     return f"http://json-schema.org/{found[1]}/schema#" if found[1] else f"https://json-schema.org/{found[2]}/schema"
 
 
@@ -188,7 +190,7 @@ class JsonResolver:
         chain: dict[int, Any] = {}
         while isinstance(schema, dict) and isinstance(schema.get("$ref"), str):
             if id(schema) in chain:
-                raise JsonSchemaError(f"$ref {schema['$ref']!r} leads back to itself")
+                raise JsonSchemaError(f"$ref {schema['$ref']!r} is circular")
             chain[id(schema)] = schema
             schema = self._ends[id(schema)] if id(schema) in self._ends else self.target(schema)
         self._ends.update((key, schema) for key in chain if key in self._homes)
@@ -217,14 +219,14 @@ class JsonResolver:
         if fragment and not fragment.startswith("/"):
             target = self._documents.get(f"#{fragment}")
             if target is None:
-                raise JsonSchemaError(f"there is no anchor {reference!r}")
+                raise JsonSchemaError(f"unknown anchor {reference!r}")
             return target
         for part in fragment.split("/")[1:]:
             key = unquote(part).replace("~1", "/").replace("~0", "~")
             try:
                 target = target[int(key)] if isinstance(target, list) else target[key]
             except (KeyError, IndexError, ValueError, TypeError):
-                raise JsonSchemaError(f"$ref {reference!r} points to nothing") from None
+                raise JsonSchemaError(f"$ref {reference!r} cannot be resolved") from None
         return target
 
     def _collect(self, document: Any, address: str) -> list[dict[str, Any]]:

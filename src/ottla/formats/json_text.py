@@ -23,7 +23,7 @@ _NO_LINE_END: Final = re.compile(r"[^\n]")
 
 
 def _refuse(name: str) -> Any:
-    raise ValueError(f"{name} is no number in JSON")
+    raise ValueError(f"{name} is not a valid JSON number")
 
 
 def _finite(text: str) -> float:

@@ -138,7 +138,7 @@ def _validator(text: str, references: Mapping[str, str]) -> Callable[[Any], None
         limits.end()
         if error is not None:
             place = "/".join(map(str, error.instance_path))
-            raise ValueError(f"the value does not fit its schema: /{place}: {error.message}")
+            raise ValueError(f"the value does not match its schema: /{place}: {error.message}")
 
     return check
 

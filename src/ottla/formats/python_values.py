@@ -55,14 +55,14 @@ def model_values(value: Any) -> Any:
         return value.model_dump(by_alias=True)
     if hasattr(value, "tolist"):
         return value.tolist()
-    raise TypeError(f"{type(value).__name__} is no type of Python's that can be written: {value!r}")
+    raise TypeError(f"{type(value).__name__} is not a serializable Python type: {value!r}")
 
 
 def read_model(kind: Any, value: Any) -> Any:
     """Return a pydantic model made of its fields. Raises ``TypeError`` for any other class."""
     if is_model(kind):
         return kind.model_validate(value)
-    raise TypeError(f"{kind!r} is no type of Python's that can be read")
+    raise TypeError(f"{kind!r} is not a deserializable Python type")
 
 
 def _plain_object(value: Any) -> Any:

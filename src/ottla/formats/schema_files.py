@@ -15,10 +15,10 @@ def decode_schema(data: bytes, name: str) -> str:
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         if wide:
-            raise ValueError(f"{name} ends within a character of UTF-16") from None
+            raise ValueError(f"{name} ends within a UTF-16 character") from None
         raise ValueError(
-            f"{name}, line {line}: byte {data[error.start]:#x} is no UTF-8; if the file is Latin-1 or Windows-1252, "
-            "save it as UTF-8"
+            f"{name}, line {line}: byte {data[error.start]:#x} is not valid UTF-8; if the file is Latin-1 or "
+            "Windows-1252, save it as UTF-8"
         ) from None
     if not text.strip():
         raise ValueError(f"{name} is empty")

@@ -83,7 +83,7 @@ class SchemaSerializer:
         self._options = options
         name = options.get("subject_name", "topic")
         if isinstance(name, str) and name not in SUBJECTS:
-            raise ValueError(f"subject_name={name!r} is none of {', '.join(SUBJECTS)}, and no function")
+            raise ValueError(f"subject_name={name!r} is neither a function nor one of {', '.join(SUBJECTS)}")
         self._name_subject = SUBJECTS[name] if isinstance(name, str) else name
         self.adds_headers = options.get("id_in_header", False)
         self._alone: Callable[..., bytes | None] | None = None
@@ -92,7 +92,7 @@ class SchemaSerializer:
         """Write a value outside of a producer, which would name the topic: ``subject`` has to be given."""
         if self._alone is None:
             if "subject" not in self._options and self._options.get("subject_name") != "record":
-                raise ValueError("without a producer there is no topic that names the subject: give subject='...'")
+                raise ValueError("without a producer there is no topic to derive the subject from: pass subject='...'")
             if self.adds_headers:
                 raise ValueError("without a producer there is no record whose header could name the schema")
             self._alone = self.for_topic("", "value")
@@ -107,7 +107,7 @@ class SchemaSerializer:
         if subject is None:
             subject = self._name_subject(topic, part, "" if declared is None else declared.record)
             if not subject or subject.endswith("-"):
-                raise ValueError(f"the schema names no record, from which the subject of {topic} would have its name")
+                raise ValueError(f"the schema has no record name to derive the subject of {topic} from")
         if declared is None:
             latest = self._registry.latest(subject)
             declared, number = self._read(latest), latest.id
@@ -152,6 +152,7 @@ class SchemaSerializer:
         guid = self._registry.schema(number, subject).guid
         if guid is None:
             raise RegistryClientError(
-                "this registry gives schemas no GUID, which id_in_header=True needs; those of version 8 do", fatal=True
+                "id_in_header=True needs schema GUIDs, which this registry does not provide; version 8 registries do",
+                fatal=True,
             )
         return UUID(guid)

@@ -55,7 +55,7 @@ def instance_settings(config: Mapping[str, Any]) -> InstanceSettings:
     eligible = str(_first(rest, ("leader.eligibility", "master.eligibility"), "true")).lower() != "false"
     level = str(_first(rest, ("schema.compatibility.level", "avro.compatibility.level"), DEFAULT_LEVEL)).upper()
     if level not in LEVELS:
-        raise ValueError(f"schema.compatibility.level={level}: there are {', '.join(LEVELS)}")
+        raise ValueError(f"schema.compatibility.level={level}: valid values are {', '.join(LEVELS)}")
     taken = {
         "topic": rest.pop("kafkastore.topic", TOPIC),
         "replicas_max": int(rest.pop("kafkastore.topic.replication.factor", 3)),

@@ -65,7 +65,7 @@ def access_rules(config: Mapping[str, str], advertised_hosts: tuple[str, ...] = 
     hosts = _items(config, ALLOWED_HOSTS)
     for host in hosts:
         if not re.fullmatch(_HOST, host):
-            raise ValueError(f"{ALLOWED_HOSTS}: {host!r} is not a host name; leave out the scheme and the port")
+            raise ValueError(f"{ALLOWED_HOSTS}: {host!r} is not a host name; omit the scheme and the port")
     default_methods = CORS_DEFAULT_METHODS if _items(config, CORS_ORIGINS) else (ANY,)
     return AccessRules(
         origins=tuple(origins),

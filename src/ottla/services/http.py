@@ -73,7 +73,7 @@ def application(
 
     async def unrouted(request: Request, error: Exception) -> Response:
         assert isinstance(error, HTTPException)
-        reasons = {404: f"there is no {request.url.path}", 405: f"{request.method} is not supported here"}
+        reasons = {404: f"not found: {request.url.path}", 405: f"{request.method} is not supported here"}
         answer = write_error(error.status_code, None, reasons.get(error.status_code, str(error.detail)))
         answer.headers.update(error.headers or {})
         return answer
@@ -117,7 +117,7 @@ async def read_json(request: Request, kind: type[Any] = dict) -> Any:
     try:
         return msgspec.json.decode(body.removeprefix(b"\xef\xbb\xbf"), type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise HttpError(400, f"the body is not what is expected here: {error}") from None
+        raise HttpError(400, f"invalid request body: {error}") from None
 
 
 def flag(request: Request, name: str, *, default: bool = False) -> bool:

@@ -69,7 +69,7 @@ class ServicesProcess:
             started = loop.time()
             status = await self._serve()
             wait = restart_seconds(wait, loop.time() - started)
-            log.warning("the services' process ended and starts again", status=status, seconds=wait)
+            log.warning("the services process exited; restarting it", status=status, seconds=wait)
             await asyncio.sleep(wait)
 
     async def _serve(self) -> int | str:

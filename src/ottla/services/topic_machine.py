@@ -109,7 +109,7 @@ class TopicDriver:
     def not_ready(self) -> str | None:
         """Return why commands cannot be carried out, or None if they can."""
         if self._supervisor is None:
-            return f"{self._topic.name} is not read yet"
+            return f"{self._topic.name} has not been read to its end yet"
         return None if self.failure is None else f"{self._topic.name} cannot be read: {self.failure}"
 
     async def submit(self, command: Callable[[], Decision[TopicRecord, Response]]) -> Response:

@@ -36,7 +36,7 @@ class App:
         default_ms = 100 if exactly_once else 1_000
         self.commit_interval_ms = default_ms if commit_interval_ms is None else commit_interval_ms
         if on_error not in ("stop", "skip"):
-            raise ValueError(f"on_error is 'stop' or 'skip', not {on_error!r}")
+            raise ValueError(f"on_error must be 'stop' or 'skip', not {on_error!r}")
         self.skip_errors = on_error == "skip"
         self.config = {**(config or {}), "bootstrap.servers": bootstrap_servers}
 

@@ -176,7 +176,7 @@ def _lock_first(directory: Path) -> tuple[Path, int]:
             os.close(lock)
         else:
             return path, lock
-    raise StateError(f"{PROCESSES_MAX} processes use the state directory {directory} already")
+    raise StateError(f"{PROCESSES_MAX} processes already use the state directory {directory}")
 
 
 def _mark_open(path: Path, lock: int) -> None:

@@ -125,9 +125,9 @@ class Stream(Generic[K, V]):
     def _join(
         self, table: "Table[K, W]", function: Callable[..., X], value: Any, *, keep_unmatched: bool
     ) -> "Stream[K, X]":
-        self._check_keys("join", "repartition before it")
+        self._check_keys("join", "repartition() first")
         if table.topology is not self._topology:
-            raise TopologyError("the table is one of another program")
+            raise TopologyError("the table belongs to another App")
         node = Join(store=table.store, joined=function, keep_unmatched=keep_unmatched)
         self._node.children.append(node)
         return self._next(node, _serde(value))
@@ -135,8 +135,7 @@ class Stream(Generic[K, V]):
     def _check_keys(self, operation: str, remedy: str) -> None:
         if self._rekeyed:
             raise TopologyError(
-                f"{operation} needs the keys that the records were partitioned by, but map_pairs has changed them: "
-                f"use {remedy}"
+                f"{operation} requires records partitioned by key, but map_pairs changed the keys: use {remedy}"
             )
 
     def _next(self, node: Node, value: Serde) -> "Stream[Any, Any]":
@@ -205,7 +204,7 @@ def _serde(kind: Any) -> Serde:
 
 def source_stream(topology: Topology, topics: tuple[str, ...], key: Any, value: Any) -> Stream[Any, Any]:
     if not topics or not all(isinstance(topic, str) for topic in topics):
-        raise TopologyError("a stream reads one or more topics, by their names: stream('orders', 'returns')")
+        raise TopologyError("stream() takes one or more topic names: stream('orders', 'returns')")
     source = Source(topics=topics, key=serde_of(key), value=serde_of(value))
     topology.sources.append(source)
     return Stream(topology, source, source.key, source.value)

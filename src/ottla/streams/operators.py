@@ -134,4 +134,4 @@ def _written(serde: Serde, column: list[Any], what: str) -> list[bytes | None]:
     try:
         return [None if one is None else serialize(one) for one in column]
     except Exception as error:
-        raise TypeError(f"{what} cannot be written as {serde.name}: {error}") from error
+        raise TypeError(f"{what} cannot be serialized as {serde.name}: {error}") from error

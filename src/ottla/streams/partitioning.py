@@ -21,7 +21,7 @@ def internal_partitions(topology: Topology, existing: Mapping[str, int]) -> dict
     missing = [topic for topic in outer if topic not in existing]
     if missing:
         names = ", ".join(missing)
-        raise TopologyError(f"topics that the program reads do not exist: {names}. Create them, then start it again")
+        raise TopologyError(f"input topics do not exist: {names}. Create them, then restart the program")
     counts = {topic: existing[topic] for topic in outer}
     while any(topic not in counts for part in parts for topic in part.topics):
         before = len(counts)
@@ -36,9 +36,9 @@ def internal_partitions(topology: Topology, existing: Mapping[str, int]) -> dict
     for topic, count in wanted.items():
         if existing.get(topic, count) != count:
             raise TopologyError(
-                f"topic {topic} has {existing[topic]} partitions, but {count} are needed: the topics that the program "
-                "reads had other numbers when it was created. Stop the program and delete its internal topics "
-                f"({topology.name}-...-changelog and -repartition) and its group: it then begins anew"
+                f"topic {topic} has {existing[topic]} partitions, but {count} are needed: the input topics had "
+                "different partition counts when it was created. Stop the program and delete its internal topics "
+                f"({topology.name}-...-changelog and -repartition) and its group: it then reprocesses its input"
             )
     return wanted
 
@@ -66,6 +66,6 @@ def _check_equal(part: SubTopology, counts: Mapping[str, int]) -> None:
     if part.stores and len({counts[topic] for topic in part.topics}) > 1:
         numbers = ", ".join(f"{topic} has {counts[topic]}" for topic in part.topics)
         raise TopologyError(
-            f"topics that are joined or aggregated together need equal numbers of partitions: {numbers}. Create them "
-            "with equal numbers, or bring a stream to the partitions of the other topic with Stream.repartition"
+            f"topics that are joined or aggregated together must be co-partitioned: {numbers}. Create them with the "
+            "same partition count, or repartition a stream with Stream.repartition"
         )

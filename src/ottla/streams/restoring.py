@@ -124,7 +124,7 @@ class Restorer:
 
     async def _describe(self, admin: Admin, changelogs: Collection[TopicPartition]) -> dict[str, TopicMetadata]:
         """Return the topics of changelogs. Raises ``TopologyError`` if one was deleted or lacks a partition."""
-        advice = "Start the program again: it then says how to go on"
+        advice = "Restart the program for recovery instructions"
         try:
             described = await admin.describe_topics(sorted({place.topic for place in changelogs}))
         except UnknownTopicError as error:
@@ -137,8 +137,8 @@ class Restorer:
         for place in changelogs:
             if place.partition not in topics[place.topic].partitions:
                 raise TopologyError(
-                    f"{place.topic} has no partition {place.partition}: a topic that the program reads has got more "
-                    f"partitions. {advice}"
+                    f"{place.topic} has no partition {place.partition}: partitions were added to an input topic. "
+                    f"{advice}"
                 )
         return topics
 

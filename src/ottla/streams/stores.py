@@ -177,6 +177,6 @@ class Store:
         except Exception as error:
             name, kind = self.spec.name, self.spec.value.name
             raise StateError(
-                f"the store {name!r} has a value that cannot be read as {kind}: {error}. If the program kept another "
-                "type in it before, give the store another name"
+                f"the store {name!r} has a value that cannot be deserialized as {kind}: {error}. If its value type "
+                "has changed, rename the store"
             ) from error

@@ -134,7 +134,7 @@ class Task:
             self._run[records.topic](self._decode(records))
         except Exception as error:
             error_class = classify(error, ErrorClass.BAD_RECORD)
-            place = f"{records.topic}-{self.partition}, from offset {records.offsets[0]} on"
+            place = f"{records.topic}-{self.partition}, from offset {records.offsets[0]}"
             if error_class is ErrorClass.RETRIABLE:
                 raise UnavailableError(f"{place}: {error}") from error
             if error_class is ErrorClass.FATAL:
@@ -170,7 +170,7 @@ def _decoded(serde: Serde, column: list[bytes | None], part: str) -> list[Any]:
     try:
         return [None if data is None else deserialize(data) for data in column]
     except Exception as error:
-        raise _Undecodable(f"the {part} cannot be read as {serde.name}: {error}") from error
+        raise _Undecodable(f"the {part} cannot be deserialized as {serde.name}: {error}") from error
 
 
 class _Queue:

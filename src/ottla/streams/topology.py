@@ -121,7 +121,7 @@ class Topology:
     def claim(self, name: str, kind: Literal["store", "repartition"]) -> None:
         """Reserve a name. Raises ``TopologyError`` if it is taken, or if no topic can have it."""
         if not name:
-            raise TopologyError(f"a {kind} needs a name: its topic is called after it")
+            raise TopologyError(f"a {kind} needs a name: its topic is named after it")
         _check_name(name, f"a {kind}")
         _check_name(self.changelog(name) if kind == "store" else self.repartition(name), "a topic of the program")
         if name in self._names:
@@ -142,7 +142,7 @@ class Topology:
         for source in self.sources:
             for topic in source.topics:
                 if readers.setdefault(topic, source) is not source:
-                    raise TopologyError(f"topic {topic!r} is read twice: use one stream or table of it in both places")
+                    raise TopologyError(f"topic {topic!r} is read twice: reuse the same stream or table in both places")
             used = {store.name: store for store in _stores(source)}
             stores |= used
             names = set(used) | {f"node {id(node)}" for node in walk([source])}
@@ -190,7 +190,7 @@ def walk(nodes: Iterable[Node]) -> Iterable[Node]:
 def _check_name(name: str, subject: str) -> None:
     if not TOPIC_NAME.fullmatch(name):
         raise TopologyError(
-            f"{subject} cannot be called {name!r}: names of topics are made of it, which have up to 249 letters, "
+            f"{subject} cannot be named {name!r}: the name is used in topic names, which allow up to 249 letters, "
             "digits, dots, underscores and hyphens"
         )
 

@@ -122,7 +122,7 @@ class Worker(RebalanceListener):
         """Run until ``stop``. Raises errors that end the program."""
         app = self._app
         if not self._parts:
-            raise TopologyError("the program reads no topic")
+            raise TopologyError("the program has no input topic")
         if not await self._create_topics():
             return
         if app.state_dir is not None:
@@ -182,7 +182,7 @@ class Worker(RebalanceListener):
                 except Exception as error:
                     if not is_retriable(error):
                         raise
-                    log.warning("going on from the last commit", app=self._app.name, error=error)
+                    log.warning("resuming from the last commit", app=self._app.name, error=error)
                     self._rewind_due = True
                     if time.monotonic() - resumed_at > BACKOFF_SECONDS[1]:
                         backoff.reset()
@@ -233,7 +233,7 @@ class Worker(RebalanceListener):
         try:
             await self._consumer.partitions()
         except UnknownTopicError as error:
-            raise TopologyError(f"the program reads a topic that was deleted: {error.message}") from None
+            raise TopologyError(f"an input topic was deleted: {error.message}") from None
         except (ConnectionError, KafkaError):
             self._topics_due = time.monotonic() + MISSING_SECONDS
 
@@ -295,7 +295,7 @@ class Worker(RebalanceListener):
         except (ConnectionError, KafkaError) as error:
             if not is_retriable(error):
                 raise
-            log.warning("tasks are given up without a commit", app=self._app.name, error=error)
+            log.warning("closing tasks without a commit", app=self._app.name, error=error)
 
     async def _rewind(self) -> None:
         """Drop everything since the last commit, and begin all tasks anew from there."""

@@ -42,7 +42,7 @@ class Writer:
             try:
                 await producer.close(flush=False)
             except (ConnectionError, KafkaError) as error:
-                log.warning("the open transaction is left to its timeout", error=error)
+                log.warning("leaving the open transaction to time out", error=error)
 
     async def begin(self) -> Producer:
         """Open a transaction if none is open. Return the producer."""
@@ -84,7 +84,7 @@ class Writer:
             member = consumer.group_metadata()
             if member.generation_id < 0:
                 # Without a generation the coordinator would not check whose partitions these are.
-                raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID, "the group has removed this process")
+                raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID, "this process was removed from the group")
             await producer.send_offsets(offsets, member)
             await producer.commit_transaction()
         else:
@@ -105,7 +105,7 @@ class Writer:
             return  # No transaction was open.
         except (ConnectionError, KafkaError) as error:
             # Another name: two processes of one name would fence each other for ever.
-            log.warning("the producer is replaced", error=error)
+            log.warning("replacing the producer", error=error)
             self._transactional_id = f"{self._name}-{uuid4()}"
             await self.close()
 

@@ -102,7 +102,7 @@ class KafkaBroker:
     def start(self) -> None:
         """Start the broker and wait until it accepts requests. Raises the error if the start fails."""
         if self._thread is not None:
-            raise RuntimeError("the broker runs already")
+            raise RuntimeError("the broker is already running")
         self._ready = Future()
         self._failure = None
         self._thread = threading.Thread(target=self._run, name="ottla broker", daemon=True)

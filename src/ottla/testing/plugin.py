@@ -31,7 +31,12 @@ sys.meta_path.insert(0, _PlainImports)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addini("ottla_config", type="linelist", default=[], help="settings of the fixture kafka, key=value a line")
+    parser.addini(
+        "ottla_config",
+        type="linelist",
+        default=[],
+        help="broker settings for the kafka fixture, one key=value per line",
+    )
 
 
 @pytest.fixture(scope="session")

@@ -466,7 +466,7 @@ def test_offsets_belong_to_a_topic_and_not_to_its_name(
             assert found.offset == 0
             assert await admin.delete_topics([topic]) == {topic: None}
             await admin.create_topic(topic, partitions=1)
-            with pytest.raises(KafkaError, match="created anew") as caught:
+            with pytest.raises(KafkaError, match="recreated topic") as caught:
                 await consumer.commit({partition: 0})
             assert caught.value.code is ErrorCode.UNKNOWN_TOPIC_ID
             # A coordinator hears of the deletion in its own time.

@@ -99,5 +99,5 @@ def test_a_coordinator_that_does_not_answer_hides_no_other_group(monkeypatch: py
     cluster.stuck = "g7"
     lags = {group["name"]: group["lag"] for group in ask("/api/groups", cluster)}
     assert (lags.pop("g7"), set(lags.values())) == (None, {6})
-    with pytest.raises(HttpError, match=r"group g7 cannot be read: .*its coordinator does not answer"):
+    with pytest.raises(HttpError, match=r"group g7 cannot be read: .*its coordinator does not respond"):
         ask("/api/groups/{group}", cluster, group="g7")

@@ -113,7 +113,7 @@ def test_a_file_in_another_encoding_names_the_line(tmp_path: Path) -> None:
         file.write_text('{"type": "string", "doc": "Käse"}', encoding=encoding)
         assert schema_text(file) == '{"type": "string", "doc": "Käse"}'
     file.write_text('{"type": "string",\n "doc": "Käse"}', encoding="latin-1")
-    with pytest.raises(ValueError, match=r"order.avsc, line 2: byte 0xe4 is no UTF-8; if the file is Latin-1"):
+    with pytest.raises(ValueError, match=r"order.avsc, line 2: byte 0xe4 is not valid UTF-8; if the file is Latin-1"):
         schema_text(file)
     file.write_text(" ")
     with pytest.raises(ValueError, match=r"order.avsc is empty"):

@@ -63,7 +63,7 @@ def test_an_answer_counts_also_if_it_is_no(good: Stub) -> None:
 
 
 def test_without_an_answer_every_address_is_named(broken: Stub, unused_port: int) -> None:
-    with pytest.raises(RegistryClientError, match=f"{unused_port} cannot be asked: .*; .*no cluster") as raised:
+    with pytest.raises(RegistryClientError, match=f"{unused_port} cannot be queried: .*; .*no cluster") as raised:
         RegistryClient(f"http://127.0.0.1:{unused_port},{broken.url}").schema(1)
     assert raised.value.retriable
 

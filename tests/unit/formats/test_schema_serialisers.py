@@ -140,14 +140,17 @@ def test_avro_bytes_are_those_of_the_specification(registry: Any) -> None:
         ({"id": 1.5, "lines": []}, "/id: 1.5 is not a valid long"),
         ({"id": 2**63, "lines": []}, f"/id: {2**63} is not a valid long: the range is {-(2**63)} to {2**63 - 1}"),
         (Order(1, [Line("tea", 0.5)]), "/lines/0/amount: 0.5 is not a valid long"),  # type: ignore[arg-type]
-        ({"id": 1, "lines": [{"what": "tea", "amont": 2}]}, "/lines/0/amont: Line has no such field, but what, amount"),
+        (
+            {"id": 1, "lines": [{"what": "tea", "amont": 2}]},
+            "/lines/0/amont: Line has no such field; available: what, amount",
+        ),
         ({"id": 1}, "/lines: missing"),
         ({"id": 1, "lines": [], "note": 3}, "/note: 3 is not a valid string"),
         ("tea", "/: 'tea' is not a valid Order"),
     ],
 )
 def test_what_does_not_fit_avro_is_refused_with_its_place(registry: Any, value: Any, fault: str) -> None:
-    with pytest.raises(ValueError, match=f"the value does not fit its schema: {re.escape(fault)}$"):
+    with pytest.raises(ValueError, match=f"the value does not match its schema: {re.escape(fault)}$"):
         AvroSerializer(registry, Order, subject="orders")(value)
 
 
@@ -185,11 +188,11 @@ def test_a_generated_class_registers_what_it_imports(registry: Any) -> None:
     assert SchemaDeserializer(registry)(data)["paid"] == {"at": AT, "cash": False}
     line = ProtobufSerializer(registry, Generated.Line, subject="lines")(Generated.Line(amount=3))
     assert SchemaDeserializer(registry)(line) == {"amount": 3}
-    with pytest.raises(TypeError, match="the serialiser writes Line, not Order"):
+    with pytest.raises(TypeError, match="the serializer writes Line, not Order"):
         ProtobufSerializer(registry, Generated.Line, subject="lines")(order)
     write = ProtobufSerializer(registry, Generated, subject_name="record")
     assert write({"id": 7, "lines": {"tea": {"amount": 3}}, "paid": {"at": AT}}) == data
-    with pytest.raises(ValueError, match=r"the value does not fit Order: .*\"number\""):
+    with pytest.raises(ValueError, match=r"the value does not match Order: .*\"number\""):
         write({"number": 7})
 
 
@@ -249,15 +252,17 @@ def test_faults_name_their_place(registry: Any) -> None:
     assert JsonSerializer(registry, schema, subject="s", validate=False)({"id": "x"}).endswith(b'{"id":"x"}')
     with pytest.raises(msgspec.ValidationError, match=r"Expected `str`, got `int` - at `\$.name`"):
         SchemaDeserializer(registry, Cat)(JsonSerializer(registry, "true", subject="s")({"name": 1, "type": "Cat"}))
-    with pytest.raises(ValueError, match="no schema id stands before the value"):
+    with pytest.raises(ValueError, match="the value has no schema id prefix"):
         SchemaDeserializer(registry)(b'{"a": 1}')
-    with pytest.raises(ValueError, match="no topic that names the subject"):
+    with pytest.raises(ValueError, match="no topic to derive the subject from"):
         AvroSerializer(registry, ORDER)({"id": 1})
     with pytest.raises(TypeError, match="AvroSerializer has no argument 'topic'"):
         AvroSerializer(registry, ORDER, topic="t")  # type: ignore[call-arg]
-    with pytest.raises(ValueError, match="subject_name='table' is none of topic, record, topic-record"):
+    with pytest.raises(
+        ValueError, match="subject_name='table' is neither a function nor one of topic, record, topic-record"
+    ):
         AvroSerializer(registry, ORDER, subject_name="table")  # type: ignore[arg-type]
-    with pytest.raises(ValueError, match="names no record"):
+    with pytest.raises(ValueError, match="has no record name"):
         AvroSerializer(registry, '"string"', subject_name="record").for_topic("t", "value")
 
 

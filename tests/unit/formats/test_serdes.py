@@ -44,5 +44,5 @@ def test_a_number_of_another_length_is_refused() -> None:
 def test_a_schema_id_stands_before_a_value() -> None:
     assert frame(258, b"x") == b"\0\0\0\1\2x"
     assert unframe(b"\0\0\0\1\2x") == (258, b"x")
-    with pytest.raises(ValueError, match="no schema id stands before the value"):
+    with pytest.raises(ValueError, match="the value has no schema id prefix"):
         unframe(b'{"a": 1}')

@@ -31,7 +31,7 @@ def test_confluents_file_is_understood() -> None:
 
 
 def test_a_level_that_does_not_exist_is_refused() -> None:
-    with pytest.raises(ValueError, match="level=SOMETIMES: there are NONE, BACKWARD"):
+    with pytest.raises(ValueError, match="level=SOMETIMES: valid values are NONE, BACKWARD"):
         instance_settings({"schema.compatibility.level": "sometimes"})
 
 

@@ -57,7 +57,7 @@ def test_a_case_compares_its_operand_as_the_equals_sign_does(operand: str) -> No
     assert selected(case, {"I": 1}, {"I": 2}, {"I": None}) == [["one"], ["itself"], ["else"]]
     time = f"CASE CAST({operand} AS TIMESTAMP) WHEN '1970-01-01T00:00:01' THEN 1 WHEN NULL THEN 2 END"
     assert selected(time, {"I": 1000}, {"I": 1}) == [[1], [None]]
-    with pytest.raises(SqlError, match="INTEGER and STRING do not go together"):
+    with pytest.raises(SqlError, match="INTEGER and STRING are incompatible types"):
         selected(f"CASE {operand} WHEN 1 THEN 1 WHEN 'x' THEN 2 END")
 
 
@@ -78,7 +78,7 @@ def test_a_long_in_list_works(count: int) -> None:
 
 def test_a_long_or_chain_is_told_its_limit() -> None:
     assert selected(" OR ".join(f"i = {number}" for number in range(1000)), {"I": 999}) == [[True]]
-    with pytest.raises(SqlError, match="OR joins at most 1000 conditions, not 1001: use IN"):
+    with pytest.raises(SqlError, match="OR combines at most 1000 conditions, not 1001: use IN"):
         selected(" OR ".join(["i = 1"] * 1001))
 
 

@@ -104,11 +104,11 @@ def test_a_program_that_skips_errors_does_so_without_a_broker_too() -> None:
 def test_a_value_of_another_type_than_its_topic_names_both() -> None:
     program = app()
     program.stream("in", value=str).map(len).to("out", value=str)
-    with pytest.raises(TypeError, match=r"a value for topic 'out' cannot be written as string: .*'int'"):
+    with pytest.raises(TypeError, match=r"a value for topic 'out' cannot be serialized as string: .*'int'"):
         TestDriver(program).send("in", "tea")
 
 
 @pytest.mark.parametrize("topics", [(), (["a", "b"],)])
 def test_a_stream_needs_the_names_of_its_topics(topics: Any) -> None:
-    with pytest.raises(TopologyError, match="one or more topics, by their names"):
+    with pytest.raises(TopologyError, match="one or more topic names"):
         app().stream(*topics)

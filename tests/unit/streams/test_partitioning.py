@@ -51,7 +51,7 @@ def test_joined_repartition_topics_have_equal_numbers() -> None:
 def test_joined_topics_of_different_numbers_are_refused() -> None:
     program = app()
     program.stream("orders").join(program.table("users", name="users"), first).to("out")
-    with pytest.raises(TopologyError, match="equal numbers of partitions: orders has 4, users has 3"):
+    with pytest.raises(TopologyError, match="must be co-partitioned: orders has 4, users has 3"):
         internal_partitions(program.topology, {"orders": 4, "users": 3})
 
 

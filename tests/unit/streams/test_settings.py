@@ -22,7 +22,7 @@ def settings(config: dict[str, Any], **options: Any) -> Settings:
         ({"topic.cleanup.policy": "delete"}, "changelog topics must be compacted"),
         ({"transaction.timeout.ms": 100}, "transaction.timeout.ms=100 must exceed commit_interval_ms=100"),
         ({"replication.factor": 0}, "replication.factor=0: use at least 1"),
-        ({"replication.factor": "three"}, "replication.factor='three': a number is needed"),
+        ({"replication.factor": "three"}, "replication.factor='three': expected a number"),
         ({"max.task.idle.ms": -2}, "max.task.idle.ms=-2: the minimum is -1"),
         ({"lingr.ms": 5}, "unknown setting lingr.ms"),
     ],

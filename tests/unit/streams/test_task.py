@@ -151,8 +151,10 @@ def test_a_record_that_cannot_be_decoded_is_named() -> None:
     task.add(Input("in", [b"a", b"\xff"], [b"12", b"\0" * 8], [1, 2], [5, 6], 7))
     task.process()
     value, key = map(str, errors)
-    assert value == "in-0, offset 5: the value cannot be read as long: long is 8 bytes, not 2"
-    assert key.startswith("in-0, offset 6: the key cannot be read as string: 'utf-8' codec can't decode byte 0xff")
+    assert value == "in-0, offset 5: the value cannot be deserialized as long: long is 8 bytes, not 2"
+    assert key.startswith(
+        "in-0, offset 6: the key cannot be deserialized as string: 'utf-8' codec can't decode byte 0xff"
+    )
 
 
 def test_skipped_records_leave_no_trace_and_the_others_count_once() -> None:
@@ -184,7 +186,7 @@ def test_state_of_another_type_ends_the_program_though_it_skips_records() -> Non
     task = task_of(app, failed=skipped.append)
     task.stores["totals"].backend.write({b"a": (serde_of(int).serialize(1), 0)}, 1)
     task.add(records("in", [("a", 1, 0)]))
-    with pytest.raises(StateError, match="the store 'totals' has a value that cannot be read as json"):
+    with pytest.raises(StateError, match="the store 'totals' has a value that cannot be deserialized as json"):
         task.process()
     assert not skipped
 
@@ -196,7 +198,7 @@ def test_records_are_not_left_out_while_the_registry_does_not_answer(place: str)
     def ask(value: Any) -> Any:
         nonlocal asked
         asked += 1
-        raise RegistryClientError("the schema registry cannot be asked: refused")
+        raise RegistryClientError("the schema registry cannot be queried: refused")
 
     app = App("shop", "127.0.0.1:1")
     read = Serde("order", bytes, ask) if place == "deserializer" else int
@@ -204,7 +206,7 @@ def test_records_are_not_left_out_while_the_registry_does_not_answer(place: str)
     left_out: list[RecordError] = []
     task = task_of(app, failed=left_out.append)
     task.add(records("orders", [("a", number, 0) for number in range(8)], offset=20))
-    with pytest.raises(UnavailableError, match=r"orders-0, from offset 20 on: .*cannot be asked: refused"):
+    with pytest.raises(UnavailableError, match=r"orders-0, from offset 20: .*cannot be queried: refused"):
         task.process()
     assert (left_out, asked, task.positions) == ([], 1, {})
 
@@ -233,5 +235,7 @@ def test_a_schema_that_the_registry_does_not_have_is_a_fault_of_the_record() -> 
     app.stream("orders", value=Serde("order", bytes, ask)).to("out")
     task = task_of(app)
     task.add(records("orders", [("a", 1, 0)]))
-    with pytest.raises(RecordError, match="orders-0, offset 0: the value cannot be read as order: there is no schema"):
+    with pytest.raises(
+        RecordError, match="orders-0, offset 0: the value cannot be deserialized as order: there is no schema"
+    ):
         task.process()

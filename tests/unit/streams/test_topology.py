@@ -57,7 +57,7 @@ def test_a_name_that_no_topic_can_have_is_refused(name: str) -> None:
 
 
 def test_a_program_needs_a_name_for_its_topics() -> None:
-    with pytest.raises(TopologyError, match="cannot be called 'my shop'"):
+    with pytest.raises(TopologyError, match="cannot be named 'my shop'"):
         App("my shop", "127.0.0.1:1")
 
 
@@ -80,7 +80,7 @@ def test_keys_that_were_changed_must_be_brought_together_before_they_are_used() 
 
 def test_a_table_of_another_program_is_refused() -> None:
     users = App("other", "127.0.0.1:1").table("users", name="users")
-    with pytest.raises(TopologyError, match="another program"):
+    with pytest.raises(TopologyError, match="another App"):
         app().stream("orders").join(users, lambda one, _: one)
 
 

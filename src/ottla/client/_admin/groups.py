@@ -204,7 +204,7 @@ async def remove_members(
     def request(peer: Peer) -> tuple[Message, int]:
         version = peer.version_of(ApiKey.LEAVE_GROUP)
         if version < MANY_MEMBERS_VERSION:
-            raise error_of(ErrorCode.UNSUPPORTED_VERSION, "the broker removes no members by their instance id")
+            raise error_of(ErrorCode.UNSUPPORTED_VERSION, "the broker does not support removing members by instance id")
         members = [MemberIdentity(member_id=one) for one in member_ids]
         members += [MemberIdentity(member_id="", group_instance_id=one) for one in instance_ids]
         if version >= REASON_VERSION:

@@ -89,7 +89,7 @@ class Recovery(Struct, frozen=True, kw_only=True):
     def of(cls, strategy: str, trigger_ms: float) -> Self:
         """Make it from the values of the client's options. Raises ``ConfigError``."""
         if strategy not in ("rebootstrap", "none"):
-            raise ConfigError(f"metadata_recovery_strategy={strategy!r}: there are rebootstrap and none")
+            raise ConfigError(f"metadata_recovery_strategy={strategy!r}: valid values are rebootstrap and none")
         return cls(rebootstrap=strategy == "rebootstrap", trigger_seconds=trigger_ms / 1000)
 
 
@@ -273,9 +273,9 @@ class Cluster:
                 self.rebootstrap()
             response = await self._ask_metadata(request, seconds)
             if response.error_code == ErrorCode.REBOOTSTRAP_REQUIRED:
-                raise ClusterUnreachable("the bootstrap addresses, too, lead to a broker that sends us back to them")
+                raise ClusterUnreachable("the bootstrap brokers also request a rebootstrap")
         if response.error_code != ErrorCode.NONE:
-            raise error_of(response.error_code, "the cluster gives no metadata")
+            raise error_of(response.error_code, "cannot fetch cluster metadata")
         return self._apply(response, all_topics=wanted is None)
 
     async def topic(self, name: str, *, create: bool = False, seconds: float = 60.0) -> TopicMetadata:

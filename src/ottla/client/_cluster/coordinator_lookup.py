@@ -122,7 +122,7 @@ class CoordinatorLink:
     def _silence(self) -> str:
         """Name the broker that has not answered; return an empty text if no request was sent."""
         broker = self._cluster.brokers.get(self.node_id)
-        return "" if broker is None else f"no answer from {broker.host}:{broker.port}"
+        return "" if broker is None else f"no response from {broker.host}:{broker.port}"
 
     async def peer(self, connection: str) -> Peer:
         """Return the connection to the coordinator; find the coordinator first if it is not known. Raises

@@ -52,7 +52,7 @@ def whole(value: Any) -> int:
     """Read a whole number."""
     number = _number(value)
     if not number.is_integer():
-        raise ValueError("a whole number is needed")
+        raise ValueError("expected an integer")
     return int(number)
 
 
@@ -60,7 +60,7 @@ def _number(value: Any) -> float:
     try:
         return float(value)
     except (TypeError, ValueError):
-        raise ValueError("a number is needed") from None
+        raise ValueError("expected a number") from None
 
 
 def _kilobytes(value: Any) -> int:
@@ -97,7 +97,7 @@ def _acks(value: Any) -> Any:
         return "all"
     if text in ("0", "1"):
         return int(text)
-    raise ValueError("there are all, 0 and 1")
+    raise ValueError("valid values are all, 0 and 1")
 
 
 def _offset_reset(value: Any) -> Any:
@@ -111,7 +111,7 @@ def _duration(text: str) -> timedelta:
     """Read a duration in the form of ISO 8601 and Java: PnDTnHnMn.nS."""
     found = re.fullmatch(r"P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d*)?)S)?)?", text)
     if found is None or not any(found.groups()):
-        raise ValueError("a duration looks like PT1H30M or P7D")
+        raise ValueError("expected a duration such as PT1H30M or P7D")
     days, hours, minutes, seconds = (float(part or 0) for part in found.groups())
     return timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
 
@@ -158,7 +158,7 @@ def _serializer(value: Any) -> Any:
     if kind in _NUMBERS:
         pack = _NUMBERS[kind].pack
         return lambda number: None if number is None else pack(number)
-    raise ValueError("a function is needed, or a serializer of org.apache.kafka.common.serialization")
+    raise ValueError("expected a function or a serializer from org.apache.kafka.common.serialization")
 
 
 def _deserializer(value: Any) -> Any:
@@ -172,13 +172,13 @@ def _deserializer(value: Any) -> Any:
     if kind in _NUMBERS:
         unpack = _NUMBERS[kind].unpack
         return lambda content: unpack(content)[0]
-    raise ValueError("a function is needed, or a deserializer of org.apache.kafka.common.serialization")
+    raise ValueError("expected a function or a deserializer from org.apache.kafka.common.serialization")
 
 
 def _interceptors(value: Any) -> list[Any]:
     given = names(value)
     if any(isinstance(one, str) for one in given):
-        raise ValueError("objects with the methods of an interceptor are needed; Java's classes cannot be loaded")
+        raise ValueError("expected interceptor objects; Java classes cannot be loaded")
     return given
 
 
@@ -202,7 +202,7 @@ def only(reason: str, *accepted: str) -> Read:
 
 
 def _callbacks(instead: str, key_names: Iterable[str]) -> dict[str, Key]:
-    return dict.fromkeys(key_names, Key(None, only(f"there are no such callbacks: {instead}")))
+    return dict.fromkeys(key_names, Key(None, only(f"unknown callbacks: {instead}")))
 
 
 COMMON: Final[dict[str, Key]] = {
@@ -233,19 +233,19 @@ COMMON: Final[dict[str, Key]] = {
         "metric.reporters auto.include.jmx.reporter enable.metrics.push internal.termination.signal builtin.features"
     ),
     # Features that exist only in the other clients
-    **_keys(None, only("the names of brokers are used as they are given", "use_all_dns_ips"), "client.dns.lookup"),
-    **_keys(None, only("values are not looked up elsewhere: put them in first"), "config.providers"),
-    **_keys(None, only("classes of Java cannot be loaded"), "security.providers"),
-    **_keys(None, only("libraries of C programs cannot be loaded"), "plugin.library.paths"),
-    **_keys(None, only("topics cannot be hidden: subscribe to those that are wanted"), "topic.blacklist"),
-    **_keys(None, only("brokers are needed: bootstrap.servers"), "bootstrap.controllers"),
+    **_keys(None, only("broker host names are used as given", "use_all_dns_ips"), "client.dns.lookup"),
+    **_keys(None, only("config providers are not supported: substitute the values first"), "config.providers"),
+    **_keys(None, only("Java classes cannot be loaded"), "security.providers"),
+    **_keys(None, only("C libraries cannot be loaded"), "plugin.library.paths"),
+    **_keys(None, only("topics cannot be hidden: subscribe only to the topics you need"), "topic.blacklist"),
+    **_keys(None, only("set bootstrap.servers to the brokers"), "bootstrap.controllers"),
     **_callbacks(
-        "calls raise errors, and the logger ottla.client tells the rest",
+        "calls raise errors, and other events go to the ottla.client logger",
         ("error_cb", "log_cb", "throttle_cb", "background_event_cb", "logger"),
     ),
-    **_callbacks("ottla.client.telemetry has numbers", ("stats_cb",)),
+    **_callbacks("use ottla.client.telemetry for metrics", ("stats_cb",)),
     **_callbacks(
-        "it is one of librdkafka's C functions",
+        "it is a librdkafka C callback",
         ("socket_cb", "connect_cb", "closesocket_cb", "open_cb", "resolve_cb", "opaque", "interceptors"),
     ),
 }
@@ -289,9 +289,9 @@ PRODUCER: Final[dict[str, Key]] = {
     **_unused("delivery.report.only.error produce.offset.report"),
     **_keys(None, only("two-phase commit is not supported", "false"), "transaction.two.phase.commit.enable"),
     **_keys(None, only("a gap after a failed batch does not stop a producer", "false"), "enable.gapless.guarantee"),
-    **_keys(None, only("records are sent in their order", "fifo"), "queuing.strategy"),
+    **_keys(None, only("records are always sent in order", "fifo"), "queuing.strategy"),
     **_callbacks("await the receipt that send_soon returns", ("on_delivery", "dr_cb", "dr_msg_cb")),
-    **_callbacks("give a function as partitioner", ("partitioner_cb", "msg_order_cmp")),
+    **_callbacks("pass a function as partitioner", ("partitioner_cb", "msg_order_cmp")),
 }
 
 CONSUMER: Final[dict[str, Key]] = {
@@ -326,16 +326,16 @@ CONSUMER: Final[dict[str, Key]] = {
     **_unused("queued.min.messages fetch.queue.backoff.ms fetch.error.backoff.ms coordinator.query.interval.ms"),
     **_unused("consume.callback.max.messages offset.store.path offset.store.sync.interval.ms"),
     **_unused("internal.throw.on.fetch.stable.offset.unsupported share.acknowledgement.mode share.acquire.mode"),
-    **_keys(None, only("only groups of consumers are joined", "consumer"), "group.protocol.type"),
+    **_keys(None, only("only consumer groups are supported", "consumer"), "group.protocol.type"),
     **_keys(
         None,
         only("there is no such event: compare position() with end_offsets()", "false"),
         "enable.partition.eof",
     ),
     **_keys(None, only("offsets are stored by the brokers", "broker"), "offset.store.method"),
-    **_keys(None, only("its name is enable.auto.commit now"), "auto.commit.enable"),
+    **_keys(None, only("it was renamed to enable.auto.commit"), "auto.commit.enable"),
     **_callbacks("records are fetched by iterating, poll() or get_many()", ("consume_cb",)),
-    **_callbacks("give the argument listener", ("rebalance_cb",)),
+    **_callbacks("pass the listener argument", ("rebalance_cb",)),
     **_callbacks("commit() raises errors", ("on_commit", "offset_commit_cb")),
 }
 

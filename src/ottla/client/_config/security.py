@@ -13,17 +13,17 @@ from ottla.client._security.sasl import BearerToken, OAuthBearer, Plain, Sasl, S
 
 PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
-_OWN_CONTEXT: Final = "give an ssl.SSLContext as the argument tls instead"
-_OWN_TOKENS: Final = "give a function that returns tokens as oauth_cb instead"
+_OWN_CONTEXT: Final = "pass an ssl.SSLContext as the tls argument instead"
+_OWN_TOKENS: Final = "pass a function that returns tokens as oauth_cb instead"
 
 
 def _protocols(value: Any) -> None:
     if not {"tlsv1.2", "tlsv1.3"} & set(map(plain, names(value))):
-        raise ValueError("TLSv1.2 and TLSv1.3 are spoken")
+        raise ValueError("TLSv1.2 and TLSv1.3 are supported")
 
 
 _TLS_LIMITS: Final[dict[str, Read]] = {
-    "ssl.endpoint.identification.algorithm": only("there are https and none", "https", "none"),
+    "ssl.endpoint.identification.algorithm": only("valid values are https and none", "https", "none"),
     "enable.ssl.certificate.verification": flag,
     "ssl.enabled.protocols": _protocols,
     "ssl.protocol": _protocols,
@@ -36,7 +36,7 @@ _TLS_LIMITS: Final[dict[str, Read]] = {
 }
 _SASL_LIMITS: Final[dict[str, Read]] = {
     "enable.sasl.oauthbearer.unsecure.jwt": only(_OWN_TOKENS, "false"),
-    "sasl.oauthbearer.method": only("there are default and oidc", "default", "oidc"),
+    "sasl.oauthbearer.method": only("valid values are default and oidc", "default", "oidc"),
     "sasl.oauthbearer.grant.type": only(_OWN_TOKENS, "client_credentials"),
     "sasl.oauthbearer.metadata.authentication.type": only(_OWN_TOKENS, "none"),
     "oauthbearer_token_refresh_cb": only(_OWN_TOKENS),
@@ -80,7 +80,9 @@ def security_options(config: Mapping[str, Any]) -> dict[str, Any]:
     """Return the arguments ``tls`` and ``sasl`` of a client. Raises ``ConfigError``."""
     protocol = str(config.get("security.protocol", "PLAINTEXT")).strip().upper()
     if protocol not in PROTOCOLS:
-        raise ConfigError(f"security.protocol={protocol}: there are {', '.join(PROTOCOLS[:-1])} and {PROTOCOLS[-1]}")
+        raise ConfigError(
+            f"security.protocol={protocol}: valid values are {', '.join(PROTOCOLS[:-1])} and {PROTOCOLS[-1]}"
+        )
     options: dict[str, Any] = {}
     if protocol.endswith("SSL"):
         options["tls"] = tls_settings(config)
@@ -115,9 +117,9 @@ def tls_settings(config: Mapping[str, Any]) -> Tls:
             location = name.replace(".type", ".location")
             file = config.get(location, "FILE")
             raise ConfigError(
-                f"{name}={config[name]}: only PEM is read. `openssl pkcs12 -in {file} -nodes -out new.pem` converts "
-                f"PKCS12 (add -nokeys for a truststore), `keytool -importkeystore` JKS to PKCS12; then set {name}=PEM "
-                f"and {location}=new.pem"
+                f"{name}={config[name]}: only PEM is supported. `openssl pkcs12 -in {file} -nodes -out new.pem` "
+                "converts PKCS12 (add -nokeys for a truststore), `keytool -importkeystore` JKS to PKCS12; then set "
+                f"{name}=PEM and {location}=new.pem"
             )
     pairs = (("ssl.keystore.key", "ssl.keystore.certificate.chain"), ("ssl.key.pem", "ssl.certificate.pem"))
     parts = [str(config[name]) for pair in pairs for name in pair if name in config]
@@ -152,9 +154,9 @@ def _sasl(config: Mapping[str, Any]) -> Sasl:
     }
     kind = kinds.get(mechanism)
     if kind is None:
-        aws = "; for IAM of AWS take OAUTHBEARER, with oauth_cb and the package aws-msk-iam-sasl-signer-python"
+        aws = "; for AWS IAM use OAUTHBEARER, with oauth_cb and the package aws-msk-iam-sasl-signer-python"
         raise ConfigError(
-            f"sasl.mechanism={mechanism or None}: there are {', '.join(kinds)} and OAUTHBEARER"
+            f"sasl.mechanism={mechanism or None}: valid values are {', '.join(kinds)} and OAUTHBEARER"
             + (aws if mechanism.startswith("AWS") else "")
         )
     jaas = _jaas(config)

@@ -120,7 +120,7 @@ def _dialect(config: Mapping[str, Any], dialect: Dialect | None) -> Dialect:
     """
     if dialect is not None:
         if dialect not in ("java", "librdkafka"):
-            raise ConfigError(f"dialect={dialect!r}: there are 'java' and 'librdkafka'")
+            raise ConfigError(f"dialect={dialect!r}: valid values are 'java' and 'librdkafka'")
         return dialect
     for name, value in config.items():
         names_class = name.endswith(_CLASS_SETTINGS) and isinstance(value, str) and _JAVA_CLASS.search(value)
@@ -159,7 +159,7 @@ def _options(config: Mapping[str, Any], kind: Kind) -> dict[str, Any]:
         options.setdefault("connections_max_idle_ms", _SHORT_IDLE_MS)
     options |= security_options(config)
     if left_out:
-        logger.warning("this %s leaves out what does not concern it: %s", kind, ", ".join(left_out))
+        logger.warning("this %s ignores settings that do not apply to it: %s", kind, ", ".join(left_out))
     return options
 
 

@@ -22,7 +22,7 @@ def check_producer_options(arguments: Mapping[str, Any]) -> None:
     """Check the arguments of a ``Producer`` by name; other names are ignored. Raises ``ConfigError``."""
     _check(arguments)
     if arguments.get("retries") == 0 and (arguments.get("idempotent") or arguments.get("transactional_id")):
-        raise ConfigError("retries=0: an idempotent or transactional producer must be able to send again")
+        raise ConfigError("retries=0: an idempotent or transactional producer must be able to retry")
     codec, level = str(arguments.get("compression")).lower(), arguments.get("compression_level")
     lowest, highest = _LEVELS.get(codec, (level, level))
     if level is not None and not lowest <= level <= highest:
@@ -64,7 +64,7 @@ def _one_of(*names: str, synonyms: Mapping[str, str] | None = None) -> Rule:
     def rule(value: Any) -> str | None:
         if isinstance(value, str) and value in names:
             return None
-        text = f"there are {', '.join(names[:-1])} and {names[-1]}"
+        text = f"valid values are {', '.join(names[:-1])} and {names[-1]}"
         near = _nearest(str(value).lower(), names, synonyms or {})
         return text if near is None else f"{text}; did you mean {near!r}?"
 
@@ -84,7 +84,7 @@ def _number(least: float, most: float = INT_MAX, *, above: bool = False, whole: 
 
     def rule(value: Any) -> str | None:
         if isinstance(value, bool) or not hasattr(value, "__index__" if whole else "__float__"):
-            return f"a {'whole ' if whole else ''}number is needed, not {type(value).__name__}"
+            return f"expected {'an integer' if whole else 'a number'}, not {type(value).__name__}"
         if (least < value if above else least <= value) and value <= most:
             return None
         bound = f"more than {least}" if above else f"at least {least}"
@@ -95,11 +95,11 @@ def _number(least: float, most: float = INT_MAX, *, above: bool = False, whole: 
 
 def _flag(value: Any) -> str | None:
     # The text "false" would count as true.
-    return None if value in (True, False) else "there are True and False"
+    return None if value in (True, False) else "valid values are True and False"
 
 
 def _text(value: Any) -> str | None:
-    return None if isinstance(value, str) else f"a text is needed, not {type(value).__name__}"
+    return None if isinstance(value, str) else f"expected a string, not {type(value).__name__}"
 
 
 def _name(value: Any) -> str | None:
@@ -107,11 +107,11 @@ def _name(value: Any) -> str | None:
 
 
 def _names(value: Any) -> str | None:
-    return f"a list of names is needed: [{value!r}]" if isinstance(value, str) else None
+    return f"expected a list of names: [{value!r}]" if isinstance(value, str) else None
 
 
 def _function(value: Any) -> str | None:
-    return None if callable(value) else f"a function is needed, not {type(value).__name__}"
+    return None if callable(value) else f"expected a function, not {type(value).__name__}"
 
 
 def _serializer(value: Any) -> str | None:
@@ -128,7 +128,7 @@ def _servers(value: Any) -> str | None:
     try:
         parse_bootstrap(value)
     except (AttributeError, TypeError):
-        return "one text HOST:PORT[,HOST:PORT...] is needed, or a list of HOST:PORT"
+        return "expected a string HOST:PORT[,HOST:PORT...] or a list of HOST:PORT"
     except ValueError as error:
         return str(error)
     return None
@@ -141,7 +141,7 @@ def _offset_reset(value: Any) -> str | None:
 
 
 def _acks(value: Any) -> str | None:
-    return None if str(value) in ("all", "-1", "0", "1") else "there are 'all', 1 and 0"
+    return None if str(value) in ("all", "-1", "0", "1") else "valid values are 'all', 1 and 0"
 
 
 def _compression(value: Any) -> str | None:
@@ -150,7 +150,7 @@ def _compression(value: Any) -> str | None:
 
 def _partitioner(value: Any) -> str | None:
     if not isinstance(value, str):
-        return None if callable(value) or hasattr(value, "partition") else "a function is needed, or a name"
+        return None if callable(value) or hasattr(value, "partition") else "expected a function or a name"
     from ottla.client._producer.partitioner import PartitionerName  # noqa: PLC0415 - loaded by every producer
 
     return _one_of(*get_args(PartitionerName))(value)
@@ -160,7 +160,7 @@ def _tls(value: Any) -> str | None:
     if isinstance(value, bool):
         return None
     if isinstance(value, str | Mapping) or value is None:
-        return "there are True, False, Tls(ca_file=...) and an ssl.SSLContext"
+        return "valid values are True, False, Tls(ca_file=...) and an ssl.SSLContext"
     check = getattr(value, "check", None)
     if check is not None:
         try:
@@ -171,7 +171,7 @@ def _tls(value: Any) -> str | None:
 
 
 def _sasl(value: Any) -> str | None:
-    return None if hasattr(value, "mechanism") else "there are Plain, ScramSha256, ScramSha512 and OAuthBearer"
+    return None if hasattr(value, "mechanism") else "valid values are Plain, ScramSha256, ScramSha512 and OAuthBearer"
 
 
 OFFSET_RESETS: Final = {

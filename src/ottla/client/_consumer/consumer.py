@@ -173,7 +173,7 @@ class Consumer(Generic[KeyT, ValueT]):
     async def start(self) -> None:
         """Connect, and join the group. ``async with`` does this."""
         if self._entered:
-            raise RuntimeError("a consumer is started once")
+            raise RuntimeError("a consumer can be started only once")
         try:
             group, settings = await self._stack.enter_async_context(asyncio.TaskGroup()), self._group_settings
             self._fetcher = Fetcher(
@@ -293,7 +293,7 @@ class Consumer(Generic[KeyT, ValueT]):
         """
         self._require_entered()
         if self._participation is not None and self._participation.subscribes:
-            raise RuntimeError("this consumer subscribes: its group assigns")
+            raise RuntimeError("cannot assign partitions manually: this consumer is subscribed through a group")
         if self._waiting is not None:
             self._waiting.cancel()
         self._delivered.settle()
@@ -370,7 +370,7 @@ class Consumer(Generic[KeyT, ValueT]):
         """
         self._require_entered()
         if self._commits is None:
-            raise RuntimeError("to commit a consumer needs a group")
+            raise RuntimeError("committing offsets requires a group")
         if offsets is None:
             self._delivered.settle()
             self._fetcher.readings.finish()
@@ -396,7 +396,7 @@ class Consumer(Generic[KeyT, ValueT]):
         self._require_entered()
         readings = self._fetcher.readings
         if not readings.only_stored:
-            raise RuntimeError("to store offsets a consumer needs enable_auto_offset_store=False")
+            raise RuntimeError("storing offsets requires enable_auto_offset_store=False")
         for partition, offset in offsets.items():
             reading = readings.get(partition)
             if reading is None:
@@ -409,7 +409,7 @@ class Consumer(Generic[KeyT, ValueT]):
         """Return the group's committed offset of each partition; ``None`` if there is none."""
         self._require_entered()
         if self._commits is None:
-            raise RuntimeError("committed offsets belong to a group")
+            raise RuntimeError("reading committed offsets requires a group")
         return await self._commits.committed(places, self._api_seconds)
 
     def group_metadata(self) -> "ConsumerGroupMetadata":
@@ -426,9 +426,9 @@ class Consumer(Generic[KeyT, ValueT]):
         """Replace the topics that the consumer reads as a member of its group."""
         self._require_entered()
         if self._participation is None or not self._participation.subscribes:
-            raise RuntimeError("to subscribe a consumer needs a group and topics or a pattern from the start")
+            raise RuntimeError("subscribe() requires a consumer created with a group and with topics or a pattern")
         if bool(topics) == (pattern is not None):
-            raise ValueError("either topics or a pattern")
+            raise ValueError("pass either topics or a pattern")
         self._subscription.names = frozenset(topics)
         self._subscription.pattern = checked_pattern("", topics, pattern)
         await self._subscription.refresh()
@@ -605,7 +605,7 @@ class Consumer(Generic[KeyT, ValueT]):
 def _milliseconds(when: datetime | int) -> int:
     if isinstance(when, int):
         if when < 0:
-            raise ValueError(f"{when} is no time in milliseconds")
+            raise ValueError(f"{when} is not a timestamp in milliseconds")
         return when
     if when.tzinfo is None:
         raise ValueError("a datetime needs a time zone here")

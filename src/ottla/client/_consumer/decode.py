@@ -148,8 +148,8 @@ def record_maker(key: Deserialize | None, value: Deserialize | None) -> Callable
                 unavailable.fetch = fetch
                 raise unavailable from error
             message = (
-                f"the deserializer does not take the {part} of {topic}-{partition} at offset {offset}: {error!r}; "
-                f"to skip the record, seek to offset {offset + 1}"
+                f"cannot deserialize the {part} of {topic}-{partition} at offset {offset}: {error!r}; to skip the "
+                f"record, seek to offset {offset + 1}"
             )
             raise DeserializationError(ErrorCode.INVALID_RECORD, message, **where) from error
         return ConsumerRecord(topic, partition, offset, timestamp, raw_key, raw_value, *more)
@@ -424,7 +424,7 @@ def whole_batches(data: memoryview, offset: int) -> tuple[memoryview, int, int]:
         data = memoryview(to_record_batches(data))
         following, epoch = next_offset_after(data, offset)
     if following == offset:
-        raise CorruptRecord("the answer has no whole batch")
+        raise CorruptRecord("the response contains no complete batch")
     return data, following, epoch
 
 

@@ -286,7 +286,7 @@ class DeliveredRecords:
             if isinstance(error, DeserializationError | SchemaUnavailableError):
                 raise
             where = f"{reading.partition} cannot be read at offset {reading.position}"
-            raise error_of(error.code, f"{where}: {error.message}; seek past it to go on") from error
+            raise error_of(error.code, f"{where}: {error.message}; seek past it to continue") from error
         if batch is None:
             if reading not in self._open:
                 reading.finished = self._piece_end

@@ -498,7 +498,7 @@ class Fetcher:
                 data, after, epoch = whole_batches(data, before)
             except CorruptRecord as error:
                 message = (
-                    f"{reading.partition} cannot be read at offset {before}: {error.message}; to go on, seek past it"
+                    f"{reading.partition} cannot be read at offset {before}: {error.message}; to continue, seek past it"
                 )
                 self.fail(error_of(ErrorCode.CORRUPT_MESSAGE, message), reading)
                 return False

@@ -146,7 +146,7 @@ async def ask_leaders(
     else:
         await asyncio.gather(*(ask(leader, wanted) for leader, wanted in by_leader.items()))
     for partition in timestamps.keys() - found.keys() - errors.keys():
-        message = f"the leader's answer left out the offset of {partition}"
+        message = f"the leader's response omits the offset of {partition}"
         errors[partition] = error_of(ErrorCode.LEADER_NOT_AVAILABLE, message)
     return found, errors
 

@@ -97,9 +97,9 @@ class Subscription:
 def checked_pattern(group: str | None, topics: Sequence[str], pattern: str | None) -> re.Pattern[str] | None:
     """Compile the pattern. Raises ``ValueError`` for arguments that exclude each other."""
     if isinstance(topics, str):
-        raise ValueError(f"topics is a sequence of names: [{topics!r}]")
+        raise ValueError(f"topics must be a sequence of names: [{topics!r}]")
     if topics and pattern is not None:
-        raise ValueError("topics and pattern exclude each other")
+        raise ValueError("topics and pattern are mutually exclusive")
     if pattern is not None and group is None:
         raise ValueError("a pattern needs a group")
     return None if pattern is None else re.compile(pattern)

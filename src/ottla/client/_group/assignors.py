@@ -162,7 +162,7 @@ def assignor_named(name: str | Assignor) -> Assignor:
     try:
         return ASSIGNORS[name]
     except KeyError:
-        raise ValueError(f"assignor {name!r} is none of {', '.join(ASSIGNORS)}") from None
+        raise ValueError(f"assignor {name!r} is not one of {', '.join(ASSIGNORS)}") from None
 
 
 class _Deal:

@@ -345,7 +345,7 @@ class ClassicMembership:
         (KIP-62).
         """
         logger.warning(
-            "group %s: no poll for more than max_poll_interval_ms (%d): leaving until there is one",
+            "group %s: no poll for more than max_poll_interval_ms (%d): leaving the group until the next poll",
             self._settings.group_id,
             self._settings.rebalance_seconds * 1000,
         )

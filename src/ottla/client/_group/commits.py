@@ -326,10 +326,10 @@ def _retriable_fetch_code(response: OffsetFetchResponse) -> int:
 
 def _refusal(group_id: str, code: ErrorCode) -> str:
     if code is ErrorCode.UNKNOWN_TOPIC_ID:
-        return f"commit for group {group_id!r}: a topic was deleted, and one created anew begins without these offsets"
+        return f"commit for group {group_id!r}: a topic was deleted, and a recreated topic starts without these offsets"
     if code in REFUSED:
         return (
-            f"group {group_id!r} has rebalanced ({code.description}), so these partitions may be somebody else's; "
-            "process less between polls, or raise max_poll_interval_ms or session_timeout_ms"
+            f"group {group_id!r} has rebalanced ({code.description}), so these partitions may be assigned to another "
+            "member; process less between polls, or raise max_poll_interval_ms or session_timeout_ms"
         )
     return f"commit for group {group_id!r}"

@@ -64,7 +64,7 @@ class Receipt(Struct, gc=False, eq=False):
         """
         batch = self._batch
         if not batch.settled:
-            raise asyncio.InvalidStateError("the record is still on its way")
+            raise asyncio.InvalidStateError("the record is still in flight")
         if batch.parts:
             batch = self._follow()
         if batch.error is not None:
@@ -77,7 +77,7 @@ class Receipt(Struct, gc=False, eq=False):
         """
         batch = self._batch
         if not batch.settled:
-            raise asyncio.InvalidStateError("the record is still on its way")
+            raise asyncio.InvalidStateError("the record is still in flight")
         if batch.parts:
             batch = self._follow()
         return batch.error

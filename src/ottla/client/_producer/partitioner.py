@@ -187,7 +187,7 @@ def partition_function(
         return _BY_NAME[partitioner]
     except KeyError:
         names = ", ".join([*_BY_NAME, "random", "round_robin"])
-        raise ValueError(f"there is no partitioner {partitioner!r}; there are {names}") from None
+        raise ValueError(f"unknown partitioner {partitioner!r}; valid values are {names}") from None
 
 
 class StickyChoice:

@@ -176,7 +176,7 @@ class Producer:
     async def start(self) -> None:
         """Connect. With a ``transactional_id``, also fence older producers that use it. ``async with`` does this."""
         if self._sender is not None:
-            raise RuntimeError("the producer runs already")
+            raise RuntimeError("the producer is already running")
         try:
             await self._cluster.__aenter__()
             self._loop = asyncio.get_running_loop()
@@ -623,7 +623,7 @@ class Producer:
         route = self._routes.get(topic)
         if route is None:
             if not isinstance(topic, str):
-                raise TypeError(f"a topic's name is str, not {type(topic).__name__}")
+                raise TypeError(f"a topic name must be str, not {type(topic).__name__}")
             known = self._cluster.known_topic(topic)
             if known is None or not known.partitions:
                 known = await self._cluster.topic(topic, create=self._create_topics, seconds=self._block_seconds)
@@ -643,7 +643,7 @@ class Producer:
         if sender is None or supervisor is None:
             raise RuntimeError("the producer is not running: use it with `async with`")
         if self._forked:
-            raise RuntimeError("this producer belongs to another process: make one after the fork")
+            raise RuntimeError("this producer belongs to another process: create one after the fork")
         if sender.stopping:
             if supervisor.failure.done():
                 raise RuntimeError("the producer has failed") from supervisor.failure.result()

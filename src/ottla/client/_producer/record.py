@@ -45,7 +45,7 @@ def as_bytes(content: Any, what: str) -> bytes:
     if isinstance(content, bytes | bytearray | memoryview):
         return bytes(content)
     raise TypeError(
-        f"a record's {what} is bytes or None, not {type(content).__name__}: encode it, or give the producer a "
+        f"a record's {what} must be bytes or None, not {type(content).__name__}: encode it, or give the producer a "
         f"{what}_serializer"
     )
 

@@ -9,7 +9,7 @@ TIMESTAMP_MAX: Final = 2**63 - 1
 
 def timestamp_of(timestamp_ms: Any) -> int:
     """Return a timestamp in the form in which it is written. Raises ``TypeError`` and ``ValueError``."""
-    number = _whole(timestamp_ms, "timestamp_ms is milliseconds since 1970")
+    number = _whole(timestamp_ms, "timestamp_ms must be milliseconds since the epoch")
     if not -1 <= number <= TIMESTAMP_MAX:
         raise ValueError(f"timestamp_ms={number}: it must not be negative, and must fit into 64 bits")
     return number
@@ -17,22 +17,24 @@ def timestamp_of(timestamp_ms: Any) -> int:
 
 def partition_of(partition: Any) -> int:
     """Return the number of a partition. Raises ``TypeError``."""
-    return _whole(partition, "a partition is a number from 0 on")
+    return _whole(partition, "partition must be a non-negative integer")
 
 
 def header_fault(headers: Any) -> TypeError:
     """Return the error for headers that cannot be written."""
-    form = "headers are a mapping of names to values, or pairs (name, value)"
+    form = "headers must be a mapping of names to values, or pairs (name, value)"
     if isinstance(headers, str | bytes) or not isinstance(headers, Iterable):
         return TypeError(f"{form}, not {type(headers).__name__}")
     for header in headers:
         if not isinstance(header, tuple | list) or len(header) != 2:
-            return TypeError(f"{form}; {header!r} is no such pair")
+            return TypeError(f"{form}; {header!r} is not such a pair")
         name, value = header
         if not isinstance(name, str):
-            return TypeError(f"a header's name is str, not {type(name).__name__}: {name!r}")
+            return TypeError(f"a header name must be str, not {type(name).__name__}: {name!r}")
         if value is not None and not isinstance(value, bytes | bytearray | memoryview):
-            return TypeError(f"the value of header {name!r} is bytes or None, not {type(value).__name__}: encode it")
+            return TypeError(
+                f"the value of header {name!r} must be bytes or None, not {type(value).__name__}: encode it"
+            )
     return TypeError(form)
 
 

@@ -220,8 +220,8 @@ class Sender:
         try:
             batch.encoded()
         except Exception as error:
-            logger.exception("records for %s cannot be written down", queue.partition)
-            self._give_up(batch, error_of(ErrorCode.INVALID_RECORD, f"the batch cannot be written down: {error!r}"))
+            logger.exception("records for %s cannot be encoded", queue.partition)
+            self._give_up(batch, error_of(ErrorCode.INVALID_RECORD, f"the batch cannot be encoded: {error!r}"))
             self.mark(queue)
             return None
         return batch
@@ -320,7 +320,7 @@ class Sender:
 
     def _resolve(self, batch: Batch, result: PartitionProduceResponse | None) -> None:
         if result is None:
-            self._failed(batch, ErrorCode.UNKNOWN_SERVER_ERROR, "the broker's answer left the partition out")
+            self._failed(batch, ErrorCode.UNKNOWN_SERVER_ERROR, "the broker's response omits the partition")
         elif not result.error_code or result.error_code == ErrorCode.DUPLICATE_SEQUENCE_NUMBER:
             self._acknowledged(batch, result.base_offset, result.log_append_time_ms)
         else:
@@ -382,7 +382,7 @@ class Sender:
             return error_of(code, text)
         if self.stopping:
             return closed_error()
-        return self._late(batch, f"the last try: {message or code.description}")
+        return self._late(batch, f"last attempt: {message or code.description}")
 
     def _too_large(self, batch: Batch, code: ErrorCode, message: str | None) -> KafkaError:
         limit = "max.message.bytes" if code is ErrorCode.MESSAGE_TOO_LARGE else "segment.bytes"
@@ -498,7 +498,7 @@ class Sender:
                         self._producer = response.producer_id, response.producer_epoch
                         break
                     if not code.retriable:
-                        raise error_of(code, "the cluster gives no producer id")
+                        raise error_of(code, "cannot obtain a producer id")
                 except ConnectionError:
                     pass
                 except KafkaError as error:

@@ -26,7 +26,7 @@ def check_settings(settings: SenderSettings, transactional_id: str | None) -> No
     if settings.idempotent and (settings.acks != -1 or settings.in_flight_max > 5):
         raise ConfigError("an idempotent producer needs acks='all' and at most five requests in flight")
     if settings.idempotent and settings.retries < 1:
-        raise ConfigError("retries=0: an idempotent producer must be able to send again")
+        raise ConfigError("retries=0: an idempotent producer must be able to retry")
     if transactional_id is not None and not settings.idempotent:
         raise ConfigError(
             "a transactional producer is idempotent: acks='all', retries, at most five requests in flight"
@@ -40,4 +40,6 @@ def codec_of(name: str) -> Codec:
     try:
         return Codec[name.upper()]
     except KeyError:
-        raise ConfigError(f"there is no codec {name!r}; there are none, gzip, snappy, lz4 and zstd") from None
+        raise ConfigError(
+            f"unknown compression codec {name!r}; valid values are none, gzip, snappy, lz4 and zstd"
+        ) from None

@@ -202,7 +202,9 @@ class Transactions:
             f"was open longer than transaction_timeout_ms={self._timeout_ms} and the coordinator has ended it."
         )
         if open_ and error.code in ENDED:
-            return _EndedError(error.code, f"{why} Abort it: that tells whether this producer can go on.")
+            return _EndedError(
+                error.code, f"{why} Abort the transaction to find out whether this producer can continue."
+            )
         if error.code in FENCED:
             return error_of(error.code, f"{why} This producer can send nothing more: close it.")
         return error
@@ -215,11 +217,11 @@ class Transactions:
                 assert self._error is not None
                 raise self._error
             case "open":
-                raise RuntimeError("the transaction before is still open: commit or abort it")
+                raise RuntimeError("the previous transaction is still open: commit or abort it")
             case "ready":
                 raise RuntimeError("no transaction is open: use `async with producer.transaction():`")
             case "ending":
-                raise RuntimeError("the transaction is just being ended")
+                raise RuntimeError("the transaction is being committed or aborted")
             case _ as never:
                 assert_never(never)
 

@@ -30,7 +30,7 @@ class ClientCredentials:
     ) -> None:
         """``tls`` makes the context for an https URL. Raises ``ConfigError`` for an address that is not HTTP."""
         if not url.startswith(("https://", "http://")):
-            raise ConfigError(f"the token endpoint {url!r} is not an address with https://")
+            raise ConfigError(f"the token endpoint {url!r} is not an https:// URL")
         try:
             endpoint = Endpoint(parse_endpoint(url).url, basic_auth(client_id, client_secret))
         except ValueError as error:
@@ -58,7 +58,7 @@ class ClientCredentials:
 
     def _request(self) -> tuple[str, float]:
         """Request a token. Return it with the number of seconds for which it is valid."""
-        failed = f"{self._http.url} gives no token"
+        failed = f"{self._http.url} returned no token"
         headers = {"Accept": "application/json", "Content-Type": "application/x-www-form-urlencoded"}
         try:
             response = self._http.request("POST", body=self._form, headers=headers)
@@ -72,7 +72,7 @@ class ClientCredentials:
             answer = msgspec.json.decode(response.body)
             return str(answer["access_token"]), float(answer.get("expires_in", 0))
         except (ValueError, TypeError, KeyError):
-            raise _refused(f"{failed}: its answer is not JSON with an access_token") from None
+            raise _refused(f"{failed}: its response is not JSON with an access_token") from None
 
 
 def _refused(message: str) -> AuthenticationError:

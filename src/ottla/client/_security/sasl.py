@@ -143,7 +143,10 @@ async def _scram(peer: Peer, sasl: ScramSha256 | ScramSha512) -> float:
     final, expected = scram_proof(name, sasl.password, first, challenge)
     answer, lifetime = await _say(peer, final)
     if not hmac.compare_digest(_attributes(answer.decode()).get("v", ""), expected):
-        raise AuthenticationError(ErrorCode.SASL_AUTHENTICATION_FAILED, "the broker does not know the password itself")
+        raise AuthenticationError(
+            ErrorCode.SASL_AUTHENTICATION_FAILED,
+            "the broker's SCRAM signature is invalid: it does not know the password",
+        )
     return lifetime
 
 

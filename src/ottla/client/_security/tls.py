@@ -76,7 +76,7 @@ class Tls(Struct, frozen=True, kw_only=True):
         except (OSError, ValueError):
             _require_pem(ca_file=file)
             source = f"ca_file={file!r}" if file else "ca_data"
-            raise ConfigError(f"{source} holds no certificate in PEM") from None
+            raise ConfigError(f"{source} contains no PEM certificate") from None
 
     def _load_certificate(self, context: "SSLContext") -> None:
         # Without a password OpenSSL would ask for one on the terminal.
@@ -108,7 +108,7 @@ def _require_pem(**files: str | None) -> None:
             raise ConfigError(f"{argument}={file!r}: {error.strerror}") from None
         if b"-----BEGIN " not in content:
             kind = _CONVERSIONS.get(content[:1], "something else").replace("{}", file)
-            raise ConfigError(f"{argument}={file!r}: only PEM is read, and this is {kind}")
+            raise ConfigError(f"{argument}={file!r}: only PEM is supported, and this is {kind}")
 
 
 def _load_pem(context: "SSLContext", pem: str, password: str) -> None:

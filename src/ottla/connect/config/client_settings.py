@@ -31,7 +31,7 @@ FIXED: Final[Mapping[str, tuple[tuple[str, ...], str]]] = {
     "producer.key.serializer": (("bytearrayserializer",), _CONVERTERS),
     "producer.value.serializer": (("bytearrayserializer",), _CONVERTERS),
     "consumer.group.id": ((), "each sink has its own consumer group"),
-    "consumer.auto.offset.reset": (("earliest", "latest"), "a sink begins at earliest or latest"),
+    "consumer.auto.offset.reset": (("earliest", "latest"), "a sink starts at earliest or latest"),
     "consumer.enable.auto.commit": (("false",), "a sink commits its offsets when it has written the records"),
     "consumer.key.deserializer": (("bytearraydeserializer",), _CONVERTERS),
     "consumer.value.deserializer": (("bytearraydeserializer",), _CONVERTERS),

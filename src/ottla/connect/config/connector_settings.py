@@ -27,7 +27,7 @@ def only(*allowed: str, reason: str = "") -> Rule:
         if value.strip().lower() in allowed:
             return None
         named = " or ".join(repr(one) for one in allowed)
-        return f"{value!r} is not supported; there is {named}{f' ({reason})' if reason else ''}"
+        return f"{value!r} is not supported; use {named}{f' ({reason})' if reason else ''}"
 
     return check
 
@@ -36,7 +36,7 @@ def number(least: int, most: int = 2**63 - 1) -> Rule:
     def check(value: str) -> str | None:
         if re.fullmatch(r"-?\d{1,19}", value.strip()) and least <= int(value) <= most:
             return None
-        return f"{value!r} is no whole number from {least}" + (f" to {most}" if most < 2**31 else "")
+        return f"{value!r} is not an integer from {least}" + (f" to {most}" if most < 2**31 else "")
 
     return check
 
@@ -46,11 +46,11 @@ def pattern(value: str) -> str | None:
     try:
         re.compile(value)
     except re.error as error:
-        return f"{value!r} is no regular expression: {error}"
+        return f"{value!r} is not a valid regular expression: {error}"
     return None
 
 
-def unsupported(instead: str = "leave it out") -> Rule:
+def unsupported(instead: str = "remove it") -> Rule:
     """A setting that would change what the connector does. Empty, it is as if it were not there."""
 
     def check(value: str) -> str | None:
@@ -65,32 +65,32 @@ COMMON: Final[Mapping[str, Rule]] = {
     "name": anything,
     "connector.class": anything,
     "connector.plugin.version": anything,
-    "tasks.max": only("1", reason="a connector is one task here"),
+    "tasks.max": only("1", reason="each connector runs a single task"),
     "tasks.max.enforce": boolean,
     "config.action.reload": only("restart", "none"),
     "header.converter": anything,
-    "transforms": unsupported("change the records before or behind the connector"),
+    "transforms": unsupported("transform the records upstream or downstream of the connector"),
     "predicates": unsupported(),
     "errors.tolerance": only("none", "all"),
     "errors.log.enable": boolean,
     "errors.log.include.messages": boolean,
-    "errors.retry.timeout": only("0", reason="a connector that fails starts again by itself"),
+    "errors.retry.timeout": only("0", reason="a failed connector restarts automatically"),
     "errors.retry.delay.max.ms": number(0),
 }
 SOURCE: Final[Mapping[str, Rule]] = {
     "exactly.once.support": only("requested", "required"),
     "transaction.boundary": only("poll"),
-    "topic.creation.groups": unsupported("topic.creation.default.* is for all topics of the connector"),
+    "topic.creation.groups": unsupported("topic.creation.default.* applies to all topics of the connector"),
     "topic.creation.default.partitions": number(-1, 2**31 - 1),
     "topic.creation.default.replication.factor": number(-1, 2**15 - 1),
-    "offsets.storage.topic": unsupported("the worker's topic is used"),
+    "offsets.storage.topic": unsupported("the worker's offsets topic is used"),
     "producer.override.max.request.size": number(1, 2**31 - 1),
 }
 SINK: Final[Mapping[str, Rule]] = {
     "topics": anything,
     "topics.regex": pattern,
     "errors.deadletterqueue.topic.name": unsupported(
-        "with errors.tolerance=all and errors.log.enable=true the log has them"
+        "with errors.tolerance=all and errors.log.enable=true failed records are logged"
     ),
     "errors.deadletterqueue.topic.replication.factor": anything,
     "errors.deadletterqueue.context.headers.enable": anything,
@@ -153,22 +153,22 @@ def is_true(config: Mapping[str, str], key: str, *, default: bool = False) -> bo
 
 def _wrong(key: str, value: str, config: Mapping[str, str], known: Mapping[str, Rule]) -> str | None:
     if HIDDEN in value:
-        return f"{HIDDEN} stands for a value that is not shown: give the value itself"
+        return f"{HIDDEN} is the placeholder for a masked value: provide the actual value"
     if _PROVIDER.search(value):
         return "values from config providers, ${PROVIDER:...}, are not supported"
     for prefix in ("key.converter", "value.converter"):
         if key == prefix:
             name = converter_name(config, prefix)
-            return None if name in CONVERTERS else f"there is no {value!r} here; there are {', '.join(CONVERTERS)}"
+            return None if name in CONVERTERS else f"unknown converter {value!r}; available: {', '.join(CONVERTERS)}"
         if key.startswith(f"{prefix}."):
             name, setting = converter_name(config, prefix), key.removeprefix(f"{prefix}.")
             if name == "AvroConverter" and is_registry_setting(setting):
                 return None  # ``registry_settings`` checks these together.
             rule = {**ANY_CONVERTER, **CONVERTERS.get(name, {})}.get(setting)
-            return rule(value) if rule is not None else "this setting of the converter is not supported: leave it out"
+            return rule(value) if rule is not None else "this converter setting is not supported: remove it"
     rule = known.get(key)
     if rule is not None:
         return rule(value)
     if key.startswith(OPEN):
         return None
-    return "this setting is not supported: leave it out"
+    return "this setting is not supported: remove it"

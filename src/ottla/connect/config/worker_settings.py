@@ -90,7 +90,7 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
         if key.startswith(WITHOUT_EFFECT):
             del rest[key]
         elif key.startswith(NOT_FOR_CLIENTS):
-            raise ConfigError(key, "this setting of a worker is not supported: leave it out")
+            raise ConfigError(key, "this worker setting is not supported: remove it")
     return WorkerSettings(
         **taken,
         replicas_max=explicit.get("config", 3),

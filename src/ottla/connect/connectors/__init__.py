@@ -81,7 +81,7 @@ def connector_of(config: Mapping[str, str]) -> Connector:
     found = connector_named(name)
     if found is None:
         known = ", ".join(one.short_name for one in CONNECTORS)
-        raise ConfigError("connector.class", f"there is no connector {name!r} here; there are {known}")
+        raise ConfigError("connector.class", f"unknown connector class {name!r}; available: {known}")
     return found
 
 
@@ -94,7 +94,7 @@ def problems(config: Mapping[str, str], allowed: AllowedDirectories = UNRESTRICT
     errors = [*common_problems(config, connector.settings), *connector.check(config)]
     errors += connector.check_files(config, allowed)
     if connector.kind == "sink" and bool(config.get("topics")) == bool(config.get("topics.regex")):
-        errors.append(ConfigError("topics", "name the topics with either topics or topics.regex"))
+        errors.append(ConfigError("topics", "set exactly one of topics and topics.regex"))
     for prefix in ("key.converter", "value.converter"):
         if config.get(prefix, "").endswith("AvroConverter"):
             try:

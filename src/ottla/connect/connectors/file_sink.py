@@ -42,7 +42,7 @@ class FileSink:
         self._name = sha256(os.fsencode(path.absolute())).hexdigest()[:16]
         resolved = allowed.resolve(path)
         if resolved.exists() and not resolved.is_file():
-            raise ValueError(f"{path} is no regular file")
+            raise ValueError(f"{path} is not a regular file")
         self._file = allowed.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT)
         try:
             fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -101,7 +101,7 @@ class FileSource:
             file = self._allowed.open(self._name, os.O_RDONLY)
         except FileNotFoundError:
             if not self._warned:
-                log.warning("a source waits for its file, which does not exist", file=Path(self._name).absolute())
+                log.warning("source file does not exist; waiting for it", file=Path(self._name).absolute())
             self._warned = True
             return None
         if not stat.S_ISREG(os.fstat(file).st_mode):

@@ -33,7 +33,7 @@ def _zone_problem(value: str) -> str | None:
     try:
         ZoneInfo(value)
     except (ZoneInfoNotFoundError, ValueError):
-        return f"there is no time zone {value!r}"
+        return f"unknown time zone {value!r}"
     return None
 
 
@@ -55,8 +55,8 @@ SETTINGS: Final[Mapping[str, Rule]] = {
     "table.exclude.list": anything,
     "table.types": only("table"),
     "schema.pattern": anything,
-    "catalog.pattern": unsupported("the address names the database"),
-    "query": unsupported("make a table of it"),
+    "catalog.pattern": unsupported("the connection URL selects the database"),
+    "query": unsupported("store its result in a table"),
     "query.suffix": unsupported(),
     "quote.sql.identifiers": only("always"),
     "numeric.mapping": only("none", "precision_only", "best_fit", "best_fit_eager_double"),
@@ -78,7 +78,7 @@ SETTINGS: Final[Mapping[str, Rule]] = {
 def check(config: Mapping[str, str]) -> list[ConfigError]:
     errors = required(config, "connection.url", "mode", "incrementing.column.name", "topic.prefix")
     if any(config.get(key) for key in INCLUDED) and any(config.get(key) for key in EXCLUDED):
-        errors.append(ConfigError(EXCLUDED[0], "tables are either included or excluded"))
+        errors.append(ConfigError(EXCLUDED[0], "tables can be included or excluded, but not both"))
     url = config.get("connection.url", "")
     if url.startswith("jdbc:postgresql:"):
         try:
@@ -175,7 +175,7 @@ class JdbcSource:
         if missing != self._missing:
             self._missing = missing
             if missing:
-                log.warning("the database lacks tables that a source is to read; it reads the others", tables=missing)
+                log.warning("some configured tables do not exist; reading the others", tables=missing)
 
     def _reading(self, name: TableName) -> "_Reading":
         """Return how to go on with a table, with the columns that it has now."""
@@ -190,11 +190,11 @@ class JdbcSource:
         if schema is None:
             reason = f"table {table.name.short} has no column {self._column!r}"
         elif schema.type in ("string", "boolean", "float", "double") or schema.name not in (None, _DECIMAL):
-            reason = f"the column of table {table.name.short} holds no whole numbers"
+            reason = f"the column of table {table.name.short} is not of an integer type"
         elif schema.optional and is_true(self._config, "validate.non.null", default=True):
             reason = (
-                f"the column of table {table.name.short} may be null, and such rows are never read: "
-                "declare it NOT NULL, or set validate.non.null=false"
+                f"the column of table {table.name.short} is nullable, and rows with NULL are never read: declare it "
+                "NOT NULL, or set validate.non.null=false"
             )
         else:
             return
@@ -233,8 +233,8 @@ class _Reading:
                 value[column.name] = found if found is None or column.change is None else column.change(found)
             except (ValueError, TypeError, ArithmeticError) as error:
                 raise ValueError(
-                    f"table {self.table.name.short}, row {row[self._place]}: column {column.name} holds a value "
-                    f"that is none of its type: {error}"
+                    f"table {self.table.name.short}, row {row[self._place]}: column {column.name} holds a value that "
+                    f"does not match its type: {error}"
                 ) from None
         self.last = int(row[self._place])
         return SourceRecord(
@@ -263,12 +263,14 @@ def chosen_tables(config: Mapping[str, str], tables: Sequence[TableName]) -> tup
     for wanted in names(included):
         found = [name for name in tables if name.matches(wanted)]
         if len(found) > 1:
-            raise ConfigError(INCLUDED[0], f"{wanted!r} may be any of {', '.join(name.full for name in found)}")
+            raise ConfigError(
+                INCLUDED[0], f"{wanted!r} is ambiguous: it matches {', '.join(name.full for name in found)}"
+            )
         if not found:
             missing.append(wanted)
         chosen += found
     if missing and not chosen:
-        raise ConfigError(INCLUDED[0], f"there is no table {' or '.join(map(repr, missing))}")
+        raise ConfigError(INCLUDED[0], f"table {' or '.join(map(repr, missing))} does not exist")
     return chosen, missing
 
 

@@ -50,14 +50,14 @@ def connect_options(url: str) -> dict[str, str]:
     try:
         port = parts.port or 5432
     except ValueError:
-        raise ConfigError(URL, "the port is no number") from None
+        raise ConfigError(URL, "the port is not a number") from None
     if not parts.hostname or not parts.path.strip("/"):
-        raise ConfigError(URL, "an address of PostgreSQL is jdbc:postgresql://HOST:PORT/DATABASE")
+        raise ConfigError(URL, "a PostgreSQL URL has the form jdbc:postgresql://HOST:PORT/DATABASE")
     options = {"connect_timeout": CONNECT_SECONDS, "host": parts.hostname, "port": str(port)}
     options["dbname"] = unquote(parts.path.strip("/"))
     for name, value in parse_qsl(parts.query, keep_blank_values=True):
         if name not in PARAMETERS:
-            raise ConfigError(URL, f"the parameter {name} is not supported; there are {', '.join(PARAMETERS)}")
+            raise ConfigError(URL, f"the parameter {name} is not supported; supported: {', '.join(PARAMETERS)}")
         if name == "ssl":
             value = "disable" if value.lower() == "false" else "verify-full"  # noqa: PLW2901
         options[PARAMETERS[name]] = value
@@ -81,7 +81,7 @@ class PostgresDatabase:
         if self._connection.execute("SELECT pg_is_in_recovery()").fetchone() == (True,):
             self._connection.close()
             raise ConfigError(
-                URL, "this server is a standby, which does not tell what is being written: use the primary"
+                URL, "this server is a standby, which does not report open write transactions: use the primary"
             )
 
     def tables(self) -> list[TableName]:

@@ -24,7 +24,7 @@ class SqliteDatabase:
 
     def __init__(self, path: str, *, numeric_mapping: str, zone: tzinfo) -> None:
         if not Path(path).is_file():
-            raise ConfigError("connection.url", f"there is no file {Path(path).absolute()}")
+            raise ConfigError("connection.url", f"file {Path(path).absolute()} does not exist")
         self._connection = sqlite3.connect(path, timeout=LOCKED_SECONDS)
         self._mapping = numeric_mapping
         self._zone = zone
@@ -114,7 +114,7 @@ def _date(value: Any) -> date:
 
 def _integer(value: Any) -> int:
     if not isinstance(value, int):
-        raise ValueError("it is no integer")
+        raise ValueError("it is not an integer")
     return value
 
 

@@ -113,5 +113,5 @@ def exact_double(value: Any) -> float:
 def _whole(value: Any) -> int:
     number = int(value)
     if number != value:
-        raise ValueError(f"{value} is no whole number")
+        raise ValueError(f"{value} is not an integer")
     return number

@@ -44,9 +44,7 @@ class ByteArrayConverter:
         del schema
         if value is None or isinstance(value, bytes):
             return value
-        raise ValueError(
-            f"a record for {topic} is no bytes but {type(value).__name__}, and ByteArrayConverter takes bytes"
-        )
+        raise ValueError(f"a record for {topic} is {type(value).__name__}, but ByteArrayConverter requires bytes")
 
     def from_bytes(self, topic: str, data: bytes | None) -> Any:
         del topic
@@ -78,7 +76,9 @@ class JsonConverter:
         if not self._schemas or value is None:
             return value
         if not isinstance(value, dict) or value.keys() != {"schema", "payload"}:
-            raise ValueError(f"the JSON in {topic} is not made of schema and payload: set schemas.enable=false")
+            raise ValueError(
+                f"the JSON in {topic} is not an envelope with schema and payload: set schemas.enable=false"
+            )
         return read_payload(value["payload"], value["schema"])
 
     def _prepared(self, schema: Schema) -> tuple[msgspec.Raw, Any]:
@@ -136,7 +136,7 @@ def converter_of(config: Mapping[str, str], prefix: str) -> Converter:
         case "AvroConverter":
             return AvroConverter(_registry(config, prefix), is_key=prefix.startswith("key"))
         case name:
-            raise ConfigError(prefix, f"there is no converter {name!r} here")
+            raise ConfigError(prefix, f"unknown converter {name!r}")
 
 
 def _registry(config: Mapping[str, str], prefix: str) -> RegistryClient:

@@ -67,12 +67,12 @@ class Conversion:
             if not self._tolerant:
                 raise
             if self._logs:
-                shown = record if self._logs_messages else "errors.log.include.messages shows it"
-                log.error("record left out", connector=self._name, reason=error, record=shown)
+                shown = record if self._logs_messages else "set errors.log.include.messages=true to log it"
+                log.error("record skipped", connector=self._name, reason=error, record=shown)
             return None
 
     def _write(self, record: SourceRecord) -> tuple[SourceRecord, bytes | None, bytes | None]:
-        topic, place = record.topic, f"a record for {record.topic}, behind which the source is at {record.offset},"
+        topic, place = record.topic, f"a record for {record.topic} with source offset {record.offset}"
         key = None
         if record.key is not None:
             key = self._convert("key", place, None, lambda: self._key.to_bytes(topic, record.key, record.key_schema))
@@ -102,5 +102,5 @@ class Conversion:
         name = converter_name(self._config, f"{side}.converter")
         hint = ""
         if data is not None and data.startswith(REGISTERED) and name != "AvroConverter":
-            hint = f". It begins like one with a registered schema: {side}.converter=AvroConverter may be what it needs"
+            hint = f". It appears to be in the Schema Registry wire format: try {side}.converter=AvroConverter"
         raise ConversionError(f"{place} has a {side} that {name} cannot convert: {reason}{hint}") from reason

@@ -89,7 +89,7 @@ class ConnectApi:
         return json_response({"status": "healthy", "message": message})
 
     async def _loggers(self, _: Request) -> Response:
-        raise HttpError(404, "Levels of loggers cannot be seen or set over this API")
+        raise HttpError(404, "Reading and setting logger levels is not supported")
 
     # Connectors
 
@@ -105,7 +105,7 @@ class ConnectApi:
         new: NewConnector = await read_json(request, NewConnector)
         state = INITIAL_STATES.get((new.initial_state or "RUNNING").upper())
         if state is None:
-            raise HttpError(400, f"initial_state {new.initial_state!r} is none of {', '.join(INITIAL_STATES)}")
+            raise HttpError(400, f"initial_state {new.initial_state!r} is not one of {', '.join(INITIAL_STATES)}")
         configs, wanted = self._connect.configs, None if new.initial_state is None else state
         await self._connect.submit(lambda: configs.put(new.name, new.config, new=True, state=wanted))
         return json_response(self._info_of(new.name), status=201)
@@ -194,7 +194,7 @@ class ConnectApi:
             raise HttpError(400, str(error)) from None
         given = connector_named(config.setdefault("connector.class", plugin.class_name))
         if given is not plugin:
-            raise HttpError(400, f"connector.class is not {plugin.short_name}, which the address names")
+            raise HttpError(400, f"connector.class does not match {plugin.short_name} in the URL")
         stored = self._connect.configs.connectors.get(config.get("name", ""), {})
         errors = problems(restored(config, stored), self._connect.settings.allowed_directories)
         if not config.get("name"):

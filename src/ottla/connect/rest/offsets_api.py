@@ -128,9 +128,9 @@ def _place(partition: dict[str, Any]) -> TopicPartition:
 def _offset(offset: dict[str, Any]) -> int:
     number = str(offset.get("kafka_offset"))
     if not number.isdecimal():
-        raise HttpError(400, "The offset for a sink connector should contain the key 'kafka_offset', a whole number")
+        raise HttpError(400, "The offset for a sink connector should contain the key 'kafka_offset', an integer")
     return int(number)
 
 
 def _refusal(error: KafkaError) -> HttpError:
-    return HttpError(500, f"Kafka has refused the offsets: {error}")
+    return HttpError(500, f"Kafka rejected the offsets: {error}")

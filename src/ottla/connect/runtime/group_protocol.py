@@ -97,20 +97,20 @@ class _Reader:
     def version(self) -> None:
         version = self.number(_SHORT)
         if version < VERSION:
-            raise ValueError(f"version {version} of Connect's group protocol")
+            raise ValueError(f"unsupported version {version} of the Connect group protocol")
 
     def number(self, form: Format) -> int:
         try:
             (value,) = form.unpack_from(self._data, self._at)
         except FormatError:
-            raise ValueError("the message of Connect's group protocol is cut off") from None
+            raise ValueError("truncated Connect group protocol message") from None
         self._at += form.size
         return int(value)
 
     def text(self) -> str:
         length = self.number(_SHORT)
         if length < 0 or self._at + length > len(self._data):
-            raise ValueError("the message of Connect's group protocol is cut off")
+            raise ValueError("truncated Connect group protocol message")
         self._at += length
         return self._data[self._at - length : self._at].decode()
 

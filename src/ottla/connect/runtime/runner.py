@@ -79,7 +79,7 @@ class Runner:
             task.cancel()
             await asyncio.wait((task,), timeout=CANCEL_SECONDS)
         else:
-            log.warning("connector does not end", connector=self.name)
+            log.warning("connector did not stop", connector=self.name)
         self._tell("UNASSIGNED", None)
 
     async def _keep_running(self) -> None:
@@ -128,7 +128,7 @@ class Runner:
         if self._restart_seconds is None:
             outlook = f"Fix the cause, then restart the connector: POST /connectors/{quote(self.name, safe='')}/restart"
         else:
-            outlook = f"The connector starts again at {now + timedelta(seconds=self._restart_seconds):%H:%M:%SZ}."
+            outlook = f"The connector restarts at {now + timedelta(seconds=self._restart_seconds):%H:%M:%SZ}."
         self._tell("FAILED", f"{now:%Y-%m-%dT%H:%M:%SZ} {reason}\n{outlook}")
         if isinstance(error, DEFECTS):
             reason = without_secrets("".join(traceback.format_exception(error)), self.config)

@@ -56,7 +56,7 @@ class Configs:
         if new and name in self.connectors:
             raise HttpError(409, f"Connector {name} already exists")
         if not name.strip() or not name.isprintable():
-            raise HttpError(400, f"{name!r} is no name for a connector: it is empty or has control characters")
+            raise HttpError(400, f"{name!r} is not a valid connector name: it is empty or has control characters")
         try:
             properties = restored(texts(config), self.connectors.get(name, {}))
         except ValueError as error:
@@ -209,7 +209,7 @@ def texts(config: Mapping[str, Any]) -> dict[str, str]:
     written = {}
     for key, value in config.items():
         if isinstance(value, dict | list):
-            raise ValueError(f"{key}: the value of a setting is a text")
+            raise ValueError(f"{key}: the value must be a string")
         if value is not None:
             written[key] = value if isinstance(value, str) else msgspec.json.encode(value).decode()
     return written

@@ -62,7 +62,7 @@ class TaskThread:
         except TimeoutError:
             if not done.cancelled():
                 raise
-            raise TaskHangs(f"the connector has not answered for {seconds:g} s") from None
+            raise TaskHangs(f"the connector has not responded for {seconds:g} s") from None
         finally:
             self._hangs = self._hangs or done.cancelled()
 

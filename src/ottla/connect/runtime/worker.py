@@ -83,7 +83,7 @@ class Worker:
             async with asyncio.timeout(STOP_SECONDS):
                 await self._supervisor.stop()
         except TimeoutError:
-            log.warning("connectors are left behind")
+            log.warning("abandoning connectors that did not stop")
 
     def changed(self) -> None:
         """Look at the configurations again: one has changed."""
@@ -142,7 +142,7 @@ class Worker:
                     await group.run()
             except (ConnectionError, KafkaError, ValueError) as error:
                 self.failure = f"this worker cannot join the group {self._settings.group_id!r}: {error}"
-                log.error("worker is in no group", group=self._settings.group_id, reason=error)
+                log.error("worker has not joined its group", group=self._settings.group_id, reason=error)
             finally:
                 self._group = None
             await asyncio.sleep(JOIN_AGAIN_SECONDS)
@@ -165,9 +165,7 @@ class Worker:
                 return
             former = [member.member_id for member in group.members if member.client_id == client_id]
             if former:
-                await admin.remove_members(
-                    self._settings.group_id, member_ids=former, reason="the worker started again"
-                )
+                await admin.remove_members(self._settings.group_id, member_ids=former, reason="the worker restarted")
 
     # The connectors
 

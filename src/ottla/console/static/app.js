@@ -74,7 +74,7 @@ function refreshed(fill, place) {
       if (error.missing && place) refill(place, sheet([], [], [error.message]));
       else {
         cluster.classList.add("lost");
-        tell(cluster, `No answer: ${error.message}`);
+        tell(cluster, `No response: ${error.message}`);
       }
     }
     if (!ended) timer = setTimeout(turn, REFRESH_MS);
@@ -93,7 +93,7 @@ function topics() {
   const place = make("div");
   let found = [];
   let before = new Map();
-  view.replaceChildren(make("h1", {}, "Topics"), make("p", { class: "note" }, "Counts move as records arrive."),
+  view.replaceChildren(make("h1", {}, "Topics"), make("p", { class: "note" }, "Counts update as records arrive."),
     make("div", { class: "bar" }, search), place);
 
   function show() {
@@ -103,8 +103,8 @@ function topics() {
       make("td", { class: "number" }, count(topic.records)),
       make("td", { class: topic.rate ? "number flows" : "number" }, topic.rate ? `${count(topic.rate)}/s` : ""),
       make("td", { class: "number" }, count(topic.partitions))));
-    const empty = found.length ? ["No topic has this in its name."]
-      : ["There is no topic yet.", make("code", {}, "ottla topic create orders")];
+    const empty = found.length ? ["No matching topics."]
+      : ["No topics yet.", make("code", {}, "ottla topic create orders")];
     refill(place, sheet([["Topic"], ["Records", "number"], ["Arriving", "number"], ["Partitions", "number"]], rows, empty));
   }
 
@@ -138,7 +138,7 @@ function cell(name, shown, headers = []) {
 }
 
 function topic(name) {
-  const search = make("input", { type: "search", placeholder: "Show records that contain", "aria-label": "Show records that contain", oninput: filter });
+  const search = make("input", { type: "search", placeholder: "Filter records", "aria-label": "Filter records", oninput: filter });
   const pause = make("button", { type: "button", onclick: toggle }, "Pause");
   const state = make("p", { class: "note live", role: "status" }, "Waiting for records");
   const body = make("tbody");
@@ -171,8 +171,8 @@ function topic(name) {
     for (const row of rows) row.hidden = !matches(row);
     body.prepend(...rows.reverse());
     while (body.rows.length > ROWS_MAX) body.lastElementChild.remove();
-    if (leaderless.length) tell(state, `Without the records of ${leaderless.length === 1 ? "partition" : "partitions"} ${leaderless.join(", ")}: no leader`);
-    else if (records.length) tell(state, leftOut ? `Too fast to show all: ${count(leftOut)} left out just now` : "New records appear on top");
+    if (leaderless.length) tell(state, `Cannot read ${leaderless.length === 1 ? "partition" : "partitions"} ${leaderless.join(", ")}: no leader`);
+    else if (records.length) tell(state, leftOut ? `Records arrive too fast to display: ${count(leftOut)} skipped` : "New records appear on top");
     else tell(state, body.rows.length ? "New records appear on top" : "No records yet; they appear here as they arrive");
   }
 
@@ -192,7 +192,7 @@ function topic(name) {
   async function explain() {
     const failed = source;
     const reason = await ask(`/api/topics/${encodeURIComponent(name)}`).catch((error) => error);
-    if (source === failed && !stopped) tell(state, reason.missing ? reason.message : "The connection was lost; trying again");
+    if (source === failed && !stopped) tell(state, reason.missing ? reason.message : "The connection was lost; reconnecting");
   }
   let retry;
   let stopped = true;
@@ -200,7 +200,7 @@ function topic(name) {
   function stop() { stopped = true; source?.close(); clearTimeout(retry); }
   function toggle() {
     paused = !paused;
-    pause.textContent = paused ? "Go on" : "Pause";
+    pause.textContent = paused ? "Resume" : "Pause";
     state.classList.toggle("live", !paused);
     if (paused) { stop(); state.textContent = "Paused"; } else follow();
   }
@@ -227,7 +227,7 @@ function groups() {
       make("td", { class: group.lag === 0 && !group.unknown ? "number" : "number behind" },
         group.lag === null ? "unknown" : (group.unknown ? "at least " : "") + count(group.lag)),
       make("td", {}, group.topics.join(", "))));
-    const empty = ["No program reads as a member of a group yet.", make("code", {}, "ottla consume orders -g shop")];
+    const empty = ["No consumer groups yet.", make("code", {}, "ottla consume orders -g shop")];
     refill(place, sheet([["Group"], ["State"], ["Members", "number"], ["Lag", "number"], ["Topics"]], rows, empty));
   });
 }
@@ -246,8 +246,8 @@ function group(name) {
       make("td", { class: "number" }, count(one.committed)),
       make("td", { class: one.lag === 0 ? "number" : "number behind" }, one.lag === null ? "unknown: no leader" : count(one.lag)),
       make("td", {}, one.member)));
-    refill(place, sheet([["Topic"], ["Partition", "number"], ["Committed", "number"], ["Lag", "number"], ["Read by"]],
-      rows, ["This group has committed nothing."]));
+    refill(place, sheet([["Topic"], ["Partition", "number"], ["Committed", "number"], ["Lag", "number"], ["Consumer"]],
+      rows, ["This group has no committed offsets."]));
   }, place);
 }
 

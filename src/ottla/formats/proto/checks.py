@@ -60,10 +60,10 @@ def _check_message(message: Message, scope: str, names: Names) -> None:
         place, number = f"message {name}, field {field.name!r}", field.number
         if not 0 < number <= NUMBER_MAX or _holds(OWN_NUMBERS, number):
             raise ProtoError(
-                f"{place}: {number} is no number for a field: 1 to {NUMBER_MAX} are, without 19000 to 19999"
+                f"{place}: {number} is not a valid field number: use 1 to {NUMBER_MAX}, except 19000 to 19999"
             )
         if number in taken:
-            raise ProtoError(f"{place}: {taken[number]!r} has number {number}, too")
+            raise ProtoError(f"{place}: {taken[number]!r} also has number {number}")
         taken[number] = field.name
         if reserved.covers(field):
             raise ProtoError(f"{place}: its name or number {number} is reserved")
@@ -98,7 +98,7 @@ class _Reservations:
 def _check_type(field: Field, scope: str, names: Names) -> None:
     if field.is_map and (field.key_type not in KEYS or field.label):
         raise ProtoError(
-            f"{scope}, field {field.name!r}: a map has no label, and its keys are strings, whole numbers or bools"
+            f"{scope}, field {field.name!r}: a map has no label, and its keys are strings, integers or bools"
         )
     if field.type not in SCALARS:
         names.find(field.type, scope)

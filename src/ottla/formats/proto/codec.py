@@ -61,9 +61,9 @@ class MessageCodec:
         try:
             return self._read(self._class.FromString(data))
         except (DecodeError, RecursionError):
-            raise ProtoError(f"these bytes are no {self._name}") from None
+            raise ProtoError(f"the bytes are not a valid {self._name}") from None
         except UnicodeDecodeError as error:
-            raise ProtoError(f"a string of {self._name} is no UTF-8: {error}") from None
+            raise ProtoError(f"a string of {self._name} is not valid UTF-8: {error}") from None
 
     def _message(self, value: Any) -> Any:
         arguments = self._writer.arguments(value)
@@ -71,7 +71,7 @@ class MessageCodec:
             return self._class(**arguments)
         except (ValueError, OverflowError) as error:
             self._range_checker.arguments(value)
-            raise ProtoError(f"the value does not fit {self._name}: {error}") from None
+            raise ProtoError(f"the value does not match {self._name}: {error}") from None
 
     @cached_property
     def _read(self) -> Convert:

@@ -52,7 +52,7 @@ def _path(file: ProtoFile, name: str) -> list[tuple[int, Message]]:
         step = next(((index, message) for index, message in enumerate(messages) if message.name == part), None)
         if step is None:
             known = (declared.name for declared in declared_types(file, "") if isinstance(declared.type, Message))
-            raise ProtoError(f"the schema has no message {name!r}; there are {', '.join(known)}")
+            raise ProtoError(f"the schema has no message {name!r}; available: {', '.join(known)}")
         path.append(step)
         messages = list(step[1].inner)
     return path

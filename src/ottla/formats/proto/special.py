@@ -29,7 +29,7 @@ def _time(message: Mapping[str, Any]) -> datetime:
     try:
         return _EPOCH + timedelta(seconds=message["seconds"], microseconds=message["nanos"] // 1000)
     except OverflowError:
-        raise ProtoError(f"{message['seconds']} seconds from 1970 on are outside of the years 1 to 9999") from None
+        raise ProtoError(f"{message['seconds']} seconds since the epoch is outside the years 1 to 9999") from None
 
 
 def _from_time(value: Any) -> Any:
@@ -37,7 +37,7 @@ def _from_time(value: Any) -> Any:
         try:
             value = datetime.fromisoformat(value)
         except ValueError:
-            raise ProtoError(f"{value!r} is no time in the form of ISO 8601") from None
+            raise ProtoError(f"{value!r} is not a valid ISO 8601 timestamp") from None
     if not isinstance(value, datetime):
         return value
     return _parts((value if value.tzinfo else value.astimezone()) - _EPOCH)
@@ -58,7 +58,7 @@ def _from_duration(value: Any) -> Any:
         try:
             value = msgspec.convert(iso, timedelta)
         except msgspec.ValidationError:
-            raise ProtoError(f"{value!r} is no duration, such as 1.5s") from None
+            raise ProtoError(f"{value!r} is not a valid duration, such as 1.5s") from None
     if not isinstance(value, timedelta):
         return value
     if value >= timedelta():
@@ -90,7 +90,7 @@ def _from_json(value: Any) -> dict[str, Any]:
             return {"struct_value": value}
         case list() | tuple():
             return {"list_value": value}
-    raise ProtoError(f"{value!r} is no value of JSON")
+    raise ProtoError(f"{value!r} is not a JSON value")
 
 
 def _decimal(message: Mapping[str, Any]) -> Decimal:

@@ -56,7 +56,7 @@ class Tokens:
             found = _TOKEN.match(self._text, self._position)
             if found is None:
                 self.text = self._text[self._position]
-                raise self.error(f"{self.text!r} does not belong here")
+                raise self.error(f"{self.text!r} is not expected here")
             self._position = found.end()
             if found.lastgroup != "space":
                 self.kind, self.text = found.lastgroup or "", found.group()
@@ -113,13 +113,13 @@ class Tokens:
         return b"".join(parts).decode("utf-8", "surrogateescape")
 
     def integer(self) -> int:
-        """Take a whole number, which may have a sign."""
+        """Take an integer, which may have a sign."""
         negative = self.take("-")
         if self.kind != "number":
             raise self.expected("a number")
         value = integer_of(self.text)
         if value is None:
-            raise self.expected("a whole number")
+            raise self.expected("an integer")
         self.advance()
         return -value if negative else value
 

@@ -120,7 +120,7 @@ class _Settings:
         # A longer key has the more specific namespace.
         for key, value in sorted(config.items(), key=lambda setting: len(setting[0])):
             if not is_registry_setting(key):
-                raise RegistryConfigError(key, "this setting of the schema registry client is not supported")
+                raise RegistryConfigError(key, "this schema registry client setting is not supported")
             name = _without_namespace(key)
             # An empty algorithm is Java's way to turn the check of the host name off.
             if value is not None and (value != "" or name == "ssl.endpoint.identification.algorithm"):
@@ -168,7 +168,7 @@ def _endpoints(settings: _Settings, url: str | None) -> tuple[Endpoint, ...]:
     except ValueError as error:
         raise (settings.error("url", str(error)) if url is None else RegistryConfigError("url", str(error))) from None
     if not endpoints:
-        raise settings.error("url", "the address of the schema registry is missing")
+        raise settings.error("url", "the schema registry URL is missing")
     source = settings.choice("basic.auth.credentials.source", "URL", "USER_INFO")
     if "basic.auth.user.info" not in settings.values:
         return tuple(endpoints)

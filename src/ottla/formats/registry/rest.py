@@ -124,7 +124,7 @@ class RestService:
 
 
 def _exchange(client: HttpClient, method: str, path: str, data: bytes | None, headers: dict[str, str]) -> Any:
-    unavailable = f"the schema registry {client.url} cannot be asked"
+    unavailable = f"the schema registry {client.url} cannot be queried"
     try:
         response = client.request(method, path, data, headers)
     except TransportError as error:

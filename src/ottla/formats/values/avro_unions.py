@@ -32,7 +32,7 @@ def only_match(matches: Sequence[AvroSchema], fields: Collection[str], naming: s
     if len(complete) == 1:
         return complete[0]
     names = [record.name for record in complete or records]
-    raise ValueError(f"ambiguous: the value fits {' and '.join(names)}; name the record: {naming % names[0]}")
+    raise ValueError(f"ambiguous: the value matches {' and '.join(names)}; name the record: {naming % names[0]}")
 
 
 def indistinguishable_records(schema: AvroSchema) -> frozenset[str]:

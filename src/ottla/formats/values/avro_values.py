@@ -204,7 +204,7 @@ class _Union:
             return record.name
         matches = [branch for branch in self._mappings if fault_in(branch, value) is None]
         if not matches:
-            raise AvroError("", f"the value fits none of {', '.join(map(branch_name, self._mappings))}")
+            raise AvroError("", f"the value matches none of {', '.join(map(branch_name, self._mappings))}")
         try:
             return branch_name(only_match(matches, value, '("%s", value), or an object of a class of that name'))
         except ValueError as error:

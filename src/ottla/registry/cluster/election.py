@@ -76,7 +76,9 @@ class Election:
         del protocol
         assignment = choose({name: read_identity(data) for name, data in members.items()})
         if assignment.error == DUPLICATE_URLS:
-            log.error("instances have the same address", fix="set host.name to one that the others reach")
+            log.error(
+                "instances have the same address", fix="set host.name to an address that the other instances can reach"
+            )
         return dict.fromkeys(members, write_message(assignment))
 
     async def revoked(self) -> None:
@@ -103,7 +105,7 @@ class Election:
                 ) as self._group:
                     await self._group.run()
             except (ConnectionError, KafkaError, ValueError) as error:
-                log.error("instance is in no group", group=self._settings.group_id, reason=error)
+                log.error("instance has not joined the election group", group=self._settings.group_id, reason=error)
                 if isinstance(error, KafkaError) and error.code in REFUSED:
                     self._set(self._identity)
             await asyncio.sleep(JOIN_AGAIN_SECONDS)

@@ -126,7 +126,7 @@ class _Resolution:
             if missing and reader.default is MISSING:
                 yield place.part("symbols").reason(
                     "MISSING_ENUM_SYMBOLS",
-                    f"{', '.join(missing)} of {writer.name!r} are gone; a default symbol makes that readable",
+                    f"{', '.join(missing)} of {writer.name!r} were removed; a default symbol makes that readable",
                 )
         else:
             yield from self._fields(reader, writer, place)

@@ -22,7 +22,7 @@ def compare_arrays(keywords: Keywords, pair: Pair, path: str) -> Rule[None]:
             place = f"{path}/items/{position}" if position < positions else f"{path}/items"
             yield Descend(pair.of(new_item, old_item), place)
     if keywords.get("uniqueItems") and not any(old.all("uniqueItems")):
-        yield f"{path}/uniqueItems: items must be unique now; leave it out"
+        yield f"{path}/uniqueItems: items must be unique now; remove it"
     if "contains" in keywords:
         yield from _min_contains(keywords, pair, path)
         yield from _max_contains(keywords, pair, path)
@@ -53,7 +53,7 @@ def _min_contains(keywords: Keywords, pair: Pair, path: str) -> Rule[None]:
     elif known:
         yield f"{path}/minContains: more matching items are required now ({minimum}); keep the old minimum"
     else:
-        yield f"{path}/contains: a matching item is required now; leave it out"
+        yield f"{path}/contains: a matching item is required now; remove it"
 
 
 def _max_contains(keywords: Keywords, pair: Pair, path: str) -> Rule[None]:
@@ -67,4 +67,4 @@ def _max_contains(keywords: Keywords, pair: Pair, path: str) -> Rule[None]:
             counted_before = pair.old.graph.conjunction(part["contains"])
             if (yield Probe(Pair(counted_before, counted, Policy.EXACT))):
                 return
-    yield f"{path}/maxContains: old arrays may have more than {maximum} matching items; raise it or leave it out"
+    yield f"{path}/maxContains: old arrays may have more than {maximum} matching items; raise it or remove it"

@@ -43,7 +43,7 @@ def compare_choice(choice: Choice, pair: Pair, path: str) -> Rule[None]:
 def _compare_with_split(choice: Choice, split: Choice, pair: Pair, path: str) -> Rule[list[str]]:
     """Return why the branches of an old choice are not all covered."""
     if (choice.keyword, split.keyword) == ("oneOf", "anyOf") and len(split.branches) > 1:
-        return [f"{path}/oneOf: documents that match several branches are not accepted any more; anyOf accepts them"]
+        return [f"{path}/oneOf: documents that match several branches are no longer accepted; anyOf accepts them"]
     common = pair.old.without(pair.old.choices)
     graph, positions = pair.old.graph, pair.new.graph.positions(choice)
     cases = [

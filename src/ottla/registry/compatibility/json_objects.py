@@ -132,7 +132,7 @@ class ObjectRules:
         if new.types:
             yield Descend(pair, place)
         elif not (yield Probe(pair)):
-            yield f"{place}: undeclared properties are not accepted any more, and old documents may have some"
+            yield f"{place}: undeclared properties are no longer accepted, and old documents may have some"
 
     def _old_patterns(self) -> list[str]:
         patterns = [pattern for patterns in self._old.all("patternProperties") for pattern in patterns]
@@ -159,7 +159,7 @@ class ObjectRules:
                     implied = {str(other) for names in known if isinstance(names, list) for other in names}
                     self._graph.budget.spend((len(implied) + len(dependency)) // 10)
                     if any(other not in self._old.required for other in set(map(str, dependency)) - implied - {name}):
-                        yield f"{place}: more properties are required beside {name!r}; keep them optional"
+                        yield f"{place}: more properties are required alongside {name!r}; keep them optional"
                     continue
                 new = self._graph.conjunction(dependency)
                 if schemas := [schema for schema in known if not isinstance(schema, list)]:
@@ -175,8 +175,8 @@ def _removed(name: str, pair: Pair, place: str) -> Rule[None]:
         yield f"{place}: property {name!r} was removed, and the schema that now applies to it rejects old values"
     else:
         yield (
-            f"{place}: property {name!r} was removed, and the object accepts no undeclared properties; "
-            'keep it, or leave out "additionalProperties": false'
+            f"{place}: property {name!r} was removed, and the object accepts no undeclared properties; keep it, or "
+            'remove "additionalProperties": false'
         )
 
 
@@ -192,4 +192,4 @@ def _added(name: str, pair: Pair, place: str) -> Rule[None]:
             '"compatibilityPolicy": "LENIENT" for the subject'
         )
     else:
-        yield f"{place}: property {name!r} was added, and refuses values that old documents may have there"
+        yield f"{place}: property {name!r} was added, and rejects values that old documents may have there"

@@ -66,7 +66,7 @@ def lost_values(
     if old is None:
         yield f"{path}/{keyword}: only {_list(new)} is accepted now; before it was any value of the type"
     elif lost := {key: value for key, value in old.items() if key not in new}:
-        yield f"{path}/{keyword}: {_list(lost)} is not accepted any more; keep it in the list"
+        yield f"{path}/{keyword}: {_list(lost)} is no longer accepted; keep it in the list"
 
 
 def stricter_limits(new: Keywords, old: Sequence[Keywords], types: frozenset[str], path: str) -> Iterator[str]:
@@ -113,8 +113,8 @@ def _divides(step: float, multiple: float) -> bool:
 
 def _stricter(new: Keywords, old: Sequence[Keywords], name: str, path: str) -> str:
     known = [part[name] for part in old if name in part]
-    before = f"before it was {known[-1]!r}; keep the old one" if known else "before there was none; leave it out"
-    return f"{path}/{name}: {new[name]!r} refuses values that were accepted, {before}, or a wider one"
+    before = f"before it was {known[-1]!r}; keep the old one" if known else "before there was none; remove it"
+    return f"{path}/{name}: {new[name]!r} rejects values that were accepted, {before}, or a wider one"
 
 
 def _list(values: Mapping[Hashable, Any]) -> str:

@@ -64,7 +64,7 @@ class _Rules:
     def _plain(self, keywords: Keywords, pair: Pair, path: str) -> Rule[None]:
         old = pair.old
         if lost := old.types - types_of(keywords):
-            yield f"{path}/type: {', '.join(sorted(lost))} is not accepted any more; keep it in a list of types"
+            yield f"{path}/type: {', '.join(sorted(lost))} is no longer accepted; keep it in a list of types"
         values = pair.new.graph.values(keywords)
         if values is not None:
             self._budget.spend(len(old.values or ()) // 10)

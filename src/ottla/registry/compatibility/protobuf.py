@@ -91,8 +91,8 @@ class _Comparison:
                 yield from self._message(now[message.name], message, inner, place)
             elif message.name in permanent:
                 yield (
-                    f"{place}: MESSAGE_REMOVED: message {message.name!r} is gone; keep it, even if no field has this "
-                    "type any more"
+                    f"{place}: MESSAGE_REMOVED: message {message.name!r} was removed; keep it, even if no field has "
+                    "this type any more"
                 )
 
     def _message(self, new: Message, old: Message, scopes: _Scopes, path: str) -> Iterator[str]:
@@ -215,8 +215,8 @@ def _gone(old: OneOf | None, now: Mapping[int, Field], path: str) -> Iterator[st
     for field in () if old is None else old.fields:
         if field.number not in now:
             yield (
-                f"{path}/{field.name}: ONEOF_FIELD_REMOVED: {field.name!r} is gone from the oneof; keep it, or remove "
-                "the whole oneof"
+                f"{path}/{field.name}: ONEOF_FIELD_REMOVED: {field.name!r} was removed from the oneof; keep it, or "
+                "remove the whole oneof"
             )
 
 

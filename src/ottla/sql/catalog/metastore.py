@@ -62,8 +62,8 @@ class Metastore:
         """Return a stream or table. Raises ``SqlError`` if there is none."""
         relation = self.relations.get(name)
         if relation is None:
-            known = f"; there are {', '.join(sorted(self.relations))}" if self.relations else ""
-            raise SqlError(f"there is no stream or table {name!r}{known}{quoting(name, self.relations)}")
+            known = f"; available: {', '.join(sorted(self.relations))}" if self.relations else ""
+            raise SqlError(f"unknown stream or table {name!r}{known}{quoting(name, self.relations)}")
         return relation
 
     def written_by(self, name: str) -> list[Query]:
@@ -128,7 +128,7 @@ class Metastore:
                 else:
                     del self.queries[self._query_id(query_id)]
             case _:
-                raise SqlError(f"{type(statement).__name__} does not belong in the command topic")
+                raise SqlError(f"{type(statement).__name__} cannot be written to the command topic")
         command_id = _command_id(statement)
         self.done.pop(command_id, None)
         self.done[command_id] = _done(statement)
@@ -142,11 +142,11 @@ class Metastore:
             check_width(planned.columns)
         if planned.is_table != (create.kind == "TABLE"):
             right = "TABLE" if planned.is_table else "STREAM"
-            raise SqlError(f"this query gives a {right.lower()}: use CREATE {right} ... AS")
+            raise SqlError(f"this query produces a {right.lower()}: use CREATE {right} ... AS")
         if planned.key and not planned.has_key:
-            raise SqlError(f"{create.name} needs the key among its columns: select {' or '.join(sorted(planned.key))}")
+            raise SqlError(f"{create.name} must include the key column: select {' or '.join(sorted(planned.key))}")
         if query.limit is not None:
-            raise SqlError("LIMIT is for queries of clients: this one goes on until it is terminated")
+            raise SqlError("LIMIT is only supported in push and pull queries, not in persistent queries")
         source = self.find(query.source.name)
         columns = tuple(sorted(planned.columns, key=lambda column: not column.is_key))
         options = dict(create.options)
@@ -157,7 +157,7 @@ class Metastore:
             options.setdefault("VALUE_DELIMITER", source.delimiter)
         relation = make_relation(create.kind, create.name, columns, options, text)
         if relation.topic in {self.find(name).topic for name in reads(query)}:
-            raise SqlError(f"the query would read what it writes: topic {relation.topic!r}")
+            raise SqlError(f"the query cannot read from and write to the same topic {relation.topic!r}")
         query_id = f"C{create.kind[0]}AS_{create.name}_{offset}"
         self.relations[create.name] = msgspec.structs.replace(relation, query_id=query_id)
         self.queries[query_id] = Query(id=query_id, sink=relation, text=text, statement=create)
@@ -166,8 +166,8 @@ class Metastore:
         """Return the id of a query. Its number makes it unique, so it may be written in any case."""
         found = next((one for one in self.queries if one.upper() == name.upper()), None)
         if found is None:
-            known = f"; there are {', '.join(self.queries)}" if self.queries else ""
-            raise SqlError(f"there is no query {name!r}{known}")
+            known = f"; available: {', '.join(self.queries)}" if self.queries else ""
+            raise SqlError(f"unknown query {name!r}{known}")
         return found
 
     def _drop(self, drop: Drop) -> None:
@@ -177,10 +177,10 @@ class Metastore:
         others = [query.id for query in self.written_by(drop.name) if query.id != relation.query_id]
         readers = [query.id for query in self.read_by(drop.name)] + others
         if readers:
-            raise SqlError(f"{drop.name} is used by {', '.join(readers)}: TERMINATE that first")
+            raise SqlError(f"{drop.name} is used by {', '.join(readers)}: TERMINATE the query first")
         sharing = [one.name for one in self.relations.values() if one.topic == relation.topic and one is not relation]
         if drop.delete_topic and sharing:
-            raise SqlError(f"topic {relation.topic!r} is also that of {', '.join(sharing)}: drop without DELETE TOPIC")
+            raise SqlError(f"topic {relation.topic!r} is also used by {', '.join(sharing)}: drop without DELETE TOPIC")
         del self.relations[drop.name]
         if relation.query_id is not None:
             self.queries.pop(relation.query_id, None)

@@ -100,7 +100,7 @@ def make_relation(
         text=text,
     )
     if not TOPIC_NAME.fullmatch(relation.topic):
-        raise SqlError(f"no topic can be called {relation.topic!r}: name another one with KAFKA_TOPIC")
+        raise SqlError(f"invalid topic name {relation.topic!r}: set another with KAFKA_TOPIC")
     relation.key_serde()
     relation.value_serde(None)
     return relation
@@ -110,16 +110,16 @@ def _check_columns(kind: Kind, name: str, columns: tuple[ColumnDefinition, ...])
     names = [column.name for column in columns]
     double = first_duplicate(names)
     if double is not None:
-        raise SqlError(f"two columns are called {double!r}")
+        raise SqlError(f"duplicate column name {double!r}")
     if ROWTIME in names:
-        raise SqlError(f"{ROWTIME} is the time of each record: call the column otherwise")
+        raise SqlError(f"{ROWTIME} is reserved for the record timestamp: rename the column")
     keys = sum(column.is_key for column in columns)
     if keys > 1:
-        raise NotYet("a key of several columns")
+        raise NotYet("a multi-column key")
     if kind == "TABLE" and not keys:
         raise SqlError(f"table {name} needs a PRIMARY KEY column")
     if keys == len(columns):
-        raise SqlError(f"{name} needs a column beside the key")
+        raise SqlError(f"{name} needs at least one value column")
 
 
 def _count(options: Mapping[str, Any], name: str) -> int | None:
@@ -128,5 +128,5 @@ def _count(options: Mapping[str, Any], name: str) -> int | None:
     if value is None:
         return None
     if isinstance(value, bool) or not text.isdecimal() or not 0 < int(text) < 1 << 15:
-        raise SqlError(f"{name} is a whole number from 1 on, not {value!r}")
+        raise SqlError(f"{name} must be a positive integer, not {value!r}")
     return int(text)

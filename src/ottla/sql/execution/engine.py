@@ -117,7 +117,7 @@ class Engine:
         relation = self.metastore.find(name)
         names = list(columns) or [column.name for column in relation.columns]
         if len(names) != len(values):
-            raise SqlError(f"{len(names)} columns and {len(values)} values")
+            raise SqlError(f"got {len(names)} columns but {len(values)} values")
         double = first_duplicate(names)
         if double is not None:
             raise SqlError(f"column {double!r} is given twice")
@@ -162,10 +162,10 @@ class Engine:
         relation = self.metastore.find(select.source.name)
         running = self.queries.running.get(relation.query_id or "")
         if relation.kind != "TABLE" or running is None:
-            reason = "is a stream" if relation.kind == "STREAM" else "is a topic that no query of this server keeps"
+            reason = "is a stream" if relation.kind == "STREAM" else "is not materialized by a persistent query"
             raise SqlError(
-                f"{relation.name} {reason}, so there is nothing to look up. Add EMIT CHANGES to read it as it changes, "
-                "or look up in a table that CREATE TABLE ... AS SELECT has made"
+                f"{relation.name} {reason}, so it does not support pull queries. Add EMIT CHANGES for a push query, "
+                "or query a table created with CREATE TABLE ... AS SELECT"
             )
         return PullQuery(select, relation, running)
 
@@ -234,10 +234,10 @@ class _Followed:
 def _check_options(options: Mapping[str, Any], made: Relation | None) -> None:
     """Raise ``SqlError`` for an option without an effect. Commands of the log, which may have one, are still read."""
     if "VALUE_DELIMITER" in options and made is not None and made.value_format != "DELIMITED":
-        raise SqlError(f"VALUE_DELIMITER is for VALUE_FORMAT='DELIMITED', not '{made.value_format}'")
+        raise SqlError(f"VALUE_DELIMITER requires VALUE_FORMAT='DELIMITED', not '{made.value_format}'")
     other = next((one for one in ("KEY_FORMAT", "VALUE_FORMAT") if one in options), None)
     if "FORMAT" in options and other is not None:
-        raise SqlError(f"FORMAT stands for KEY_FORMAT and VALUE_FORMAT: leave it or {other} out")
+        raise SqlError(f"FORMAT sets both KEY_FORMAT and VALUE_FORMAT: omit either FORMAT or {other}")
 
 
 def _check_topic(made: Relation, topic: TopicMetadata) -> None:
@@ -245,15 +245,15 @@ def _check_topic(made: Relation, topic: TopicMetadata) -> None:
     partitions = len(topic.partitions)
     if made.partitions not in (None, partitions):
         raise SqlError(
-            f"topic {topic.name!r} exists with {partitions} partitions, not {made.partitions}: leave them out"
+            f"topic {topic.name!r} exists with {partitions} partitions, not {made.partitions}: omit PARTITIONS"
         )
     replicas = replicas_of(topic)
     if made.replicas is not None and made.replicas > replicas:
-        raise SqlError(f"topic {topic.name!r} exists with REPLICAS={replicas}, not {made.replicas}: leave them out")
+        raise SqlError(f"topic {topic.name!r} exists with REPLICAS={replicas}, not {made.replicas}: omit REPLICAS")
 
 
 def _topic_gone(relation: Relation) -> SqlError:
-    return SqlError(f"topic {relation.topic!r} of {relation.name} does not exist any more")
+    return SqlError(f"topic {relation.topic!r} of {relation.name} no longer exists")
 
 
 def row_of(relation: Relation, given: Mapping[str, Any]) -> Row:
@@ -262,10 +262,10 @@ def row_of(relation: Relation, given: Mapping[str, Any]) -> Row:
     row: Row = dict.fromkeys(relation.types)
     for name, value in given.items():
         if name not in types:
-            known = f"it has {', '.join(relation.types)}{quoting(name, relation.types)}"
+            known = f"available: {', '.join(relation.types)}{quoting(name, relation.types)}"
             raise SqlError(f"{relation.name} has no column {name!r}; {known}")
         try:
             row[name] = insertable(value, types[name])
         except FAILURES:
-            raise SqlError(f"{value!r} is no {types[name]}, which column {name!r} is") from None
+            raise SqlError(f"{value!r} is not a valid {types[name]} for column {name!r}") from None
     return row

@@ -295,7 +295,7 @@ class PersistentQueries:
         self._reconciling = asyncio.Lock()
         self._supervisor = Supervisor()
         if own := sorted(cluster.config.keys() & OWN_SETTINGS):
-            log.warning("persistent queries use their own values of these settings", settings=own)
+            log.warning("persistent queries override these settings", settings=own)
 
     async def reconcile(self, wanted: Mapping[str, Query]) -> None:
         """Stop queries that should not run, and start those that should."""
@@ -331,7 +331,7 @@ class PersistentQueries:
                 ErrorCode.GROUP_ID_NOT_FOUND,
                 ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
             ):
-                log.warning("a terminated query left something behind", name=name, reason=error)
+                log.warning("cleanup of a terminated query failed", name=name, reason=error)
 
     async def _stop(self, query_ids: Collection[str]) -> None:
         for query_id in query_ids:
@@ -366,8 +366,8 @@ async def check_join(copartition: Copartition, admin: Admin) -> None:
     # A repartition topic that is missing is created with the partitions of the table.
     if left not in (None, right):
         raise SqlError(
-            f"topic {copartition.left!r} has {left} partitions and {copartition.right!r} has {right}: a join needs "
-            f"equal ones. Copy one of them with CREATE ... WITH (PARTITIONS={right}) AS SELECT"
+            f"topic {copartition.left!r} has {left} partitions and {copartition.right!r} has {right}: a join requires "
+            f"co-partitioned topics. Repartition one of them with CREATE ... WITH (PARTITIONS={right}) AS SELECT"
         )
 
 

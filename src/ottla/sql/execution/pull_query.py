@@ -36,7 +36,7 @@ class PullQuery:
     def __init__(self, select: Select, relation: Relation, running: RunningQuery) -> None:
         """Raises ``SqlError`` for a query that cannot be run."""
         if select.join is not None or select.group_by:
-            raise NotYet("a look-up with JOIN or GROUP BY (EMIT CHANGES reads changes)")
+            raise NotYet("a pull query with JOIN or GROUP BY (add EMIT CHANGES for a push query)")
         assert relation.key is not None
         scope = scope_of(relation, select.source.alias)
         outputs = outputs_of(select.items, scope)
@@ -56,7 +56,7 @@ class PullQuery:
 
     async def rows(self) -> list[Row]:
         """Return the rows. Raises ``StateMissing`` if they are not here."""
-        # A query that has run for long reads nothing back: what is not here now is elsewhere.
+        # A long-running query has finished restoring: state that is missing now is on another server.
         deadline = max(self._running.started + WAIT_SECONDS, time.monotonic() + REBALANCE_SECONDS)
         while True:
             if self._running.has_lost_state:
@@ -69,10 +69,11 @@ class PullQuery:
                 chosen = [row async for row in time_sliced(found) if matches is None or matches(row) is True]
                 return [self._project(row) async for row in time_sliced(chosen[: self._limit])]
             if time.monotonic() > deadline:
+                if self._running.state == "ERROR":
+                    raise StateMissing(f"query {self._running.query.id} failed: {self._running.failure}")
                 raise StateMissing(
-                    f"this server does not have all of the state of {self._running.query.id}: it is still read back, "
-                    "or another server of this cluster has a part. Try again, or ask that server"
-                    + (f". The query failed: {self._running.failure}" if self._running.state == "ERROR" else "")
+                    f"this server does not have all of the state of {self._running.query.id}: it is being restored, "
+                    "or another server of this cluster hosts some partitions. Retry, or query that server"
                 )
             await asyncio.sleep(PAUSE_SECONDS)
 
@@ -82,7 +83,7 @@ class PullQuery:
             return [row for row in rows if row is not None]
         found = list(islice(self._running.rows(), ROWS_MAX + 1))
         if len(found) > ROWS_MAX:
-            raise SqlError(f"the table has more than {ROWS_MAX} rows: look up keys, or add EMIT CHANGES")
+            raise SqlError(f"the table has more than {ROWS_MAX} rows: filter by key, or add EMIT CHANGES")
         return found
 
 
@@ -116,4 +117,4 @@ def _key(value: Expression, key: ColumnDefinition) -> Any:
     try:
         return insertable(given, key.type)
     except FAILURES:
-        raise SqlError(f"{given!r} is no {key.type}, which the key {key.name!r} is") from None
+        raise SqlError(f"{given!r} is not a valid {key.type} for key column {key.name!r}") from None

@@ -55,17 +55,18 @@ class Scope:
         if column.source is not None:
             own = self.sources.get(column.source)
             if own is None:
-                raise SqlError(f"there is no source {column.source!r}; there are {', '.join(self.sources)}")
+                raise SqlError(f"unknown source {column.source!r}; available: {', '.join(self.sources)}")
             if column.name in own:
                 return own[column.name]
             raise SqlError(
-                f"{column.source!r} has no column {column.name!r}; it has {', '.join(own)}{quoting(column.name, own)}"
+                f"{column.source!r} has no column {column.name!r}; available: "
+                f"{', '.join(own)}{quoting(column.name, own)}"
             )
         holders = self.holders(column.name)
         if not holders:
             known = dict.fromkeys(name for own in self.sources.values() for name in own)
-            there = f"there are {', '.join(known)}" if known else "only constants may stand here"
-            raise SqlError(f"there is no column {column.name!r}; {there}{quoting(column.name, known)}")
+            there = f"available: {', '.join(known)}" if known else "only constants are allowed here"
+            raise SqlError(f"unknown column {column.name!r}; {there}{quoting(column.name, known)}")
         if len({self.sources[one][column.name] for one in holders}) > 1:
             choice = " or ".join(f"{one}.{column.name}" for one in holders)
             raise SqlError(f"column {column.name!r} is ambiguous: write {choice}")
@@ -257,14 +258,14 @@ def _field(operand: _Compiled, name: str) -> _Compiled:
 
 def _type_of_call(name: str, kinds: Sequence[Type]) -> Type:
     if name in AGGREGATES:
-        raise SqlError(f"{name} needs a GROUP BY, and may not stand within another aggregate")
+        raise SqlError(f"{name} needs a GROUP BY and cannot be nested in another aggregate")
     function = FUNCTIONS.get(name)
     if function is None:
         known = sorted(one for one in (*FUNCTIONS, *AGGREGATES) if one.isidentifier() and one not in _OPERATORS)
-        raise SqlError(f"there is no function {name!r} here; there are {', '.join(known)}")
+        raise SqlError(f"unknown function {name!r}; available: {', '.join(known)}")
     if name in ("AND", "OR") and len(kinds) > function.most:
         raise SqlError(
-            f"{name} joins at most {function.most} conditions, not {len(kinds)}: use IN for a list of values"
+            f"{name} combines at most {function.most} conditions, not {len(kinds)}: use IN for a list of values"
         )
     if not function.least <= len(kinds) <= function.most:
         wanted = str(function.least) if function.least == function.most else f"{function.least} to {function.most}"
@@ -296,7 +297,9 @@ def _as_time(expression: Expression, compiled: _Compiled) -> _Compiled:
     try:
         milliseconds = time_of_text(expression.value)
     except FAILURES:
-        raise SqlError(f"{expression.value!r} is no time such as 2026-01-31T12:00:00") from None
+        raise SqlError(
+            f"{expression.value!r} is not a valid timestamp; expected a value such as 2026-01-31T12:00:00"
+        ) from None
     return _Compiled(TIMESTAMP, lambda _: milliseconds)
 
 

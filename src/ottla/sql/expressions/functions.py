@@ -32,12 +32,12 @@ KINDS: Final = {
     "BIGINT": "a number",
     "DOUBLE": "a number",
     "STRING": "text",
-    "BOOLEAN": "a truth value",
+    "BOOLEAN": "a boolean",
     "ARRAY": "an array",
     "MAP": "a map",
 }
 """What values of a type are. Types that are not here are of a kind of their own."""
-NUMBER, TEXT, TRUTH = "a number", "text", "a truth value"
+NUMBER, TEXT, TRUTH = "a number", "text", "a boolean"
 
 TypeOf = Type | Callable[[Sequence[Type]], Type]
 
@@ -83,14 +83,14 @@ def common(types: Sequence[Type]) -> Type:
         return Type(max((one.name for one in known), key=NUMBERS.index))
     other = next((one for one in known if one != known[0]), None)
     if other is not None:
-        raise SqlError(f"{known[0]} and {other} do not go together: use CAST")
+        raise SqlError(f"{known[0]} and {other} are incompatible types: use CAST")
     return known[0]
 
 
 def _sum_type(types: Sequence[Type]) -> Type:
     kind = common(types)
     if kind.name not in (*NUMBERS, "STRING", "NULL"):
-        raise SqlError(f"+ adds numbers or joins strings, not {kind}")
+        raise SqlError(f"+ adds numbers or concatenates strings, not {kind}")
     return kind
 
 
@@ -102,7 +102,7 @@ def _ordered(types: Sequence[Type]) -> Type:
     """Return the type of a least or greatest value."""
     kind = common(types)
     if kind.inner:
-        raise SqlError(f"values of type {kind} have no order")
+        raise SqlError(f"values of type {kind} cannot be ordered")
     return kind
 
 

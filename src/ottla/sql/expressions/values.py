@@ -127,7 +127,7 @@ def _whole(bits: int) -> Callable[[Any], int]:
         if type(value) is int and -half <= value < half:
             return value
         if isinstance(value, bool):
-            raise TypeError("a truth value where a number is expected")
+            raise TypeError("a boolean where a number is expected")
         return narrow(int(value), bits)
 
     return convert
@@ -135,7 +135,7 @@ def _whole(bits: int) -> Callable[[Any], int]:
 
 def _double(value: Any) -> float:
     if isinstance(value, bool):
-        raise TypeError("a truth value where a number is expected")
+        raise TypeError("a boolean where a number is expected")
     return float(value)
 
 

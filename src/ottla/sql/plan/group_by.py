@@ -31,7 +31,7 @@ from ottla.sql.serde.value_formats import STATE, kafka_serde
 from ottla.sql.syntax.ast import Call, ColumnDefinition, ColumnRef, Expression, Literal_, Select, Star, Type, replaced
 from ottla.streams.dsl import Table
 
-GROUP: Final = "the column of GROUP BY"
+GROUP: Final = "the GROUP BY column"
 REPARTITION: Final = "GroupBy"
 RowOf = Callable[[Any, Any], Row | None]
 """Makes a row of a result from the key and the value in a store, or None if the result has none for it."""
@@ -66,7 +66,7 @@ def group(query: Select, flow: Flow, store: str, context: Context) -> TableRows:
     if len(query.group_by) > 1:
         raise NotYet("GROUP BY with several columns")
     if any(isinstance(item.value, Star) for item in query.items):
-        raise SqlError("with GROUP BY the columns are listed one by one, not as *")
+        raise SqlError("SELECT * cannot be used with GROUP BY: list the columns")
     grouping = flow.scope.resolve(query.group_by[0])
     types = {GROUP: type_of(grouping, flow.scope.types)}
     aggregates: dict[str, _Column] = {}
@@ -82,7 +82,7 @@ def group(query: Select, flow: Flow, store: str, context: Context) -> TableRows:
     types |= {name: column.type for name, column in aggregates.items()}
     columns = columns_of(outputs, types, frozenset((GROUP,)))
     if not any(column.is_key for column in columns):
-        raise SqlError("the column of GROUP BY must be among those selected: it is the key of the result")
+        raise SqlError("the GROUP BY column must be in the SELECT list: it is the key of the result")
     if having is not None:
         require_truth(having, types, "HAVING")
     keeps = None if having is None else compile_expression(having, types)

@@ -30,14 +30,14 @@ def join(flow: Flow, source: From, join_with: JoinWith, context: Context) -> tup
     """Join rows with a table on its key. Raises ``SqlError``."""
     right = context.find(join_with.source.name)
     if right.kind != "TABLE":
-        raise NotYet("a join of two streams")
+        raise NotYet("a stream-stream join")
     assert right.key is not None
     scope = _combined(flow.scope, source, right, join_with.source)
     right_key = f"{join_with.source.alias}.{right.key.name}"
     condition = _left_side(join_with, scope, right_key)
     kinds = type_of(condition, scope.types), right.key.type
     if kinds[0] != kinds[1]:
-        raise SqlError(f"the join compares {kinds[0]} with {kinds[1]}: make them equal with CAST")
+        raise SqlError(f"the join compares {kinds[0]} with {kinds[1]}: CAST them to the same type")
 
     names = [(f"{source.alias}.{name}", name) for name in flow.scope.types]
 
@@ -69,7 +69,7 @@ def join(flow: Flow, source: From, join_with: JoinWith, context: Context) -> tup
 def _combined(left: Scope, source: From, right: Relation, other: From) -> Scope:
     """Return the columns of both sides."""
     if source.alias == other.alias:
-        raise SqlError(f"both sides of the join are called {other.alias!r}: give one an alias with AS")
+        raise SqlError(f"both sides of the join are named {other.alias!r}: give one an alias with AS")
     own = {source.alias: left.types, other.alias: right.types | {ROWTIME: BIGINT}}
     types = {f"{alias}.{name}": kind for alias, columns in own.items() for name, kind in columns.items()}
     sources = {alias: {name: f"{alias}.{name}" for name in columns} for alias, columns in own.items()}
@@ -82,7 +82,7 @@ def _left_side(join_with: JoinWith, scope: Scope, right_key: str) -> Expression:
     others = [one for one in sides if one != ColumnRef(right_key)]
     prefix = f"{join_with.source.alias}."
     if len(others) != 1 or any(name.startswith(prefix) for name in _columns(others[0])):
-        raise SqlError(f"a stream joins a table on the table's key: ON ... = {right_key}")
+        raise SqlError(f"a stream-table join must use the table's key: ON ... = {right_key}")
     return others[0]
 
 

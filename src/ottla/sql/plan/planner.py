@@ -54,7 +54,7 @@ def plan(query: Select, context: Context) -> Planned:
     try:
         context.topology.split()
     except TopologyError:
-        raise NotYet("a join of a topic with itself") from None
+        raise NotYet("a self-join") from None
     return planned
 
 
@@ -93,7 +93,7 @@ def _plan_stream(query: Select, source: Relation, context: Context) -> Planned:
 def _plan_table(query: Select, source: Relation, context: Context) -> Planned:
     """Plan a query over a table: each change of a row that is or was selected is a change of the result."""
     if query.join is not None:
-        raise NotYet("a join that begins with a table")
+        raise NotYet("a join with a table on the left side")
     if query.group_by:
         raise NotYet("GROUP BY over a table")
     assert source.key is not None

@@ -27,7 +27,7 @@ def outputs_of(items: Sequence[Item], scope: Scope) -> list[Output]:
     outputs: dict[str, Output] = {}
     for output in _outputs(items, scope):
         if output.name in outputs:
-            raise SqlError(f"two columns are called {output.name!r}: give one another name with AS")
+            raise SqlError(f"duplicate column name {output.name!r}: rename one with AS")
         outputs[output.name] = output
     return list(outputs.values())
 
@@ -76,7 +76,7 @@ def _all(star: Star, scope: Scope) -> list[Output]:
         distinct.setdefault(id(names), (source, names))
     if star.source is not None:
         if star.source not in scope.sources:
-            raise SqlError(f"there is no source {star.source!r}; there are {', '.join(scope.sources)}")
+            raise SqlError(f"unknown source {star.source!r}; available: {', '.join(scope.sources)}")
         chosen = [(star.source, scope.sources[star.source])]
     else:
         chosen = list(distinct.values())

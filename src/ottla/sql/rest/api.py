@@ -164,7 +164,7 @@ class SqlApi:
     async def _status(self, request: Request) -> Response:
         command_id = request.url.path.removeprefix("/status/")
         if command_id not in self._engine.metastore.done:
-            raise HttpError(404, f"there is no command {command_id!r}", NOT_FOUND)
+            raise HttpError(404, f"unknown command {command_id!r}", NOT_FOUND)
         return json_response(entities.status(command_id, self._engine.metastore), media_type=STREAMED)
 
     # Statements
@@ -193,11 +193,11 @@ class SqlApi:
         metastore, running = engine.metastore, engine.queries.running
         match parsed.statement:
             case Select():
-                raise StatementError("a SELECT is sent to /query-stream or /query", parsed.text, [], USE_QUERY)
+                raise StatementError("send a SELECT to /query-stream or /query", parsed.text, [], USE_QUERY)
             case CreateSource() | CreateAs() | Drop() | Terminate() as statement:
                 if isinstance(statement, CreateAs) and "latest" in str(list(properties.values())).lower():
                     raise SqlError(
-                        "a persistent query begins with the oldest record: 'latest' is for queries of clients"
+                        "a persistent query starts at the earliest offset: 'latest' applies only to push queries"
                     )
                 return entities.command_status(await engine.execute(parsed), metastore)
             case InsertValues() as insert:
@@ -234,7 +234,7 @@ class SqlApi:
             relation = self._engine.metastore.find(_unquoted(first.target))
             await self._engine.register_schema(relation)
         except msgspec.DecodeError as error:
-            raise HttpError(400, f'the first line is {{"target": "NAME"}}: {error}', BAD_REQUEST) from None
+            raise HttpError(400, f'the first line must be {{"target": "NAME"}}: {error}', BAD_REQUEST) from None
         except SqlError as error:
             raise HttpError(400, str(error), BAD_REQUEST) from None
         answers = []
@@ -267,14 +267,14 @@ class SqlApi:
         try:
             found = await self._engine.catch_up(number)
         except KafkaError as error:
-            raise HttpError(503, f"command {number} cannot be waited for: {error}", COMMAND_MISSING) from None
+            raise HttpError(503, f"cannot wait for command {number}: {error}", COMMAND_MISSING) from None
         if not found:
-            raise HttpError(503, f"there is no command {number} (commandSequenceNumber)", COMMAND_MISSING)
+            raise HttpError(503, f"unknown command {number} (commandSequenceNumber)", COMMAND_MISSING)
 
     async def _answered(self, request: Request, text: str, body: KsqlRequest | QueryRequest, default: str) -> Response:
         statements = await _parsed(text, body)
         if len(statements) != 1 or not isinstance(statements[0].statement, Select):
-            raise StatementError("expected one SELECT; other statements are sent to /ksql", text, [])
+            raise StatementError("expected one SELECT; send other statements to /ksql", text, [])
         select = statements[0].statement
         form = form_of(request.headers.get("accept", ""), default)
         query_id = f"transient_{select.source.name}_{uuid4().int % 10**19}"
@@ -283,7 +283,7 @@ class SqlApi:
             if not select.emit_changes:
                 return await self._pulled(select, query_id, form)
             if len(self._pushes) >= PUSH_QUERIES_MAX:
-                reason = f"{PUSH_QUERIES_MAX} push queries are running, which is the most: end one first"
+                reason = f"{PUSH_QUERIES_MAX} push queries are running, which is the limit: close one first"
                 raise StatementError(reason, text, [], TOO_MANY_QUERIES)
             query = self._engine.push(select, from_start="earliest" in reset)
             self._pushes[query_id] = query, statements[0].text
@@ -348,7 +348,7 @@ class SqlApi:
         body: CloseRequest = await read_json(request, CloseRequest)
         # The query ends as soon as it sees that it is not listed any more.
         if self._pushes.pop(body.query_id, None) is None:
-            raise HttpError(400, f"there is no query {body.query_id!r}", BAD_REQUEST)
+            raise HttpError(400, f"unknown query {body.query_id!r}", BAD_REQUEST)
         return Response(status_code=200)
 
 
@@ -398,6 +398,6 @@ async def _parsed(text: str, body: _Body) -> list[Parsed]:
 def _check_settings(text: str, body: _Body) -> None:
     """Raise ``SqlError`` for settings of a request that would have no effect on its text."""
     if body.request_properties:
-        raise SqlError(f"the setting {next(iter(body.request_properties))!r} in requestProperties is not served")
+        raise SqlError(f"the setting {next(iter(body.request_properties))!r} in requestProperties is not supported")
     if body.variables and re.search(r"\$\{\w+\}", text):
         raise NotYet("replacing ${variables}")

@@ -113,9 +113,9 @@ def checked_properties(given: dict[str, Any]) -> dict[str, Any]:
     """Return settings of a request that are served. Raises ``SqlError`` for others: none is accepted and ignored."""
     for name, value in given.items():
         if name.removeprefix("ksql.streams.") != "auto.offset.reset":
-            raise SqlError(f"the setting {name!r} is not served; 'auto.offset.reset' is")
+            raise SqlError(f"the setting {name!r} is not supported; only 'auto.offset.reset' is")
         if str(value).lower() not in ("earliest", "latest"):
-            raise SqlError(f"{name!r} is 'earliest' or 'latest', not {value!r}")
+            raise SqlError(f"{name!r} must be 'earliest' or 'latest', not {value!r}")
     return given
 
 

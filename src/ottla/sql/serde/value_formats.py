@@ -83,7 +83,7 @@ def delimited_serde(columns: Columns, delimiter: str) -> Serde:
     if nested is not None:
         raise SqlError(f"VALUE_FORMAT='DELIMITED' cannot hold {nested.name}, which is of type {nested.type}")
     if len(delimiter) != 1:
-        raise SqlError("VALUE_DELIMITER is one character")
+        raise SqlError("VALUE_DELIMITER must be a single character")
     convert = [(column.name, converter(column.type)) for column in columns]
     text = nullable(converter(Type("STRING")))
 
@@ -105,7 +105,7 @@ def delimited_serde(columns: Columns, delimiter: str) -> Serde:
 def single_serde(columns: Columns) -> Serde:
     """Return the only column of a row as Java's serialiser of its type writes it."""
     if len(columns) != 1:
-        raise SqlError("VALUE_FORMAT='KAFKA' holds exactly one column beside the key")
+        raise SqlError("VALUE_FORMAT='KAFKA' requires exactly one value column")
     name, serde = columns[0].name, kafka_serde(columns[0].type)
     return Serde(serde.name, lambda row: serde.serialize(row[name]), lambda data: {name: serde.deserialize(data)})
 

@@ -17,7 +17,7 @@ TOKEN: Final = re.compile(
     |(?P<sign>->|:=|=>|<>|!=|<=|>=|\|\||[-+*/%=<>(),.;\[\]])""",
     re.VERBOSE | re.DOTALL,
 )
-OPENING: Final = {"'": "a string", '"': "a name in quotes", "`": "a name in quotes"}
+OPENING: Final = {"'": "a string", '"': "a quoted identifier", "`": "a quoted identifier"}
 TOKENS_MAX: Final = 20_000
 """Tokens of one statement. The time for parsing and planning grows with them."""
 

@@ -160,7 +160,7 @@ class _Parser:
         """Parse what may contain itself."""
         self._depth += 1
         if self._depth > NESTING_MAX:
-            self._fail(f"more than {NESTING_MAX} levels are nested here")
+            self._fail(f"nested deeper than {NESTING_MAX} levels")
         found = parse()
         self._depth -= 1
         return found
@@ -184,12 +184,12 @@ class _Parser:
     def _whole(self) -> int:
         text = self._next.text
         if self._next.kind != "number" or not text.isdecimal():
-            self._fail("expected a whole number")
+            self._fail("expected an integer")
         # The length first: Python refuses to read thousands of digits. -BIGINT_END is a BIGINT too.
         digits = text.lstrip("0") or "0"
         too_large = len(digits) > len(str(BIGINT_END)) or int(digits) > BIGINT_END
         if too_large and not self._accepted:
-            self._fail("a whole number has at most 64 bits")
+            self._fail("an integer must fit in 64 bits")
         self._take()
         return int(digits)
 
@@ -198,14 +198,14 @@ class _Parser:
         start = self._next.start
         for words, clause in FOREIGN.items():
             if self._try(*words):
-                raise error_at(self._text, start, f"there is no {clause} in ksqlDB's SQL")
+                raise error_at(self._text, start, f"{clause} is not part of ksqlDB's SQL")
 
     def _refuse_distinct(self) -> None:
         """Refuse DISTINCT before a column, which would be read as its alias. Raises ``SqlError``."""
         following = self._tokens[min(self._at + 1, len(self._tokens) - 1)]
         is_column = following.kind == "quoted" or (following.kind == "word" and following.keyword not in CLAUSES)
         if self._next.keyword == "DISTINCT" and is_column and not self._accepted:
-            raise error_at(self._text, self._next.start, "there is no DISTINCT here: use GROUP BY")
+            raise error_at(self._text, self._next.start, "DISTINCT is not supported: use GROUP BY")
 
     # Statements
 
@@ -216,7 +216,7 @@ class _Parser:
         statement = self._statement()
         end = self._next.start
         if not self._try(";"):
-            self._fail("expected ';' behind the statement")
+            self._fail("expected ';' after the statement")
         return Parsed(statement, self._text[start:end].strip() + ";")
 
     def _statement(self) -> Statement:
@@ -273,7 +273,7 @@ class _Parser:
             name, kind = self._name(), self._type()
             is_key = self._try("PRIMARY", "KEY") or self._try("KEY")
             if self._next.keyword in ("HEADERS", "HEADER"):
-                raise NotYet("a column of headers")
+                raise NotYet("a header column")
             columns.append(ColumnDefinition(name, kind, is_key))
             if self._try(")"):
                 return tuple(columns)
@@ -433,7 +433,7 @@ class _Parser:
             return None
         source = self._from()
         if self._next.keyword == "WITHIN":
-            raise NotYet("a join of two streams")
+            raise NotYet("a stream-stream join")
         self._need("ON")
         at = self._at
         condition = self._expression()
@@ -498,7 +498,7 @@ class _Parser:
             self._need("AND")
             return _negated(Call("BETWEEN", (value, low, self._sum())), negated=negated)
         if negated:
-            self._fail("expected IN, LIKE or BETWEEN behind NOT")
+            self._fail("expected IN, LIKE or BETWEEN after NOT")
         return value
 
     def _sum(self) -> Expression:

@@ -128,7 +128,7 @@ def test_a_broker_sends_its_clients_away() -> None:
             await cluster.refresh((TOPIC,))
             assert [one.port for one in cluster.brokers.values()] == new.ports
             new.handlers[ApiKey.METADATA] = required
-            with pytest.raises(ClusterUnreachable, match="sends us back"):
+            with pytest.raises(ClusterUnreachable, match="also request a rebootstrap"):
                 await cluster.refresh((TOPIC,))
 
     run(moving(check))

@@ -123,7 +123,7 @@ def test_defaults_of_librdkafka_are_kept() -> None:
     # Its 0 stops the commits at intervals; those when partitions are given back remain.
     assert consumer_options({**B, "auto.commit.interval.ms": 0})["auto_commit_interval_ms"] > 1_000_000
     assert "isolation_level" not in consumer_options(B, "java")
-    with pytest.raises(ConfigError, match="there are 'java' and 'librdkafka'"):
+    with pytest.raises(ConfigError, match="valid values are 'java' and 'librdkafka'"):
         producer_options(B, "python")  # type: ignore[arg-type]  # the mistake under test
 
 
@@ -152,28 +152,31 @@ def test_idle_connections_are_closed_before_the_network_forgets_them() -> None:
     ("config", "message"),
     [
         ({"linger.mss": 1}, r"unknown setting linger\.mss; did you mean linger\.ms\?"),
-        ({"acks": "2"}, "acks='2': there are all, 0 and 1"),
-        ({"linger.ms": "soon"}, "linger.ms='soon': a number is needed"),
+        ({"acks": "2"}, "acks='2': valid values are all, 0 and 1"),
+        ({"linger.ms": "soon"}, "linger.ms='soon': expected a number"),
         ({"linger.ms": "-1"}, "linger.ms='-1': it must be at least 0"),
         ({"linger.ms": "nan"}, "it must be at least 0"),
-        ({"batch.size": "1.5"}, "a whole number is needed"),
+        ({"batch.size": "1.5"}, "expected an integer"),
         ({"retries": "-1"}, "at least 0"),
-        ({"compression.codec": "inherit"}, "compression.codec='inherit': there are none, gzip"),
-        ({"partitioner": "murmur"}, "partitioner='murmur': there are .*did you mean 'murmur2'"),
+        ({"compression.codec": "inherit"}, "compression.codec='inherit': valid values are none, gzip"),
+        ({"partitioner": "murmur"}, "partitioner='murmur': valid values are .*did you mean 'murmur2'"),
         ({"enable.idempotence": "maybe"}, "neither true nor false"),
-        ({"key.serializer": "com.example.ShopSerializer"}, "a function is needed"),
-        ({"interceptor.classes": "com.example.Audit"}, "Java's classes cannot be loaded"),
-        ({"error_cb": print}, "there are no such callbacks: calls raise errors"),
+        ({"key.serializer": "com.example.ShopSerializer"}, "expected a function"),
+        ({"interceptor.classes": "com.example.Audit"}, "Java classes cannot be loaded"),
+        ({"error_cb": print}, "unknown callbacks: calls raise errors"),
         ({"enable.gapless.guarantee": "true"}, "a gap after a failed batch"),
-        ({"client.dns.lookup": "resolve_canonical_bootstrap_servers_only"}, "used as they are given"),
-        ({"security.protocol": "TLS"}, "there are PLAINTEXT"),
+        ({"client.dns.lookup": "resolve_canonical_bootstrap_servers_only"}, "used as given"),
+        ({"security.protocol": "TLS"}, "valid values are PLAINTEXT"),
         ({"security.protocol": "SASL_SSL", "sasl.mechanism": "GSSAPI"}, "GSSAPI"),
         ({"security.protocol": "SASL_SSL", "sasl.mechanism": "AWS_MSK_IAM"}, "aws-msk-iam-sasl-signer-python"),
         ({"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN"}, "sasl.username and sasl.password are missing"),
-        ({"security.protocol": "SSL", "ssl.keystore.type": "JKS"}, "only PEM is read. `openssl pkcs12"),
-        ({"security.protocol": "SSL", "ssl.endpoint.identification.algorithm": "htps"}, "there are https and none"),
-        ({"security.protocol": "SSL", "ssl.crl.location": "x"}, "give an ssl.SSLContext"),
-        ({"security.protocol": "SSL", "ssl.enabled.protocols": "TLSv1,TLSv1.1"}, "TLSv1.2 and TLSv1.3 are spoken"),
+        ({"security.protocol": "SSL", "ssl.keystore.type": "JKS"}, "only PEM is supported. `openssl pkcs12"),
+        (
+            {"security.protocol": "SSL", "ssl.endpoint.identification.algorithm": "htps"},
+            "valid values are https and none",
+        ),
+        ({"security.protocol": "SSL", "ssl.crl.location": "x"}, "pass an ssl.SSLContext"),
+        ({"security.protocol": "SSL", "ssl.enabled.protocols": "TLSv1,TLSv1.1"}, "TLSv1.2 and TLSv1.3 are supported"),
         (BEARER, "OAUTHBEARER needs oauth_cb"),
         ({**BEARER, "sasl.oauthbearer.token.endpoint.url": "https://a"}, "sasl.oauthbearer.client.id is missing"),
     ],
@@ -186,11 +189,14 @@ def test_settings_that_a_producer_cannot_apply_are_refused(config: dict[str, Any
 @pytest.mark.parametrize(
     ("config", "message"),
     [
-        ({"isolation.level": "committed"}, "there are read_uncommitted and read_committed; did you mean 'read_comm"),
+        (
+            {"isolation.level": "committed"},
+            "valid values are read_uncommitted and read_committed; did you mean 'read_comm",
+        ),
         ({"auto.offset.reset": "earlyest"}, "did you mean 'earliest'"),
-        ({"auto.offset.reset": "by_duration:1h"}, "a duration looks like PT1H30M"),
-        ({"auto.offset.reset": "by_duration:PT"}, "a duration looks like PT1H30M"),
-        ({"group.protocol": "new"}, "there are classic and consumer"),
+        ({"auto.offset.reset": "by_duration:1h"}, "expected a duration such as PT1H30M"),
+        ({"auto.offset.reset": "by_duration:PT"}, "expected a duration such as PT1H30M"),
+        ({"group.protocol": "new"}, "valid values are classic and consumer"),
         ({"max.poll.records": 0}, "at least 1"),
         ({"enable.partition.eof": True}, r"compare position\(\) with end_offsets\(\)"),
         ({"offset.store.method": "file"}, "stored by the brokers"),
@@ -352,7 +358,7 @@ def test_tokens_come_from_an_identity_provider(provider: str) -> None:
         assert asyncio.run(tokens(sasl)) == [f"token-{count}"] * 2
     assert _Provider.asked == ["grant_type=client_credentials&scope=kafka"] * 2
     stranger = admin_options({**B, **BEARER, **native, "sasl.oauthbearer.client.id": "other"})["sasl"]
-    with pytest.raises(AuthenticationError, match=r"gives no token: 401 Unauthorized .*who"):
+    with pytest.raises(AuthenticationError, match=r"returned no token: 401 Unauthorized .*who"):
         asyncio.run(tokens(stranger))
 
 

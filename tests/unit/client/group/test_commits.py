@@ -131,7 +131,7 @@ def test_a_coordinator_that_is_behind_is_asked_again() -> None:
 def test_offsets_of_a_former_topic_are_not_committed_to_the_new_one() -> None:
     async def main(cluster: Coordinating, consumer: Consumer) -> None:
         cluster.recreate()
-        with pytest.raises(KafkaError, match="created anew") as caught:
+        with pytest.raises(KafkaError, match="recreated topic") as caught:
             await consumer.commit({PARTITION: 5})
         assert caught.value.code is ErrorCode.UNKNOWN_TOPIC_ID
         assert [one.topics[0].topic_id for one in cluster.asked(ApiKey.OFFSET_COMMIT)] == [TOPIC_ID]

@@ -88,5 +88,5 @@ def test_names_functions_and_objects() -> None:
     assert partition_function("default", rng)("t", None, 3) is None
     assert partition_function("consistent_random", rng)("t", b"", 3) is None
     assert partition_function("random", rng)("t", b"x", 1) == 0
-    with pytest.raises(ValueError, match="no partitioner 'murmur3'"):
+    with pytest.raises(ValueError, match="unknown partitioner 'murmur3'"):
         partition_function("murmur3", rng)  # type: ignore[arg-type]  # the mistake under test

@@ -70,7 +70,7 @@ def test_a_batch_that_cannot_be_written_down_fails_at_once(monkeypatch: pytest.M
             async with Producer(cluster.bootstrap, acks=1, linger_ms=0) as producer:
                 with monkeypatch.context() as patch:
                     patch.setattr("ottla.client._producer.batch.batch_of_one", lambda *_, **__: 1 / 0)
-                    with pytest.raises(KafkaError, match=r"cannot be written down.*ZeroDivisionError"):
+                    with pytest.raises(KafkaError, match=r"cannot be encoded.*ZeroDivisionError"):
                         await producer.send(TOPIC, b"x")
                 assert (await producer.send(TOPIC, b"y")).offset == 7
 

@@ -10,9 +10,9 @@ from ottla.client._producer.record_fields import header_fault, partition_of, tim
 @pytest.mark.parametrize(
     ("headers", "text"),
     [
-        ([("a", "b")], "the value of header 'a' is bytes or None, not str: encode it"),
-        ([("a", b"b"), (b"c", b"d")], "a header's name is str, not bytes"),
-        ([("a",)], r"\('a',\) is no such pair"),
+        ([("a", "b")], "the value of header 'a' must be bytes or None, not str: encode it"),
+        ([("a", b"b"), (b"c", b"d")], "a header name must be str, not bytes"),
+        ([("a",)], r"\('a',\) is not such a pair"),
         (5, "mapping of names to values, or pairs .*not int"),
         ("ab", "mapping of names to values, or pairs .*not str"),
     ],
@@ -24,10 +24,10 @@ def test_headers(headers: Any, text: str) -> None:
 
 def test_numbers() -> None:
     assert (timestamp_of(5), partition_of(True)) == (5, 1)
-    with pytest.raises(TypeError, match="milliseconds since 1970, not str"):
+    with pytest.raises(TypeError, match="milliseconds since the epoch, not str"):
         timestamp_of("5")
     for value in (-2, 2**63):
         with pytest.raises(ValueError, match="64 bits"):
             timestamp_of(value)
-    with pytest.raises(TypeError, match="a number from 0 on, not float"):
+    with pytest.raises(TypeError, match="a non-negative integer, not float"):
         partition_of(1.0)

@@ -94,7 +94,7 @@ def test_a_sink_needs_topics_or_a_pattern() -> None:
     assert wrong(SINK) == {}
     assert wrong({**SINK, "topics.regex": "b.*"}).keys() == {"topics"}
     assert wrong({**SINK, "topics": "", "topics.regex": "b.*"}) == {}
-    assert "no regular expression" in wrong({**SINK, "topics": "", "topics.regex": "("})["topics.regex"]
+    assert "not a valid regular expression" in wrong({**SINK, "topics": "", "topics.regex": "("})["topics.regex"]
     assert wrong({**SINK, "errors.deadletterqueue.topic.name": "dlq"}).keys() == {"errors.deadletterqueue.topic.name"}
 
 
@@ -102,7 +102,7 @@ def test_missing_settings_are_named_once() -> None:
     assert wrong({"connector.class": "JdbcSource"}) == dict.fromkeys(
         ("connection.url", "mode", "incrementing.column.name", "topic.prefix"), "this setting is missing"
     )
-    assert "there is no connector 'Nope'" in wrong({"connector.class": "Nope"})["connector.class"]
+    assert "unknown connector class 'Nope'" in wrong({"connector.class": "Nope"})["connector.class"]
 
 
 def test_secrets_are_not_shown() -> None:

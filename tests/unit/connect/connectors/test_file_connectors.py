@@ -122,7 +122,7 @@ def test_a_file_has_one_writer(path: Path, tmp_path: Path) -> None:
         sink_of(path)
     sink.close()
     sink_of(path).close()
-    with pytest.raises(ValueError, match="no regular file"):
+    with pytest.raises(ValueError, match="not a regular file"):
         sink_of(tmp_path)
 
 

@@ -201,7 +201,7 @@ def test_a_fraction_in_a_column_of_whole_numbers_is_not_cut_off(database: sqlite
     database.execute("INSERT INTO orders (id, count, name) VALUES (1, 3.5, '')")
     database.commit()
     reader = source(tmp_path, numeric_mapping="precision_only")
-    with pytest.raises(ValueError, match=r"row 1: column count .*3\.5 is no whole number"):
+    with pytest.raises(ValueError, match=r"row 1: column count .*3\.5 is not an integer"):
         reader.poll()
     reader.close()
 
@@ -230,13 +230,13 @@ def test_a_value_of_another_type_is_told_with_its_place(database: sqlite3.Connec
 @pytest.mark.parametrize(
     ("settings", "reason"),
     [
-        ({"table_whitelist": "order"}, "there is no table 'order'"),
+        ({"table_whitelist": "order"}, "table 'order' does not exist"),
         ({"incrementing_column_name": "nr"}, "has no column 'nr'"),
-        ({"incrementing_column_name": "name"}, "holds no whole numbers"),
-        ({"incrementing_column_name": "day"}, "holds no whole numbers"),
-        ({"incrementing_column_name": "count"}, "may be null"),
-        ({"connection_url": "jdbc:sqlite:/nowhere/db"}, "there is no file"),
-        ({"connection_url": "jdbc:sqlite:other.db"}, f"there is no file {re.escape(str(Path.cwd()))}/other.db"),
+        ({"incrementing_column_name": "name"}, "is not of an integer type"),
+        ({"incrementing_column_name": "day"}, "is not of an integer type"),
+        ({"incrementing_column_name": "count"}, "is nullable"),
+        ({"connection_url": "jdbc:sqlite:/nowhere/db"}, "file /nowhere/db does not exist"),
+        ({"connection_url": "jdbc:sqlite:other.db"}, f"file {re.escape(str(Path.cwd()))}/other.db does not exist"),
     ],
 )
 @pytest.mark.usefixtures("database")
@@ -256,7 +256,7 @@ def test_tables_are_chosen_by_their_names_or_the_ends_of_them() -> None:
     assert chosen(table_include_list="a", schema_pattern="publ%") == ["shop.public.a"]
     assert chosen(table_whitelist="none, b") == ["shop.public.b", "none"]
     assert chosen(table_blacklist="public.a") == ["shop.public.b", "shop.old.a"]
-    with pytest.raises(ConfigError, match=r"'a' may be any of shop\.public\.a, shop\.old\.a"):
+    with pytest.raises(ConfigError, match=r"'a' is ambiguous: it matches shop\.public\.a, shop\.old\.a"):
         chosen(table_whitelist="a")
 
 

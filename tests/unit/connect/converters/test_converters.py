@@ -119,7 +119,7 @@ def test_text_and_bytes_stay_as_they_are() -> None:
     assert StringConverter().to_bytes("t", "ä", Schema(type="string")) == "ä".encode()
     assert StringConverter().to_bytes("t", ORDER, ORDERS) == WRITTEN
     assert ByteArrayConverter().to_bytes("t", b"\x00", None) == b"\x00"
-    with pytest.raises(ValueError, match="takes bytes"):
+    with pytest.raises(ValueError, match="requires bytes"):
         ByteArrayConverter().to_bytes("t", 3, None)
 
 

@@ -33,7 +33,7 @@ def test_an_assignment_is_written_and_read_as_by_apache_kafka() -> None:
 
 @pytest.mark.parametrize("length", range(len(ASSIGNMENT)))
 def test_an_assignment_that_is_cut_off_is_refused(length: int) -> None:
-    with pytest.raises(ValueError, match="cut off"):
+    with pytest.raises(ValueError, match="truncated"):
         read_assignment(ASSIGNMENT[:length])
 
 

@@ -28,7 +28,7 @@ def test_a_call_that_hangs_is_given_up_and_its_task_closed_when_it_returns() -> 
 
     async def main() -> None:
         thread = TaskThread("t", call_seconds=0.05)
-        with pytest.raises(TaskHangs, match=r"not answered for 0\.05 s"):
+        with pytest.raises(TaskHangs, match=r"not responded for 0\.05 s"):
             await thread.call(release.wait)
         began = time.monotonic()
         await thread.close(closed.set)

@@ -30,10 +30,10 @@ DESCRIPTOR = 'import "google/protobuf/descriptor.proto"; package p;'
         ("option (a)" + ".b" * 5000 + " = 1;", "the name of an option has at most 64 parts"),
         ("package " + "a." * 200 + "a;", "at most 1024 characters and 101 parts"),
         (f"message {'A' * 600} {{ message {'B' * 600} {{}} }}", "the full name of a message has at most 1024"),
-        ("message A { int32 a = 0x" + "f" * 5000 + "; }", "a whole number is expected"),
+        ("message A { int32 a = 0x" + "f" * 5000 + "; }", "an integer is expected"),
         (r'option a = "\U00110000";', "line 1, column 12: the string has a character that is not valid Unicode"),
         ("message A { extensions " + "1, " * 500 + "1 [" + "a = 1, " * 500 + "a = 1]; }", "extension ranges share"),
-        (" " * 1_000_000 + "!", "'!' does not belong here"),
+        (" " * 1_000_000 + "!", "'!' is not expected here"),
     ],
     ids=lambda text: text[:24],
 )

@@ -136,10 +136,10 @@ def test_options_given_in_parts_or_at_once_have_one_normal_form() -> None:
         ("message A { oneof x { repeated int32 a = 1; } }", "fields of a oneof have no 'repeated'"),
         ("message A " * 2, "is expected"),
         ("message A {" * 100, "nested deeper than 64"),
-        ("message A { int32 a = 1; int32 b = 1; }", "field 'b': 'a' has number 1, too"),
+        ("message A { int32 a = 1; int32 b = 1; }", "field 'b': 'a' also has number 1"),
         ("message A { int32 a = 1; int32 a = 2; }", "'a' is declared twice"),
-        ("message A { int32 a = 19500; }", "19500 is no number for a field"),
-        ("message A { int32 a = 0; }", "0 is no number for a field"),
+        ("message A { int32 a = 19500; }", "19500 is not a valid field number"),
+        ("message A { int32 a = 0; }", "0 is not a valid field number"),
         ("message A { reserved 1 to 5; int32 a = 3; }", "its name or number 3 is reserved"),
         ("message A { B b = 1; }", "type 'B', named in 'A', is not defined"),
         ("message A { google.protobuf.Timestamp b = 1; }", 'import "google/protobuf/timestamp.proto" declares it'),
@@ -163,7 +163,7 @@ def test_positions_of_messages() -> None:
     assert message_at(file, (0, 1)) == "p.A.C"
     with pytest.raises(ProtoError, match=r"no message at \[5\]"):
         message_at(file, (5,))
-    with pytest.raises(ProtoError, match=r"no message 'p\.X'; there are p\.A, p.A.B, p.A.C, p.D"):
+    with pytest.raises(ProtoError, match=r"no message 'p\.X'; available: p\.A, p.A.B, p.A.C, p.D"):
         message_indexes(file, "p.X")
 
 
@@ -364,10 +364,10 @@ def test_a_value_that_does_not_fit_is_refused_with_its_place() -> None:
     text = 'syntax = "proto3"; message A { repeated B b = 1; message B { int32 n = 1; } }'
     codec = MessageCodec(Names(parse_proto(text)), "A")
     for value, reason in (
-        ({"b": [{"n": "x"}]}, "b: n: 'x' is no whole number, which int32 needs"),
+        ({"b": [{"n": "x"}]}, "b: n: 'x' is not an integer, which int32 needs"),
         ({"b": [{"m": 1}]}, "b: A.B has no field 'm'"),
-        ({"b": {}}, "b: {} is no list"),
-        ([], "[] is no A, which is a dictionary"),
+        ({"b": {}}, "b: {} is not a list"),
+        ([], "[] is not a valid A: expected a dictionary"),
     ):
         with pytest.raises(ProtoError) as caught:
             codec.encode(value)

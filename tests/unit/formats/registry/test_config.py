@@ -73,7 +73,7 @@ def test_a_token_comes_from_the_issuer_once(registry: Stub) -> None:
 
 @pytest.mark.parametrize(("status", "retriable"), [(401, False), (302, False), (503, True), (0, True)])
 def test_only_an_outage_of_the_issuer_is_retriable(registry: Stub, status: int, retriable: bool) -> None:
-    with http_stub(Reply(status)) as issuer, pytest.raises(RegistryClientError, match="gives no token") as raised:
+    with http_stub(Reply(status)) as issuer, pytest.raises(RegistryClientError, match="returned no token") as raised:
         RegistryClient(registry.url, OAUTH | {"bearer.auth.issuer.endpoint.url": issuer.url}).schema(1)
     assert (raised.value.retriable, raised.value.fatal) == (retriable, not retriable)
 

@@ -96,7 +96,7 @@ def test_classes_select_records_at_any_depth() -> None:
 
 
 def test_a_value_that_fits_two_records_is_rejected() -> None:
-    with pytest.raises(ValueError, match=r"/what: ambiguous: the value fits shop\.Created and shop\.Deleted"):
+    with pytest.raises(ValueError, match=r"/what: ambiguous: the value matches shop\.Created and shop\.Deleted"):
         payload(record("Event", what=EVENTS), {"what": {"id": 1}})
     with pytest.raises(ValueError, match=re.escape('name the record: {"shop.Created": {...}}')):
         payload_of_json(EVENTS, '{"id": 1}')
@@ -172,7 +172,7 @@ def test_a_number_goes_to_a_type_that_holds_it_exactly(schema: Any, text: str, e
     ],
 )
 def test_a_number_that_does_not_fit_is_rejected_with_field_and_limit(kind: Any, text: str, reason: str) -> None:
-    schema, message = record("R", n=kind), f"^the value does not fit its schema: /n: .*{re.escape(reason)}$"
+    schema, message = record("R", n=kind), f"^the value does not match its schema: /n: .*{re.escape(reason)}$"
     with pytest.raises(ValueError, match=message):
         payload_of_json(schema, f'{{"n": {text}}}')
     with pytest.raises(ValueError, match=message):

@@ -69,7 +69,7 @@ ENUM = '{"type":"enum","name":"E","symbols":[%s]}'
         (
             '{"name":"a","type":' + ENUM % '"X","Y"' + "}",
             '{"name":"a","type":' + ENUM % '"X"' + "}",
-            "/fields/0/type/symbols: MISSING_ENUM_SYMBOLS: Y of 'E' are gone; a default symbol makes that readable",
+            "/fields/0/type/symbols: MISSING_ENUM_SYMBOLS: Y of 'E' were removed; a default symbol makes that readable",
         ),
         ('{"name":"a","type":' + ENUM % '"X"' + "}", '{"name":"a","type":' + ENUM % '"X","Y"' + "}", ""),
         (
@@ -111,7 +111,7 @@ def test_a_schema_that_refers_to_itself_is_compatible_with_itself() -> None:
 
 @pytest.mark.parametrize(
     ("reference", "reason"),
-    [("#/$defs/x", "points to nothing"), ("other.json", "not among the references"), ("#", "")],
+    [("#/$defs/x", "cannot be resolved"), ("other.json", "not among the references"), ("#", "")],
 )
 def test_references_are_followed_or_refused(reference: str, reason: str) -> None:
     schema = thing(a={"$ref": reference})
@@ -150,7 +150,7 @@ def test_an_unknown_draft_is_refused_and_not_looked_for_in_the_network() -> None
 
         thread = Thread(target=listen)
         thread.start()
-        with pytest.raises(JsonSchemaError, match="is none of the drafts"):
+        with pytest.raises(JsonSchemaError, match="is not one of the drafts"):
             parse_json_schema(json.dumps({"$schema": f"http://127.0.0.1:{server.getsockname()[1]}/schema"}))
         thread.join()
     assert not asked

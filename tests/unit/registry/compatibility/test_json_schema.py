@@ -34,14 +34,14 @@ def array(**more: Any) -> dict[str, Any]:
 
 TYPES = [
     (INTEGER, NUMBER, ""),
-    (NUMBER, INTEGER, "#/type: number is not accepted any more"),
+    (NUMBER, INTEGER, "#/type: number is no longer accepted"),
     (TEXT, {"type": ["string", "null"]}, ""),
     ({"type": ["string", "null"]}, {"type": ["null", "string"]}, ""),
-    ({"type": ["string", "null"]}, TEXT, "#/type: null is not accepted"),
-    (TEXT, INTEGER, "#/type: string is not accepted"),
+    ({"type": ["string", "null"]}, TEXT, "#/type: null is no longer accepted"),
+    (TEXT, INTEGER, "#/type: string is no longer accepted"),
     (TEXT, {}, ""),
     (TEXT, True, ""),
-    ({}, TEXT, "#/type: array, boolean, integer, null, number, object is not accepted"),
+    ({}, TEXT, "#/type: array, boolean, integer, null, number, object is no longer accepted"),
     (True, TEXT, "#/type"),
     (TEXT, False, "#: nothing is accepted here any more"),
     (TEXT, {"not": {}}, "#: nothing is accepted"),
@@ -52,7 +52,7 @@ TYPES = [
     (TEXT, text(format="date"), ""),
 ]
 LIMITS = [
-    (TEXT, text(maxLength=5), "#/maxLength: 5 refuses values that were accepted, before there was none; leave it out"),
+    (TEXT, text(maxLength=5), "#/maxLength: 5 rejects values that were accepted, before there was none; remove it"),
     (text(maxLength=5), text(maxLength=4), "before it was 5; keep the old one"),
     (text(maxLength=5), text(maxLength=6), ""),
     (text(maxLength=5), TEXT, ""),
@@ -84,12 +84,12 @@ LIMITS = [
 VALUES = [
     ({"enum": ["a"]}, {"enum": ["a", "b"]}, ""),
     ({"enum": ["a", "b"]}, {"enum": ["b", "a"]}, ""),
-    ({"enum": ["a", "b"]}, {"enum": ["a"]}, "#/enum: 'b' is not accepted any more; keep it in the list"),
+    ({"enum": ["a", "b"]}, {"enum": ["a"]}, "#/enum: 'b' is no longer accepted; keep it in the list"),
     (TEXT, {"enum": ["a"]}, "only 'a' is accepted now"),
     ({"enum": ["a"]}, TEXT, ""),
-    ({"enum": ["a", 1]}, TEXT, "#/type: integer is not accepted"),
+    ({"enum": ["a", 1]}, TEXT, "#/type: integer is no longer accepted"),
     ({"const": 1}, {"enum": [1, 2]}, ""),
-    ({"enum": [1, 2]}, {"const": 1}, "#/const: 2 is not accepted any more"),
+    ({"enum": [1, 2]}, {"const": 1}, "#/const: 2 is no longer accepted"),
     ({"const": 1}, {"const": 2}, "#/const"),
 ]
 PROPERTIES = [
@@ -110,7 +110,7 @@ PROPERTIES = [
     (thing(CLOSED), thing({**CLOSED, "required": ["b"]}, b={**INTEGER, "default": 0}), ""),
     # To one that is partly open
     (thing({"additionalProperties": INTEGER}), thing({"additionalProperties": INTEGER}, b=INTEGER), ""),
-    (thing({"additionalProperties": INTEGER}), thing({"additionalProperties": INTEGER}, b=TEXT), "refuses values that"),
+    (thing({"additionalProperties": INTEGER}), thing({"additionalProperties": INTEGER}, b=TEXT), "rejects values that"),
     (thing({"additionalProperties": INTEGER}, b=INTEGER), thing({"additionalProperties": INTEGER}), ""),
     (
         thing({"additionalProperties": INTEGER}, b=TEXT),
@@ -118,9 +118,9 @@ PROPERTIES = [
         "the schema that now applies to it",
     ),
     (thing({"patternProperties": {"^b": INTEGER}, **CLOSED}), thing(b1=INTEGER), ""),
-    (thing({"patternProperties": {"^b": INTEGER}, **CLOSED}), thing(b1=TEXT), "property 'b1' was added, and refuses"),
+    (thing({"patternProperties": {"^b": INTEGER}, **CLOSED}), thing(b1=TEXT), "property 'b1' was added, and rejects"),
     # What covers the others
-    (thing(), thing(CLOSED), "#/additionalProperties: undeclared properties are not accepted"),
+    (thing(), thing(CLOSED), "#/additionalProperties: undeclared properties are no longer accepted"),
     (thing(CLOSED), thing(), ""),
     (thing(), thing({"additionalProperties": INTEGER}), "#/additionalProperties/type"),
     (thing({"additionalProperties": INTEGER}), thing({"additionalProperties": NUMBER}), ""),
@@ -186,7 +186,7 @@ COMBINATIONS = [
     ({"allOf": [thing(a=TEXT)]}, thing(a=TEXT), ""),
     (thing(a=TEXT), {"allOf": [thing(a=TEXT)]}, ""),
     ({"allOf": [TEXT, text(maxLength=3)]}, text(maxLength=3), ""),
-    ({"allOf": [TEXT, text(maxLength=3)]}, text(maxLength=2), "#/maxLength: 2 refuses"),
+    ({"allOf": [TEXT, text(maxLength=3)]}, text(maxLength=2), "#/maxLength: 2 rejects"),
     ({"allOf": [TEXT, text(maxLength=3)]}, {"anyOf": [INTEGER, NULL]}, "#/anyOf: no new branch accepts"),
     ({"oneOf": [TEXT, NULL], "title": "T"}, {"oneOf": [TEXT, NULL]}, ""),
     (thing({"oneOf": [thing(a=TEXT)]}, b=TEXT), thing({"oneOf": [thing(a=TEXT), TEXT]}, b=TEXT), ""),
@@ -253,7 +253,7 @@ DRAFTS = [
     ({**SEALED, "anyOf": [KIND_A]}, {**SEALED, "anyOf": [{"required": ["a"]}]}, "'a' was removed"),
 ]
 SUBTLETIES = [
-    ({"enum": [1]}, {"enum": [True]}, "#/enum: 1 is not accepted"),
+    ({"enum": [1]}, {"enum": [True]}, "#/enum: 1 is no longer accepted"),
     ({"enum": [1.0]}, {"enum": [1], **INTEGER}, ""),
     (number(maximum=5), number(maximum=5, exclusiveMaximum=5), "#/exclusiveMaximum"),
     (conditional(INTEGER), conditional(NUMBER), "#/if: the condition is new or changed"),
@@ -268,9 +268,9 @@ LOOKAHEAD = {"patternProperties": {"^(?!x)": TEXT}, **CLOSED}
 PATTERNS = [
     # A backtracking matcher needs years to find that this name does not match.
     (thing(WORDS), thing(WORDS, customer_shipping_address_street_name_in_the_second_line2=INTEGER), ""),
-    (thing(WORDS), thing(WORDS, street_name=INTEGER), "'street_name' was added, and refuses"),
+    (thing(WORDS), thing(WORDS, street_name=INTEGER), "'street_name' was added, and rejects"),
     (thing(LOOKAHEAD), thing(LOOKAHEAD, a=TEXT), ""),
-    (thing(LOOKAHEAD), thing(LOOKAHEAD, a=INTEGER), "'a' was added, and refuses"),
+    (thing(LOOKAHEAD), thing(LOOKAHEAD, a=INTEGER), "'a' was added, and rejects"),
     (thing({"patternProperties": {r"\u0061": TEXT}}), thing(bab=TEXT), ""),
     (thing(a=TEXT), thing({"patternProperties": {"^a$": INTEGER}}, a={}), "#/properties/a/type"),
     ({"patternProperties": {"^a": TEXT}, **CLOSED}, {"patternProperties": {"^a": TEXT, "^b": NULL}}, ""),

@@ -65,7 +65,7 @@ def test_a_refused_command_changes_nothing() -> None:
     before = msgspec.json.encode([sorted(log.metastore.relations), sorted(log.metastore.queries)])
     with pytest.raises(SqlError, match="S exists already"):
         log.run(STREAM)
-    with pytest.raises(SqlError, match="there is no stream or table 'T'"):
+    with pytest.raises(SqlError, match="unknown stream or table 'T'"):
         log.run("DROP TABLE t;")
     assert msgspec.json.encode([sorted(log.metastore.relations), sorted(log.metastore.queries)]) == before
 
@@ -82,7 +82,7 @@ def test_what_is_read_is_not_dropped() -> None:
     log = Log()
     log.run(STREAM)
     log.run(TABLE)
-    with pytest.raises(SqlError, match="S is used by CTAS_T_1: TERMINATE that first"):
+    with pytest.raises(SqlError, match="S is used by CTAS_T_1: TERMINATE the query first"):
         log.run("DROP STREAM s;")
     with pytest.raises(SqlError, match="T is a table: use DROP TABLE"):
         log.run("DROP STREAM t;")
@@ -98,7 +98,7 @@ def test_a_terminated_query_leaves_its_table() -> None:
     log.run("TERMINATE CTAS_T_1;")
     assert list(log.metastore.relations) == ["S", "T"]
     assert log.metastore.written_by("T") == []
-    with pytest.raises(SqlError, match="there is no query 'CTAS_T_1'"):
+    with pytest.raises(SqlError, match="unknown query 'CTAS_T_1'"):
         log.run("TERMINATE CTAS_T_1;")
 
 
@@ -106,9 +106,9 @@ def test_a_name_with_small_letters_is_found_or_told() -> None:
     log = Log()
     log.run(STREAM)
     log.run('CREATE STREAM "myCopy" AS SELECT id, user AS "theUser" FROM s;')
-    with pytest.raises(SqlError, match=r'there are S, myCopy. Only names in double quotes .*: write "myCopy"'):
+    with pytest.raises(SqlError, match=r'available: S, myCopy. Only names in double quotes .*: write "myCopy"'):
         log.run("DROP STREAM myCopy;")
-    with pytest.raises(SqlError, match=r"there is no column 'THEUSER'; .*: write .theUser."):
+    with pytest.raises(SqlError, match=r"unknown column 'THEUSER'; .*: write .theUser."):
         log.run('CREATE STREAM t AS SELECT id, theUser FROM "myCopy";')
     log.run("TERMINATE CSAS_myCopy_1;")
     assert not log.metastore.queries
@@ -118,7 +118,7 @@ def test_a_topic_that_others_use_is_not_deleted() -> None:
     log = Log()
     log.run(STREAM)
     log.run(STREAM.replace("STREAM s", "STREAM other"))
-    with pytest.raises(SqlError, match="topic 's' is also that of OTHER"):
+    with pytest.raises(SqlError, match="topic 's' is also used by OTHER"):
         log.run("DROP STREAM s DELETE TOPIC;")
     log.run("DROP STREAM s;")
 
@@ -136,7 +136,7 @@ def test_a_record_that_is_no_command_is_refused_whole(value: bytes | None) -> No
 
 @pytest.mark.parametrize(
     ("columns", "message"),
-    [("distinct user, id", "there is no DISTINCT here"), ("id, 18446744073709551617 AS n", "has at most 64 bits")],
+    [("distinct user, id", "DISTINCT is not supported"), ("id, 18446744073709551617 AS n", "must fit in 64 bits")],
 )
 def test_what_an_earlier_version_accepted_is_still_read(columns: str, message: str) -> None:
     log = Log()

@@ -64,14 +64,14 @@ async def run(text: str) -> None:
         ("CREATE STREAM old (id INT) WITH (REPLICAS=3, VALUE_FORMAT='JSON');", "with REPLICAS=2, not 3"),
         (
             "CREATE STREAM old (id INT) WITH (FORMAT='KAFKA', VALUE_FORMAT='JSON');",
-            "FORMAT stands for KEY_FORMAT and VALUE_FORMAT: leave it or VALUE_FORMAT out",
+            "FORMAT sets both KEY_FORMAT and VALUE_FORMAT: omit either FORMAT or VALUE_FORMAT",
         ),
         (
             "CREATE STREAM old (id INT) WITH (VALUE_FORMAT='JSON', VALUE_DELIMITER='|');",
-            "VALUE_DELIMITER is for VALUE_FORMAT='DELIMITED', not 'JSON'",
+            "VALUE_DELIMITER requires VALUE_FORMAT='DELIMITED', not 'JSON'",
         ),
         ("INSERT INTO s (id, n, id) VALUES (1, 2, 3);", "column 'ID' is given twice"),
-        ("INSERT INTO s (id) VALUES (1);", "topic 's' of S does not exist any more"),
+        ("INSERT INTO s (id) VALUES (1);", "topic 's' of S no longer exists"),
     ],
 )
 def test_what_would_be_ignored_or_lost_is_refused(text: str, message: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -118,20 +118,20 @@ def test_an_expression_has_a_type_and_a_value(text: str, kind: str, value: Any) 
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("x", "there is no column 'X'; there are I, L, D"),
-        ("q.i", "there is no source 'Q'; there are S"),
-        ("i = 'x'", "INTEGER and STRING do not go together: use CAST"),
-        ("s + 1", "STRING and INTEGER do not go together: use CAST"),
+        ("x", "unknown column 'X'; available: I, L, D"),
+        ("q.i", "unknown source 'Q'; available: S"),
+        ("i = 'x'", "INTEGER and STRING are incompatible types: use CAST"),
+        ("s + 1", "STRING and INTEGER are incompatible types: use CAST"),
         ("s * 2", r"\* takes a number, not STRING"),
-        ("i AND b", "AND takes a truth value, not INTEGER"),
+        ("i AND b", "AND takes a boolean, not INTEGER"),
         ("UCASE(i)", "UCASE takes text, not INTEGER"),
         ("UCASE()", "UCASE takes 1 argument, not 0"),
-        ("NOPE(i)", "there is no function 'NOPE' here; there are ABS"),
+        ("NOPE(i)", "unknown function 'NOPE'; available: ABS"),
         ("i[1]", r"\[...\] takes an element of an ARRAY or a MAP, not of INTEGER"),
         ("r->y", "has no field 'Y'"),
         ("SUM(i)", "SUM needs a GROUP BY"),
-        ("m < m", "values of type MAP<STRING, INTEGER> have no order"),
-        ("t > 'soon'", "'soon' is no time such as"),
+        ("m < m", "values of type MAP<STRING, INTEGER> cannot be ordered"),
+        ("t > 'soon'", "'soon' is not a valid timestamp; expected a value such as"),
     ],
 )
 def test_a_mistake_is_told_at_once(text: str, message: str) -> None:

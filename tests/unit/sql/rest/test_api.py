@@ -201,7 +201,7 @@ def test_statements_before_a_refused_one_stay_done() -> None:
     assert body == {
         "@type": "statement_error",
         "error_code": 40001,
-        "message": "there is no stream or table 'T'; there are S",
+        "message": "unknown stream or table 'T'; available: S",
         "statementText": "DROP TABLE t;",
     }
 
@@ -218,23 +218,23 @@ def test_statements_before_a_query_stay_done() -> None:
 @pytest.mark.parametrize(
     ("request_body", "code", "message"),
     [
-        ({"ksql": "SELECT * FROM s;"}, 40002, "a SELECT is sent to /query-stream or /query"),
+        ({"ksql": "SELECT * FROM s;"}, 40002, "send a SELECT to /query-stream or /query"),
         ({"ksql": "SHOW NOTHING;"}, 40001, "SHOW NOTHING is not supported yet"),
-        ({"ksql": "SHOW STREAMS;", "streamsProperties": {"a": "b"}}, 40001, "the setting 'a' is not served"),
+        ({"ksql": "SHOW STREAMS;", "streamsProperties": {"a": "b"}}, 40001, "the setting 'a' is not supported"),
         ({"ksql": "SHOW ${x};", "sessionVariables": {"x": "STREAMS"}}, 40001, "replacing ${variables} is not"),
         (
             {"ksql": "CREATE STREAM c AS SELECT * FROM s;", "streamsProperties": {"auto.offset.reset": "latest"}},
             40001,
-            "a persistent query begins with the oldest record",
+            "a persistent query starts at the earliest offset",
         ),
         (
             {"ksql": "SHOW STREAMS;", "requestProperties": {"a": 1}},
             40001,
             "the setting 'a' in requestProperties is not",
         ),
-        ({"ksql": "SHOW STREAMS;", "properties": {"auto.offset.reset": "earliest"}}, 40000, "the body is not what is"),
+        ({"ksql": "SHOW STREAMS;", "properties": {"auto.offset.reset": "earliest"}}, 40000, "invalid request body"),
         ({"ksql": "-" * 1_000_001}, 40001, "the text has more than 1000000 characters"),
-        ({"sql": "SHOW STREAMS;"}, 40000, "the body is not what is expected here"),
+        ({"sql": "SHOW STREAMS;"}, 40000, "invalid request body"),
     ],
 )
 def test_a_refusal_has_its_code(request_body: Any, code: int, message: str) -> None:
@@ -249,7 +249,7 @@ def test_a_client_waits_for_a_command_that_it_names() -> None:
     for path in ("/ksql", "/query"):
         status, answer = exchange("POST", path, body | {"commandSequenceNumber": 1}, setup=SETUP)
         assert (status, answer["error_code"]) == (503, 50301)
-        assert answer["message"] == "there is no command 1 (commandSequenceNumber)"
+        assert answer["message"] == "unknown command 1 (commandSequenceNumber)"
     for number in (None, -1, 0):
         assert exchange("POST", "/ksql", body | {"commandSequenceNumber": number}, setup=SETUP)[0] == 200
 
@@ -324,17 +324,17 @@ def test_rows_are_inserted_by_line() -> None:
     status, answers = exchange("POST", "/inserts-stream", lines, setup=SETUP)
     found = [msgspec.json.decode(line) for line in answers.splitlines()]
     assert (status, [one["status"] for one in found]) == (200, ["ok", "error", "error"])
-    assert found[1]["message"] == "'x' is no INTEGER, which column 'ID' is"
+    assert found[1]["message"] == "'x' is not a valid INTEGER for column 'ID'"
 
 
 @pytest.mark.parametrize(
     ("first", "message"),
     [
-        ('{"target": "s", "requiresAcks": false}', "the first line is .*unknown field `requiresAcks`"),
-        ('{"target": "s", "properties": {"a": 1}}', "the setting 'a' is not served"),
+        ('{"target": "s", "requiresAcks": false}', "the first line must be .*unknown field `requiresAcks`"),
+        ('{"target": "s", "properties": {"a": 1}}', "the setting 'a' is not supported"),
         ('{"target": "${s}", "sessionVariables": {"s": "s"}}', r"replacing \$\{variables\} is not supported yet"),
-        ('{"target": 5}', "the first line is "),
-        ("", "the first line is "),
+        ('{"target": 5}', "the first line must be "),
+        ("", "the first line must be "),
     ],
 )
 def test_a_first_line_that_would_be_ignored_in_part_is_refused(first: str, message: str) -> None:

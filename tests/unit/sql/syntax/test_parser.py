@@ -135,7 +135,7 @@ def test_an_expression_is_read(text: str, value: Expression) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("SELECT a FROM s", "line 1:16: expected ';' behind the statement, found the end"),
+        ("SELECT a FROM s", "line 1:16: expected ';' after the statement, found the end"),
         ("SELECT a\nFROM;", "line 2:5: expected a name, found ';'"),
         ("SELECT FROM s;", "line 1:8: expected a value, found 'FROM'"),
         ("SELECT 'a FROM s;", "line 1:8: a string is not closed"),
@@ -143,19 +143,19 @@ def test_an_expression_is_read(text: str, value: Expression) -> None:
         ("CREATE THING x;", "line 1:8: expected STREAM or TABLE, found 'THING'"),
         ("CREATE STREAM s (a MAP<STRING>) WITH (A=1);", "line 1:31: MAP has 2 types within < and >, found ')'"),
         ("HELLO;", "line 1:1: expected a statement such as SELECT, CREATE, INSERT, DROP or SHOW, found 'HELLO'"),
-        ("SELECT a FROM s ORDER BY a;", "line 1:17: there is no ORDER BY in ksqlDB's SQL"),
-        ("SELECT a FROM s WHERE a LIMIT 3 ORDER BY a;", "line 1:33: there is no ORDER BY in ksqlDB's SQL"),
-        ("SELECT a FROM s UNION ALL SELECT a FROM t;", "line 1:17: there is no UNION in ksqlDB's SQL"),
-        ("SELECT DISTINCT a FROM s;", "line 1:8: there is no DISTINCT here: use GROUP BY"),
-        ("SELECT COUNT(DISTINCT a) FROM s;", "line 1:14: there is no DISTINCT here: use GROUP BY"),
+        ("SELECT a FROM s ORDER BY a;", "line 1:17: ORDER BY is not part of ksqlDB's SQL"),
+        ("SELECT a FROM s WHERE a LIMIT 3 ORDER BY a;", "line 1:33: ORDER BY is not part of ksqlDB's SQL"),
+        ("SELECT a FROM s UNION ALL SELECT a FROM t;", "line 1:17: UNION is not part of ksqlDB's SQL"),
+        ("SELECT DISTINCT a FROM s;", "line 1:8: DISTINCT is not supported: use GROUP BY"),
+        ("SELECT COUNT(DISTINCT a) FROM s;", "line 1:14: DISTINCT is not supported: use GROUP BY"),
         ("SHOW;", "line 1:5: expected STREAMS, TABLES, TOPICS, QUERIES or PROPERTIES, found ';'"),
         (
             "SELECT 9223372036854775809 FROM s;",
-            "line 1:8: a whole number has at most 64 bits, found '9223372036854775809'",
+            "line 1:8: an integer must fit in 64 bits, found '9223372036854775809'",
         ),
         (
             "SELECT a FROM s LIMIT " + "9" * 5000 + ";",
-            f"line 1:23: a whole number has at most 64 bits, found '{'9' * 80}'",
+            f"line 1:23: an integer must fit in 64 bits, found '{'9' * 80}'",
         ),
         (
             "CREATE STREAM s (a INT) WITH (KAFKA_TOPIC=x);",
@@ -165,7 +165,7 @@ def test_an_expression_is_read(text: str, value: Expression) -> None:
             "SELECT a FROM s JOIN t ON s.a > t.a;",
             "line 1:27: a join needs one equality, as in ON orders.user = users.id, found 's'",
         ),
-        ("SELECT " + "(" * 60 + "a FROM s;", "line 1:58: more than 50 levels are nested here, found '('"),
+        ("SELECT " + "(" * 60 + "a FROM s;", "line 1:58: nested deeper than 50 levels, found '('"),
     ],
 )
 def test_a_mistake_has_its_place(text: str, message: str) -> None:

@@ -42,7 +42,7 @@ def scalar_converter(kind: str, *, json: bool) -> Convert:
         case "double" | "float":
             return _float
         case "bytes":
-            return _from_text(_bytes, _base64, "base64, which bytes are in JSON") if json else _bytes
+            return _from_text(_bytes, _base64, "base64, which JSON uses for bytes") if json else _bytes
         case "bool":
             return _from_text(_bool, _BOOLS.__getitem__, "bool") if json else _bool
     return _from_text(_integer(kind), int, kind) if json else _integer(kind)
@@ -57,7 +57,7 @@ def enum_converter(enum: Enum) -> Convert:
         if not isinstance(value, str):
             return integer(value)
         if value not in numbers:
-            raise ProtoError(f"{value!r} is none of {', '.join(numbers)}")
+            raise ProtoError(f"{value!r} is not one of {', '.join(numbers)}")
         return numbers[value]
 
     return convert
@@ -70,7 +70,7 @@ def _integer(kind: str) -> Convert:
         if isinstance(value, ExactFloat):
             value = Decimal(repr(value))
         if not _is_integral(value):
-            raise ProtoError(f"{value!r} is no whole number, which {kind} needs")
+            raise ProtoError(f"{value!r} is not an integer, which {kind} needs")
         if not low <= value <= high:
             raise ProtoError(f"{value} does not fit into {kind}")
         return int(value)
@@ -90,7 +90,7 @@ def _float(value: Any) -> float:
     try:
         number = float(value)
     except (TypeError, ValueError):
-        raise ProtoError(f"{value!r} is no number") from None
+        raise ProtoError(f"{value!r} is not a number") from None
     except OverflowError:
         raise ProtoError("the number does not fit into double") from None
     if math.isinf(number) and isinstance(value, Decimal) and value.is_finite():
@@ -106,13 +106,13 @@ def _bool(value: Any) -> bool:
 
 def _string(value: Any) -> bytes:
     if not isinstance(value, str):
-        raise ProtoError(f"{value!r} is no string")
+        raise ProtoError(f"{value!r} is not a string")
     return value.encode()
 
 
 def _bytes(value: Any) -> bytes:
     if not isinstance(value, bytes | bytearray | memoryview):
-        raise ProtoError(f"{value!r} is no bytes")
+        raise ProtoError(f"{value!r} is not bytes")
     return bytes(value)
 
 
@@ -126,7 +126,7 @@ def _from_text(convert: Convert, parse: Callable[[str], Any], expected: str) -> 
             try:
                 value = parse(value)
             except (ValueError, KeyError):
-                raise ProtoError(f"{value[:40]!r} is no {expected}") from None
+                raise ProtoError(f"{value[:40]!r} is not valid {expected}") from None
         return convert(value)
 
     return convert_text

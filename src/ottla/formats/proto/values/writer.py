@@ -75,7 +75,7 @@ class _Message:
         if self._unwrap is not None:
             value = self._unwrap(value)
         if type(value) is not dict and not isinstance(value, Mapping):
-            raise ProtoError(f"{value!r} is no {self._name}, which is a dictionary")
+            raise ProtoError(f"{value!r} is not a valid {self._name}: expected a dictionary")
         fields, arguments = self.fields, {}
         for key, given in value.items():
             try:
@@ -123,7 +123,7 @@ def _list(convert: Convert, native: type | None) -> Convert:
     def convert_list(values: Any) -> list[Any]:
         if type(values) is not list:
             if isinstance(values, str | bytes | Mapping):
-                raise ProtoError(f"{values!r} is no list")
+                raise ProtoError(f"{values!r} is not a list")
             values = list(values)
         if native is not None and natives.issuperset(map(type, values)):
             return values  # type: ignore[no-any-return]
@@ -135,7 +135,7 @@ def _list(convert: Convert, native: type | None) -> Convert:
 def _map(convert_key: Convert, convert_value: Convert) -> Convert:
     def convert_map(values: Any) -> list[dict[str, Any]]:
         if type(values) is not dict and not isinstance(values, Mapping):
-            raise ProtoError(f"{values!r} is no dictionary")
+            raise ProtoError(f"{values!r} is not a dictionary")
         return [{"f1": convert_key(key), "f2": convert_value(value)} for key, value in values.items()]
 
     return convert_map
