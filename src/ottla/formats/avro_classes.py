@@ -50,7 +50,7 @@ def avro_schema_of(kind: Any, *, namespace: str = "") -> str:
     for one in all_types(schema):
         for field in one.fields:
             if field.default is not MISSING and not fits(field.schema, field.default):
-                field.default = MISSING  # That of a time, for example, is no number here.
+                field.default = MISSING  # A time's default, for example, is not a number here.
     return print_avro(schema)
 
 

@@ -1,4 +1,4 @@
-"""Reads keys and values that say which registered schema they have: Avro, JSON and Protobuf."""
+"""Deserializes keys and values that carry a schema id: Avro, JSON and Protobuf."""
 
 from collections.abc import Callable, Sequence
 from typing import Any, Final
@@ -104,7 +104,7 @@ class SchemaDeserializer:
 def reader_of(
     schema: RegisteredSchema, message: tuple[int, ...] = (), kind: Any = None, *, name_records: bool = False
 ) -> Read:
-    """Return what reads values of a schema; of a Protobuf schema, ``message`` is the position of their message."""
+    """Return the reader for a schema; of a Protobuf schema, ``message`` is the position of their message."""
     if schema.type == "JSON":
         return _json_reader(kind)
     if schema.type == "PROTOBUF":

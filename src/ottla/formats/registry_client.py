@@ -55,7 +55,7 @@ class RegisteredSchema(Struct, frozen=True):
 
 
 class RegisteredVersion(Struct, frozen=True):
-    """What a subject calls a schema."""
+    """A schema's version and id under a subject."""
 
     id: int
     version: int
@@ -123,7 +123,7 @@ class RegistryClient:
     def find(
         self, subject: str, text: str, kind: str = "AVRO", *, references: Sequence[Reference] = (), normal: bool = False
     ) -> RegisteredVersion:
-        """Return what a subject calls a schema that is registered. Raises ``RegistryClientError``."""
+        """Look up a registered schema under a subject. Raises ``RegistryClientError``."""
         key = (subject, kind, text, tuple(references), normal)
         if key not in self._versions:
             path = f"{_subject_path(subject)}{'?normalize=true' if normal else ''}"
@@ -149,7 +149,7 @@ class RegistryClient:
         return self._resolved(response, response.id, subject)
 
     def ask(self, method: str, path: str, body: Any = None) -> Any:
-        """Send one request of the registry's API. Return the answer. Raises ``RegistryClientError``."""
+        """Send one request of the registry's API. Return the response. Raises ``RegistryClientError``."""
         return self._rest.request(method, path, body)
 
     def _fetch(self, number: int | UUID, subject: str | None) -> RegisteredSchema:

@@ -1,6 +1,6 @@
 """Types of keys and values as bytes, as Java's serialisers write them.
 
-``serde_of(int)`` is Java's Long: eight bytes, the highest first. Types that Java has no serialiser for (dictionaries,
+``serde_of(int)`` is Java's Long: eight bytes, big-endian. Types that Java has no serialiser for (dictionaries,
 lists, dataclasses, ``msgspec.Struct``) are JSON.
 """
 
@@ -15,7 +15,7 @@ from ottla.formats.values.json_numbers import decode_json, encode_json, json_dec
 
 
 class Serde(Struct, frozen=True):
-    """How values of one type become bytes, and come back. Null stays ``None`` and reaches neither function.
+    """The serializer and deserializer of one type. Null stays ``None`` and reaches neither function.
 
     Producers and consumers take it as a serializer and as a deserializer.
 
@@ -29,7 +29,7 @@ class Serde(Struct, frozen=True):
 
 
 def serde_of(kind: Any) -> Serde:
-    """Return the serde of a type; a ``Serde`` is its own."""
+    """Return the serde of a type; a ``Serde`` is returned as is."""
     if isinstance(kind, Serde):
         return kind
     if kind in _JAVA:

@@ -48,7 +48,7 @@ class SerializerOptions(TypedDict, total=False):
 
 
 class Declared(Struct, frozen=True, kw_only=True):
-    """A schema that is written with."""
+    """A writer schema."""
 
     kind: str
     text: str
@@ -64,7 +64,7 @@ class Declared(Struct, frozen=True, kw_only=True):
 
 
 class SchemaSerializer:
-    """Makes bytes of objects. Without ``declared`` the newest schema of the subject is used, as it is when the first
+    """Serializes objects. Without ``declared`` the newest schema of the subject is used, as it is when the first
     record is written; ``read`` makes it ready."""
 
     def __init__(

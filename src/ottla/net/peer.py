@@ -407,7 +407,7 @@ class Peer:
             host, port = self.address
             self.close(PeerTimeout(f"{host}:{port} did not answer {API_SPECS[late.api_key].name} in time"))
         elif self._pending:
-            # Not later than the time at which the connection is idle too long if the answers come now.
+            # Wake at the next request deadline, or at the idle timeout that would apply if all responses came now.
             self._set_timer(min(now + self.limits.idle_seconds, *(one.deadline for one in self._pending.values())))
         elif self._idle_at <= now:
             host, port = self.address

@@ -19,7 +19,7 @@ class NotYet(SqlError):
 
 
 class StateMissing(Exception):
-    """A look-up in a table whose state is not on this server, or not yet."""
+    """A pull query's state is on another server, is being restored, or belongs to a failed query."""
 
 
 def first_duplicate(names: Iterable[str]) -> str | None:

@@ -1,4 +1,4 @@
-"""Programs that read topics, transform, join and count, and write topics: Kafka Streams' semantics in Python.
+"""Stream processing with Kafka Streams' semantics in Python: transformations, joins and aggregations over topics.
 
 ::
 

@@ -8,14 +8,14 @@ from ottla.streams.topology import Topology
 
 
 class App:
-    """A streams program. Several processes with the same ``name`` share the work; ``name`` begins all internal topics.
+    """A streams program. Several processes with the same ``name`` share the work; ``name`` prefixes internal topics.
 
-    ``exactly_once``: results, state and positions are committed together in a transaction. Otherwise a crash may
-    process records again. ``state_dir`` keeps the state between runs; without it the changelog topics bring it back.
+    ``exactly_once``: results, state and offsets are committed together in a transaction. Otherwise a crash may
+    process records again. ``state_dir`` keeps the state between runs; without it, state is restored from changelogs.
     ``on_error`` is for records that cannot be decoded or that make a function of the program fail: ``"stop"`` ends the
-    program with a ``RecordError`` that names the record, ``"skip"`` logs the record and leaves it out.
+    program with a ``RecordError`` that names the record, ``"skip"`` logs and skips it.
     ``config`` has settings under Kafka's names: those of the clients, such as for TLS and SASL, and Kafka Streams'
-    ``replication.factor``, ``topic.*`` and ``max.task.idle.ms``. ``run`` rejects those that it cannot obey.
+    ``replication.factor``, ``topic.*`` and ``max.task.idle.ms``. ``run`` rejects unsupported settings.
     """
 
     def __init__(
@@ -41,12 +41,12 @@ class App:
         self.config = {**(config or {}), "bootstrap.servers": bootstrap_servers}
 
     def stream(self, *topics: str, key: Any = bytes, value: Any = bytes) -> Stream[Any, Any]:
-        """Read topics, each record for itself. ``key`` and ``value`` are types: ``str``, ``int``, a dataclass,
+        """Read topics as a record stream. ``key`` and ``value`` are types: ``str``, ``int``, a dataclass,
         ``dict``."""
         return source_stream(self.topology, topics, key, value)
 
     def table(self, topic: str, *, key: Any = bytes, value: Any = bytes, name: str) -> Table[Any, Any]:
-        """Read a topic as the newest value of each key, kept in the store ``name``."""
+        """Read a topic as a table: the latest value per key, materialized in the store ``name``."""
         return source_table(self.topology, topic, key, value, name)
 
     def run(self) -> None:

@@ -1,4 +1,4 @@
-"""Streams, tables and groups, of which a program is written. Each method adds a node to the topology and returns the
+"""The streams DSL: streams, grouped streams and tables. Each method adds a node to the topology and returns the
 stream or table of its results."""
 
 from collections.abc import Callable, Iterable
@@ -25,7 +25,7 @@ X = TypeVar("X")
 
 
 class Stream(Generic[K, V]):
-    """Records, each of which stands for itself."""
+    """A stream of independent records, like Kafka Streams' KStream."""
 
     def __init__(self, topology: Topology, node: Node, key: Serde, value: Serde, *, rekeyed: bool = False) -> None:
         """``rekeyed``: keys were changed, so equal ones are in different partitions."""
@@ -46,7 +46,7 @@ class Stream(Generic[K, V]):
     def map_pairs(
         self, function: Callable[[K, V], tuple[X, W]], *, key: Any = None, value: Any = None
     ) -> "Stream[X, W]":
-        """Replace each key and value. ``repartition`` or ``group_by`` then bring equal keys together."""
+        """Replace each key and value. ``repartition`` or ``group_by`` then partition by the new keys."""
 
         def step(batch: Batch) -> Batch:
             pairs = [function(one, other) for one, other in zip(batch.keys, batch.values, strict=True)]
@@ -85,11 +85,11 @@ class Stream(Generic[K, V]):
         return self._next(self._transform(step), _serde(value))
 
     def group_by(self, function: Callable[[V], X], *, key: Any, name: str, value: Any = None) -> "Grouped[X, V]":
-        """Bring records with equal new keys together, through the topic `APP-NAME-repartition`."""
+        """Group the records by a new key, repartitioning through the topic `APP-NAME-repartition`."""
         return self.repartition(function, key=key, name=name, value=value).group_by_key()
 
     def repartition(self, function: Callable[[V], X], *, key: Any, name: str, value: Any = None) -> "Stream[X, V]":
-        """Give records new keys, and send them to the partitions of these, through the topic `APP-NAME-repartition`."""
+        """Give the records new keys and repartition them through the topic `APP-NAME-repartition`."""
         self._topology.claim(name, "repartition")
         topic = self._topology.repartition(name)
         write_key, write_value = _serde(key), self._value if value is None else _serde(value)
@@ -102,22 +102,22 @@ class Stream(Generic[K, V]):
         return source_stream(self._topology, (topic,), write_key, write_value)
 
     def group_by_key(self) -> "Grouped[K, V]":
-        """Group by the keys that the records have. They must be those of the topic that was read."""
+        """Group by the current keys, which must be the keys that the input topic is partitioned by."""
         self._check_keys("group_by_key", "group_by")
         return Grouped(self._topology, self._node, self._key, self._value)
 
     def join(self, table: "Table[K, W]", function: Callable[[V, W], X], *, value: Any = None) -> "Stream[K, X]":
-        """Put the table's value of the same key beside each record; records without one are left out."""
+        """Inner-join each record with the table's value for its key; records without a match are dropped."""
         return self._join(table, function, value, keep_unmatched=False)
 
     def left_join(
         self, table: "Table[K, W]", function: Callable[[V, W | None], X], *, value: Any = None
     ) -> "Stream[K, X]":
-        """Put the table's value of the same key beside each record, or None."""
+        """Left-join each record with the table's value for its key, or with None if there is no match."""
         return self._join(table, function, value, keep_unmatched=True)
 
     def to(self, topic: str, *, key: Any = None, value: Any = None) -> None:
-        """Write a topic. Types that are not given are those that are known, else JSON; ``int`` is Java's Long."""
+        """Write to a topic. Omitted types default to the stream's known types, else JSON; ``int`` is Java's Long."""
         write_key = self._key if key is None else _serde(key)
         write_value = self._value if value is None else _serde(value)
         self._node.children.append(Sink(topic=topic, key=write_key, value=write_value))
@@ -149,7 +149,7 @@ class Stream(Generic[K, V]):
 
 
 class Grouped(Generic[K, V]):
-    """Records with equal keys in one place, ready to be counted or summed up."""
+    """A stream grouped by key, ready for aggregation, like Kafka Streams' KGroupedStream."""
 
     def __init__(self, topology: Topology, node: Node, key: Serde, value: Serde) -> None:
         self._topology = topology
@@ -173,7 +173,7 @@ class Grouped(Generic[K, V]):
     def aggregate(
         self, initial: Callable[[], W], add: Callable[[W, V], W], *, name: str, value: Any = None
     ) -> "Table[K, W]":
-        """Keep one value a key: ``add(total, value)`` returns the next one, beginning with ``initial()``."""
+        """Aggregate per key: ``add(total, value)`` returns the next one, beginning with ``initial()``."""
         return self._aggregate(initial, add, _serde(value), name)
 
     def _aggregate(
@@ -186,7 +186,7 @@ class Grouped(Generic[K, V]):
 
 
 class Table(Generic[K, V]):
-    """The newest value of each key, and the changes of these values."""
+    """The latest value per key and its changelog, like Kafka Streams' KTable."""
 
     def __init__(self, topology: Topology, node: Node, store: StoreSpec) -> None:
         self.topology = topology
@@ -194,7 +194,7 @@ class Table(Generic[K, V]):
         self.store = store
 
     def to_stream(self) -> Stream[K, V]:
-        """Return the changes as records: key and new value, None for a deleted one."""
+        """Return the table's changes as a stream of keys and new values; a deletion is a tombstone (None)."""
         return Stream(self.topology, self._node, self.store.key, self.store.value)
 
 

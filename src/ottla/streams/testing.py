@@ -1,4 +1,4 @@
-"""A program without a broker: records go in, results come out, at once and in one process."""
+"""Runs a streams program synchronously and without a broker, like Kafka Streams' TopologyTestDriver."""
 
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any
@@ -30,7 +30,7 @@ class TestDriver:
         self._now = 0
 
     def send(self, topic: str, value: Any, *, key: Any = None, timestamp_ms: int | None = None) -> None:
-        """Send a record, and process all that follows from it. Without a time it is a millisecond after the last."""
+        """Send a record through the whole topology. Its timestamp defaults to 1 ms after the previous one."""
         source = self._run.sources.get(topic)
         if source is None:
             raise ValueError(f"the program does not read {topic!r}; it reads {', '.join(sorted(self._run.sources))}")

@@ -107,7 +107,7 @@ class Admin:
     ) -> "dict[str, CreatedTopic | KafkaError]":
         """Create topics. Returns by name the topic as it was created, or the error, which is not raised.
 
-        ``create_topic`` raises; here each result has to be looked at::
+        ``create_topic`` raises; here the caller must check each result::
 
             for name, result in created.items():
                 if isinstance(result, KafkaError):
@@ -190,7 +190,7 @@ class Admin:
     async def alter_reassignments(
         self, replicas: Mapping[TopicPartition, Sequence[int] | None]
     ) -> dict[TopicPartition, KafkaError | None]:
-        """Move partitions to these replicas. ``None`` cancels a move."""
+        """Reassign partitions to these replicas. ``None`` cancels a reassignment."""
         from ottla.client._admin.topics import alter_reassignments
 
         return await alter_reassignments(self._cluster, replicas)
@@ -198,7 +198,7 @@ class Admin:
     async def list_reassignments(
         self, places: Iterable[TopicPartition] | None = None
     ) -> "dict[TopicPartition, Reassignment]":
-        """Return the moves of replicas that are under way."""
+        """Return the partition reassignments in progress."""
         from ottla.client._admin.topics import list_reassignments
 
         return await list_reassignments(self._cluster, places)
@@ -432,19 +432,19 @@ class Admin:
     # ---- permissions and limits --------------------------------------------------------------------------------------
 
     async def create_acls(self, acls: "Iterable[Acl]") -> "dict[Acl, KafkaError | None]":
-        """Add access rules."""
+        """Create ACLs."""
         from ottla.client._admin.security import create_acls
 
         return await create_acls(self._cluster, acls)
 
     async def describe_acls(self, wanted: "AclFilter | None" = None) -> "list[Acl]":
-        """Return the access rules that match, or all."""
+        """Return the matching ACLs, or all."""
         from ottla.client._admin.security import AclFilter, describe_acls
 
         return await describe_acls(self._cluster, AclFilter() if wanted is None else wanted)
 
     async def delete_acls(self, filters: "Sequence[AclFilter]") -> "list[list[Acl | KafkaError] | KafkaError]":
-        """Delete the access rules that match. Return the deleted rules for each filter."""
+        """Delete the matching ACLs. Return the deleted ACLs for each filter."""
         from ottla.client._admin.security import delete_acls
 
         return await delete_acls(self._cluster, filters)

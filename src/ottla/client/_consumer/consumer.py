@@ -1,7 +1,7 @@
 """The consumer's public class: it reads partitions in offset order, alone or in a group, and fetches ahead.
 
 All coroutines run in the event loop in which the consumer was started. Every wait has a deadline except the wait for
-the next record, and that one ends with every error that does not pass by itself.
+the next record, and that one ends with any non-retriable error.
 """
 
 import asyncio
@@ -201,7 +201,7 @@ class Consumer(Generic[KeyT, ValueT]):
             raise
 
     async def close(self, *, handed_out_is_done: bool = True) -> None:
-        """Commit, give the partitions back, leave the group and disconnect. ``async with`` does this.
+        """Commit, release the partitions, leave the group and disconnect. ``async with`` does this.
 
         ``handed_out_is_done`` also commits the records that were handed out last. If the group's coordinator does not
         answer within a few seconds, a warning names the offsets that were not committed.

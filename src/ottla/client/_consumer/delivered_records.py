@@ -336,7 +336,7 @@ class DeliveredRecords:
         readings = self._fetcher.readings
         held = self._open if self._reading is None else {*self._open, self._reading}
         now = [(reading, readings.get(reading.partition)) for reading in held]
-        # A partition that was paused, for example, continues in a new reading.
+        # A reading can be replaced, for example by a pause: its successor stays open if the position is unchanged.
         self._open = {new for old, new in now if new is not None and new.position == old.position}
         if self._reading is not None and not readings.current(self._reading):
             self._records.clear()

@@ -194,7 +194,7 @@ class Ownership:
         self.forget()
         if partitions and len(partitions) <= LOOKED_UP_MAX:
             committed = group.create_task(self._committed(partitions), name="group offsets")
-            # If several brokers lead the partitions, some of them may lead none that will be assigned.
+            # Only with a single leader: otherwise we might query brokers that lead none of our partitions.
             looking = self._fetcher.look_up(partitions) if self._fetcher.has_only_leader(partitions) else None
             self._early = _EarlyRequests(frozenset(partitions), committed, looking)
 

@@ -104,7 +104,7 @@ class Admin:
     ) -> dict[str, CreatedTopic | KafkaError]:
         """Create topics. Returns by name the topic as it was created, or the error, which is not raised.
 
-        ``create_topic`` raises; here each result has to be looked at::
+        ``create_topic`` raises; here the caller must check each result::
 
             for name, result in created.items():
                 if isinstance(result, KafkaError):
@@ -163,11 +163,11 @@ class Admin:
     def alter_reassignments(
         self, replicas: Mapping[TopicPartition, Sequence[int] | None]
     ) -> dict[TopicPartition, KafkaError | None]:
-        """Move partitions to these replicas. ``None`` cancels a move."""
+        """Reassign partitions to these replicas. ``None`` cancels a reassignment."""
         return self._portal.run(self._client.alter_reassignments(replicas))
 
     def list_reassignments(self, places: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, Reassignment]:
-        """Return the moves of replicas that are under way."""
+        """Return the partition reassignments in progress."""
         return self._portal.run(self._client.list_reassignments(places))
 
     def describe_config(self, topic: str) -> list[ConfigValue]:
@@ -329,15 +329,15 @@ class Admin:
         return self._portal.run(self._client.alter_replica_log_dirs(broker, paths))
 
     def create_acls(self, acls: Iterable[Acl]) -> dict[Acl, KafkaError | None]:
-        """Add access rules."""
+        """Create ACLs."""
         return self._portal.run(self._client.create_acls(acls))
 
     def describe_acls(self, wanted: AclFilter | None = None) -> list[Acl]:
-        """Return the access rules that match, or all."""
+        """Return the matching ACLs, or all."""
         return self._portal.run(self._client.describe_acls(wanted))
 
     def delete_acls(self, filters: Sequence[AclFilter]) -> list[list[Acl | KafkaError] | KafkaError]:
-        """Delete the access rules that match. Return the deleted rules for each filter."""
+        """Delete the matching ACLs. Return the deleted ACLs for each filter."""
         return self._portal.run(self._client.delete_acls(filters))
 
     def describe_quotas(

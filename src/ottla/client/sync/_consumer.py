@@ -128,7 +128,7 @@ class Consumer(Generic[KeyT, ValueT]):
         self._portal.run(self._client.start())
 
     def close(self, *, handed_out_is_done: bool = True) -> None:
-        """Commit, give the partitions back, leave the group and disconnect. ``with`` does this.
+        """Commit, release the partitions, leave the group and disconnect. ``with`` does this.
 
         ``handed_out_is_done`` also commits the records that were handed out last. If the group's coordinator does not
         answer within a few seconds, a warning names the offsets that were not committed.

@@ -47,5 +47,5 @@ def scope(subject: str | None) -> str | None:
 
 
 def covers(owner: str | None, subject: str) -> bool:
-    """Return True if ``owner`` is a subject, its context, or None, which is everything."""
+    """Return True if ``owner`` covers ``subject``: it is that subject, the subject's context, or None (global)."""
     return owner is None or owner == subject or (is_context(owner) and split(owner)[0] == split(subject)[0])

@@ -129,7 +129,7 @@ class Subjects:
         return found is not None and found.id == stored.id and found.schema == stored.schema == named
 
     def note_ids(self) -> Decision[TopicRecord, bool]:
-        """Note the highest ids if they would be given again once the topic is compacted."""
+        """Record the highest schema ids if log compaction would otherwise let them be reused."""
         lost = self.state.lost_ids()
         return Decision(records=(write_ids_max(self.state.ids_max()),) if lost else (), response=lost)
 
@@ -534,7 +534,7 @@ class Subjects:
         return [*faults, *reasons_against(schema, compared, config, work)]
 
     def _check_references(self, subject: str, schema: Schema) -> None:
-        """Refuse references of a new schema to deleted versions: with these removed for good, nothing could read it."""
+        """Reject references to soft-deleted versions: deleting them permanently would make the schema unreadable."""
         context, _ = contexts.split(subject)
         for reference in schema.references:
             if self.state.subjects[contexts.inside(context, reference.subject)][reference.version].deleted:

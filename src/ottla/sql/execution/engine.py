@@ -61,7 +61,7 @@ class Engine:
             stack.push_async_callback(self._driver.stop)
             self.queries = PersistentQueries(f"{PREFIX}query_", self._cluster)
             stack.push_async_callback(self.queries.stop)
-            # Look-ups that come now must find the queries, whose state they wait for.
+            # Pull queries that arrive now must find the persistent queries, to wait for their state.
             await self.queries.reconcile(self.metastore.queries)
             supervisor = Supervisor()
             supervisor.spawn(self._follow(), "queries that follow the command topic")
@@ -158,7 +158,7 @@ class Engine:
         return PushQuery(select, self._cluster, from_start=from_start)
 
     def pull(self, select: Select) -> PullQuery:
-        """Return a look-up in a table that a query keeps. Raises ``SqlError``."""
+        """Return a pull query on a materialized table. Raises ``SqlError``."""
         relation = self.metastore.find(select.source.name)
         running = self.queries.running.get(relation.query_id or "")
         if relation.kind != "TABLE" or running is None:

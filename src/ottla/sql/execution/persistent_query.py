@@ -4,7 +4,7 @@ A failure that needs an operator is tried again too, since no statement restarts
 ERROR meanwhile, and processes nothing.
 
 Servers that share a command topic share the work: each runs every query, and the programs of a query are one group. A
-server keeps the state of the partitions that it was given, and answers look-ups from these alone.
+server keeps the state of the partitions that it was given, and serves pull queries from these alone.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ log = get_logger(__name__)
 SETTLED_SECONDS: Final = 10.0
 """How long a query that failed has to run to count as running."""
 CATCH_UP_SECONDS: Final = 5.0
-"""How long look-ups wait at most, once the state is read back, until the query has read what came since."""
+"""How long pull queries wait at most, after the state is restored, for the query to catch up with its input."""
 STOP_SECONDS: Final = 15.0
 SKIPPED_LOGGED: Final = 10
 """Skipped records that are logged one by one; of those that follow, each thousandth."""
@@ -71,7 +71,7 @@ class StateWorker(Worker):
         return next((reason for task_id, reason in self._lookup_failures.items() if task_id in self._tasks), None)
 
     def partitions(self, store: str) -> set[int]:
-        """Return the partitions of a store that are here, and read back to their end."""
+        """Return the partitions of a store that are local and fully restored."""
         return {task.partition for task in self._ready(store)}
 
     def look_up(self, store: str, key: Any) -> Any:
@@ -124,7 +124,7 @@ class RunningQuery:
         self._topology = Topology("none")
         self._settled = False
         self._ready = 0.0
-        """When the state was read back."""
+        """When the state was restored."""
 
     @property
     def failure(self) -> str | None:
@@ -184,7 +184,7 @@ class RunningQuery:
                 yield row
 
     async def is_complete(self) -> bool:
-        """Return whether the whole state is here: not while it is read back, or where other servers have parts."""
+        """Return whether the whole state is here: not while it is restored, or where other servers have parts."""
         here = self._worker.partitions(STORE) if self._worker else set()
         if here and not self._partitions:
             topics = await self._cluster.admin.describe_topics(self._part)

@@ -1,6 +1,6 @@
 """Pull queries: rows of a table that a persistent query keeps, as they are now.
 
-The state is on the server that runs the query. While it is being read back after a start, a look-up waits for it; where
+The state is on the server that runs the query. A pull query waits while it is restored after a start; if
 a part of it is on another server, this one says so instead of answering from what it has.
 """
 
@@ -21,17 +21,17 @@ from ottla.sql.plan.scan import scope_of
 from ottla.sql.syntax.ast import Call, ColumnDefinition, ColumnRef, Expression, Literal_, Select
 
 ROWS_MAX: Final = 100_000
-"""Rows that one look-up may return."""
+"""Rows that one pull query may return."""
 WAIT_SECONDS: Final = 25.0
-"""How long after a query's start a look-up waits for its state. The open transaction of a server that was killed holds
+"""How long after a query's start a pull query waits for its state. The open transaction of a killed server holds
 it up for 10 to 20 s."""
 REBALANCE_SECONDS: Final = 1.0
-"""How long a look-up waits at any other time: another server may just have given its part up."""
+"""How long a pull query waits at any other time: another server may just have given its part up."""
 PAUSE_SECONDS: Final = 0.05
 
 
 class PullQuery:
-    """One look-up in the table of a persistent query."""
+    """One pull query on the table of a persistent query."""
 
     def __init__(self, select: Select, relation: Relation, running: RunningQuery) -> None:
         """Raises ``SqlError`` for a query that cannot be run."""

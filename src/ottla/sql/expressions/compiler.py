@@ -304,7 +304,7 @@ def _as_time(expression: Expression, compiled: _Compiled) -> _Compiled:
 
 
 def finishing(kind: Type) -> Callable[[Any], Any]:
-    """Return what makes a result one of its type: Java's whole numbers have an end, and a DOUBLE is never one."""
+    """Return the coercion of a result to its type: integers overflow as in Java, and a DOUBLE is always a float."""
     bits = BITS.get(kind.name)
     if bits is not None:
         return lambda value: None if value is None else narrow(value, bits)

@@ -127,7 +127,7 @@ def _list_of(types: Sequence[Type]) -> Type:
 
 
 def _divide(one: Any, other: Any) -> Any:
-    """Java's division: whole numbers give whole ones, towards zero."""
+    """Java's division: integer division truncates towards zero."""
     if isinstance(one, int) and isinstance(other, int):
         quotient = abs(one) // abs(other)
         return quotient if (one < 0) == (other < 0) else -quotient

@@ -70,7 +70,7 @@ def _outputs(items: Sequence[Item], scope: Scope) -> Iterator[Output]:
 
 def _all(star: Star, scope: Scope) -> list[Output]:
     """Return all columns, or those of one source. In a join each name begins with that of its source."""
-    # The alias stands first; the source's own name may stand for the same columns.
+    # A source can be listed under both its alias and its name: keep the first entry, which is the alias.
     distinct: dict[int, tuple[str, Mapping[str, str]]] = {}
     for source, names in scope.sources.items():
         distinct.setdefault(id(names), (source, names))

@@ -185,7 +185,7 @@ class _Parser:
         text = self._next.text
         if self._next.kind != "number" or not text.isdecimal():
             self._fail("expected an integer")
-        # The length first: Python refuses to read thousands of digits. -BIGINT_END is a BIGINT too.
+        # Check the length first: int() rejects thousands of digits. BIGINT_END passes, as its negation is valid.
         digits = text.lstrip("0") or "0"
         too_large = len(digits) > len(str(BIGINT_END)) or int(digits) > BIGINT_END
         if too_large and not self._accepted:
