@@ -1,5 +1,6 @@
 """The schema registry of the fixture ``kafka``."""
 
+from collections.abc import Iterator
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
@@ -11,6 +12,13 @@ from ottla.formats.registry_client import RegistryClient, RegistryClientError
 from ottla.testing import KafkaBroker
 
 ORDER = '{"type":"record","name":"Order","fields":[{"name":"id","type":"int"}]}'
+
+
+@pytest.fixture(scope="module")
+def kafka() -> Iterator[KafkaBroker]:
+    """Not the session's broker: its registry would keep fetching while later tests patch the client's classes."""
+    with KafkaBroker() as broker:
+        yield broker
 
 
 def test_records_with_schemas(kafka: KafkaBroker) -> None:
