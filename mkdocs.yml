@@ -24,6 +24,7 @@ nav:
       - connect.md
       - streams.md
       - sql.md
+      - console.md
       - security.md
   - How to:
       - how-to/serve-others.md
