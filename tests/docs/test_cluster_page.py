@@ -80,7 +80,7 @@ def test_cluster_page(page: str, tmp_path: Path) -> None:
     text = STOP.sub(r"```stop\n\1\n```", text)
     exported = re.search(r"^export KAFKA_BOOTSTRAP_SERVERS=(\S+)$", text, re.MULTILINE)
     assert exported
-    variables = environment(tmp_path, exported[1])
+    variables = environment(tmp_path, {"bootstrap": exported[1]})
     terminals, printed = Terminals(tmp_path), ""
     try:
         for block in blocks(text):

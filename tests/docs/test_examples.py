@@ -16,4 +16,4 @@ def test_the_readme_runs_every_example(cluster: Cluster, tmp_path: Path) -> None
     for program in EXAMPLES.glob("*.py"):
         assert f"python {program.name} " in readme.read_text(encoding="utf-8")
         shutil.copy(program, tmp_path)
-    execute(readme, tmp_path, cluster.bootstrap)
+    execute(readme, tmp_path, {"bootstrap": cluster.bootstrap})

@@ -23,14 +23,17 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "```bash" in path.read_text(encoding="utf-8"))
 SERVICES = {
     "connect.md": "connect",
+    "console.md": "console",
     "registry.md": "registry",
     "schemas.md": "registry",
     "csv.md": "registry",
     "sql.md": "sql",
 }
-"""Pages about a service that they speak to."""
+"""The service that each of these pages needs."""
+PORTS = {"bootstrap": 9092, "registry": 8081, "connect": 8083, "sql": 8088, "console": 8080}
+"""The default ports, as the pages write them, by the names in the `ready` lines of `ottla start`."""
 CLUSTERS = ("run-a-cluster.md", "grow-a-cluster.md")
-"""The page that starts its own nodes: `test_cluster_page`."""
+"""The pages that start their own nodes: `test_cluster_page`."""
 BLOCK = re.compile(r"^```(\w+)(?: title=\"([\w.]+)\")?\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
@@ -49,14 +52,14 @@ def blocks(text: str) -> Iterator[Block]:
 
 def test_pages_are_found() -> None:
     named = {"tutorial.md", "client.md", "replay.md", "exactly-once.md", "move-clients.md", "pytest.md"}
-    named |= {"connect.md", "csv.md", "registry.md", "schemas.md", "sql.md", "streams.md"}
+    named |= {"connect.md", "console.md", "csv.md", "registry.md", "schemas.md", "sql.md", "streams.md"}
     named |= {*CLUSTERS}
-    assert named == {one.name for one in PAGES}
+    assert named == {page.name for page in PAGES}
 
 
 @pytest.fixture(scope="module")
 def fresh(cluster_kind: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[clusters.Cluster]:
-    """A cluster that holds nothing, as the reader's does: listings are compared whole."""
+    """An empty cluster, like the reader's."""
     node = clusters.make_node(cluster_kind, tmp_path_factory.mktemp("docs") / "data")
     node.start()
     yield node
@@ -64,12 +67,12 @@ def fresh(cluster_kind: str, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 
 
 @pytest.fixture
-def service(request: pytest.FixtureRequest, cluster_kind: str, tmp_path: Path) -> Iterator[tuple[str, str]]:
-    """The service of a page on a cluster of its own, because services leave topics: the addresses of both."""
+def service(request: pytest.FixtureRequest, cluster_kind: str, tmp_path: Path) -> Iterator[dict[str, str]]:
+    """The addresses of a page's service and of its cluster, which is not shared because services leave topics."""
     node = clusters.make_node(cluster_kind, tmp_path / "data")
     node.start()
     with serving(request.param, node.bootstrap, tmp_path) as started:
-        yield node.bootstrap, started.url
+        yield {"bootstrap": node.bootstrap, request.param: started.url}
     node.stop()
 
 
@@ -77,36 +80,37 @@ def service(request: pytest.FixtureRequest, cluster_kind: str, tmp_path: Path) -
     "page", [page for page in PAGES if page.name not in {*SERVICES, *CLUSTERS}], ids=lambda page: page.stem
 )
 def test_page(page: Path, fresh: clusters.Cluster, tmp_path: Path) -> None:
-    execute(page, tmp_path, fresh.bootstrap)
+    execute(page, tmp_path, {"bootstrap": fresh.bootstrap})
 
 
 @pytest.mark.parametrize(("page", "service"), SERVICES.items(), indirect=["service"], ids=SERVICES)
-def test_page_of_a_service(page: str, service: tuple[str, str], tmp_path: Path) -> None:
-    execute(DOCS / page, tmp_path, *service)
+def test_page_of_a_service(page: str, service: dict[str, str], tmp_path: Path) -> None:
+    execute(DOCS / page, tmp_path, service)
 
 
-def execute(page: Path, tmp_path: Path, bootstrap: str, service: str = "") -> None:
-    """Run what a page says, and compare what it says is printed."""
-    variables = environment(tmp_path, bootstrap, service)
+def execute(page: Path, tmp_path: Path, addresses: Mapping[str, str]) -> None:
+    """Run the examples of a page against ``addresses`` (keyed like `PORTS`), and compare their output."""
+    variables = environment(tmp_path, addresses)
     printed = ""
     for block in blocks(page.read_text(encoding="utf-8")):
-        content = block.content.replace("localhost:9092", bootstrap)
-        content = re.sub(r"localhost:808[13]", service.removeprefix("http://"), content)
+        content = block.content
+        for name, address in addresses.items():
+            content = content.replace(f"localhost:{PORTS[name]}", address.removeprefix("http://"))
         if block.title:
             (tmp_path / block.title).write_text(content, encoding="utf-8")
         elif block.language == "bash":
             printed = run_shell(content, tmp_path, variables)
         elif block.language == "text":
-            assert [line.rstrip() for line in printed.splitlines()] == block.content.splitlines()
+            assert [line.rstrip() for line in printed.splitlines()] == block.content.splitlines(), page.name
 
 
-def environment(tmp_path: Path, bootstrap: str, service: str = "") -> dict[str, str]:
+def environment(tmp_path: Path, addresses: Mapping[str, str]) -> dict[str, str]:
     """Return the variables for the commands of a page: `ottla` finds the cluster and the service by them."""
     return {
         **os.environ,
-        "KAFKA_BOOTSTRAP_SERVERS": bootstrap,
-        "OTTLA_SQL_SERVER": service,
-        "SCHEMA_REGISTRY_URL": service,
+        "KAFKA_BOOTSTRAP_SERVERS": addresses["bootstrap"],
+        "OTTLA_SQL_SERVER": addresses.get("sql", ""),
+        "SCHEMA_REGISTRY_URL": addresses.get("registry", ""),
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
         "XDG_CONFIG_HOME": str(tmp_path / "config"),
         "NO_COLOR": "1",

@@ -1,0 +1,30 @@
+"""A reader follows the README's story and then every page, in one directory and against one `ottla start`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from pathlib import Path
+
+from docs.test_pages import CLUSTERS, DOCS, PAGES, blocks, execute
+from harness.started import started
+from harness.story import README, Story
+
+
+def test_no_page_overwrites_a_file_of_another() -> None:
+    pages_by_file = Counter(
+        title
+        for page in (README, *PAGES)
+        for title in {block.title for block in blocks(page.read_text(encoding="utf-8")) if block.title}
+    )
+    assert [title for title, pages in pages_by_file.items() if pages > 1] == []
+
+
+def test_pages_work_one_after_another(tmp_path: Path) -> None:
+    navigation = (DOCS.parent / "mkdocs.yml").read_text(encoding="utf-8")
+    pages = [page for page in PAGES if page.name not in CLUSTERS]
+    pages.sort(key=lambda page: navigation.index(f" {page.relative_to(DOCS)}\n"))
+    with started(tmp_path, "--services", "all") as (_, addresses):
+        story = Story(tmp_path, addresses)
+        story.run(story.commands)
+        for page in pages:
+            execute(page, tmp_path, addresses)
