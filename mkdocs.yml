@@ -45,6 +45,11 @@ nav:
       - differences.md
       - durability.md
       - performance.md
+  - Development:
+      - maintaining.md
+      - internals/code-index.md
+      - internals/request-flows.md
+      - internals/invariants.md
+      - internals/glossary.md
 not_in_nav: |
   /decisions/*
-  /maintaining.md
