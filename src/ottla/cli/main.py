@@ -16,32 +16,32 @@ import click
 from ottla import __version__
 
 EXIT_CODES: Final = (
-    "Exit codes: 0 done, 1 failed, 2 wrong command line or configuration, 3 cluster not reachable, 130 interrupted, "
-    "141 the reader of stdout went away."
+    "Exit codes: 0 success, 1 failure, 2 invalid usage or configuration, 3 cluster unreachable, "
+    "130 interrupted, 141 broken pipe on stdout."
 )
 
 COMMANDS: Final = {
-    "bench": ("ottla.cli.commands.bench", "Measure a cluster: produce, consume, latency."),
-    "cluster": ("ottla.cli.commands.cluster", "Brokers, quorum, log directories, features, health."),
-    "completion": ("ottla.cli.commands.completion", "Completion for bash, zsh and fish."),
-    "config": ("ottla.cli.commands.config", "Configurations; the table of all keys."),
-    "connect": ("ottla.cli.commands.connect", "Kafka Connect for any Kafka cluster."),
-    "console": ("ottla.cli.commands.console", "A page that shows any Kafka cluster."),
+    "bench": ("ottla.cli.commands.bench", "Benchmark throughput and latency."),
+    "cluster": ("ottla.cli.commands.cluster", "Inspect brokers, quorum, log directories and health."),
+    "completion": ("ottla.cli.commands.completion", "Print shell completion for bash, zsh or fish."),
+    "config": ("ottla.cli.commands.config", "Show and change configuration; list all keys."),
+    "connect": ("ottla.cli.commands.connect", "Run Kafka Connect for any Kafka cluster."),
+    "console": ("ottla.cli.commands.console", "Run the web console for any Kafka cluster."),
     "consume": ("ottla.cli.commands.consume", "Print the records of a topic."),
-    "doctor": ("ottla.cli.commands.doctor", "What is wrong with a cluster or a directory, in words."),
-    "dump": ("ottla.cli.commands.dump", "Read the files of a data directory."),
-    "explain": ("ottla.cli.commands.explain", "What an error of Kafka's means, and what to do."),
-    "group": ("ottla.cli.commands.group", "List, describe, move and delete groups of consumers."),
-    "offsets": ("ottla.cli.commands.offsets", "Where partitions begin and end."),
-    "partition": ("ottla.cli.commands.partition", "Replicas and leaders: who has them, moves, elections."),
-    "produce": ("ottla.cli.commands.produce", "Send lines or JSON from stdin to a topic."),
-    "profile": ("ottla.cli.commands.profile", "Names for clusters."),
-    "registry": ("ottla.cli.commands.registry", "The schema registry for any Kafka cluster."),
-    "schema": ("ottla.cli.commands.schema", "Schemas of a registry: list, register, check, delete."),
-    "sql": ("ottla.cli.commands.sql", "SQL over topics, for any Kafka cluster."),
-    "start": ("ottla.cli.commands.start", "Run a broker."),
-    "topic": ("ottla.cli.commands.topic", "Create, list, describe, change, trim and delete topics."),
-    "txn": ("ottla.cli.commands.txn", "Transactions, and those that hang."),
+    "doctor": ("ottla.cli.commands.doctor", "Diagnose a cluster or a data directory."),
+    "dump": ("ottla.cli.commands.dump", "Print the contents of data files."),
+    "explain": ("ottla.cli.commands.explain", "Explain a Kafka error and how to fix it."),
+    "group": ("ottla.cli.commands.group", "Manage consumer groups and their offsets."),
+    "offsets": ("ottla.cli.commands.offsets", "Show the start and end offsets of partitions."),
+    "partition": ("ottla.cli.commands.partition", "List and reassign partitions; elect leaders."),
+    "produce": ("ottla.cli.commands.produce", "Send lines, JSON or CSV to a topic."),
+    "profile": ("ottla.cli.commands.profile", "Manage connection profiles."),
+    "registry": ("ottla.cli.commands.registry", "Run a schema registry for any Kafka cluster."),
+    "schema": ("ottla.cli.commands.schema", "List, register, check and delete schemas."),
+    "sql": ("ottla.cli.commands.sql", "Run SQL over the topics of any Kafka cluster."),
+    "start": ("ottla.cli.commands.start", "Run a broker and the platform's services."),
+    "topic": ("ottla.cli.commands.topic", "Create, list, describe, alter, trim and delete topics."),
+    "txn": ("ottla.cli.commands.txn", "Inspect transactions; find hanging ones."),
 }
 
 RESERVED: Final = ("acl", "user", "quota")
@@ -85,7 +85,7 @@ class LazyGroup(click.Group):
 def root() -> None:
     """Ottla: Apache Kafka in Python. A durable event log that every Kafka client can use.
 
-    Begin with `ottla start`; in another terminal `ottla produce TOPIC` and `ottla consume TOPIC`.
+    Run `ottla start`, then `ottla produce TOPIC` and `ottla consume TOPIC` in another terminal.
     """
 
 

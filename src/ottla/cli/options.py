@@ -44,20 +44,20 @@ _CONNECTION: Final = (
         "-b",
         "--bootstrap",
         metavar="HOST:PORT,...",
-        help=f"Brokers to begin with.  [env: KAFKA_BOOTSTRAP_SERVERS; default: {DEFAULT_BOOTSTRAP}]",
+        help=f"Bootstrap servers.  [env: KAFKA_BOOTSTRAP_SERVERS; default: {DEFAULT_BOOTSTRAP}]",
     ),
     click.option(
         "--profile",
         metavar="NAME",
         envvar="OTTLA_PROFILE",
-        help="A cluster of `ottla profile list`.  [env: OTTLA_PROFILE]",
+        help="Connection profile (see `ottla profile list`).  [env: OTTLA_PROFILE]",
     ),
-    click.option("-X", "settings", metavar="KEY=VALUE", multiple=True, help="A client's setting; repeatable."),
+    click.option("-X", "settings", metavar="KEY=VALUE", multiple=True, help="Client setting; repeatable."),
     click.option(
         "--command-config",
         type=click.Path(dir_okay=False, exists=True),
         metavar="FILE",
-        help="A client's settings as Java properties.",
+        help="Java properties file with client settings.",
     ),
 )
 
@@ -82,7 +82,7 @@ def output_option(shape: Any, *, formats: Sequence[str] = FORMATS) -> Callable[[
         # Handle `-o help` before click reports a missing argument.
         is_eager=True,
         callback=read,
-        help="How to print; help prints the shape of the JSON.",
+        help="Output format; help prints the JSON structure.",
     )
 
     def decorate(command: CommandT) -> CommandT:
@@ -102,7 +102,7 @@ def states_option(states: Sequence[str]) -> Callable[[CommandT], CommandT]:
         type=click.Choice(states, case_sensitive=False),
         multiple=True,
         metavar="STATE",
-        help=f"Only these: {', '.join(states)}; repeatable.",
+        help=f"Filter by state: {', '.join(states)}; repeatable.",
     )
 
 
@@ -120,7 +120,7 @@ class Number(click.IntRange):
     name = "number"
 
 
-yes_option: Final = click.option("-y", "--yes", is_flag=True, help="Do not ask.")
+yes_option: Final = click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
 
 
 def confirm(question: str, preview: Sequence[str], *, yes: bool) -> None:

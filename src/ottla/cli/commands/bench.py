@@ -19,11 +19,11 @@ WARM_UP_RECORDS: Final = 50
 SECONDS_MAX: Final = 600.0
 
 size_option: Final = click.option(
-    "-s", "--size", type=Number(0), default=100, show_default=True, help="Bytes of a record's value."
+    "-s", "--size", type=Number(0), default=100, show_default=True, help="Size of each record's value in bytes."
 )
-keep_option: Final = click.option("--keep", is_flag=True, help="Keep the topic that was made for this.")
+keep_option: Final = click.option("--keep", is_flag=True, help="Keep the temporary benchmark topic.")
 partitions_option: Final = click.option(
-    "-p", "--partitions", type=Number(1), default=1, show_default=True, help="Of the topic made for this."
+    "-p", "--partitions", type=Number(1), default=1, show_default=True, help="Partitions of the temporary topic."
 )
 compression_option: Final = click.option(
     "-z",
@@ -31,20 +31,22 @@ compression_option: Final = click.option(
     type=click.Choice(["none", "gzip", "snappy", "lz4", "zstd"]),
     default="none",
     show_default=True,
-    help="Codec of the batches.",
+    help="Compression codec.",
 )
 
 
 def records_option(default: int) -> Callable[[Any], Any]:
     """``-n``: the number of records."""
-    return click.option("-n", "--records", type=Number(1), default=default, show_default=True, help="How many records.")
+    return click.option(
+        "-n", "--records", type=Number(1), default=default, show_default=True, help="Number of records."
+    )
 
 
 @click.group(name="bench", context_settings=HELP_NAMES)
 def command() -> None:
-    """Measure a cluster from here: one producer or consumer of this process, topics made and deleted again.
+    """Benchmark a cluster with one producer or consumer, using temporary topics.
 
-    Figures are of this client and the way to the cluster too. Measure twice, and on a machine that does nothing else.
+    Results include the overhead of this client and the network. Run twice, on an otherwise idle machine.
     """
 
 
@@ -58,14 +60,14 @@ def command() -> None:
     type=click.Choice(["all", "1", "0"]),
     default="all",
     show_default=True,
-    help="Which replicas must confirm a record.",
+    help="Acknowledgements required for each record.",
 )
-@click.option("--topic", metavar="TOPIC", help="Send to this one, and keep it.", shell_complete=complete_topic)
+@click.option("--topic", metavar="TOPIC", help="Produce to this topic and keep it.", shell_complete=complete_topic)
 @keep_option
 @connection_options
 @output_option(BenchResult)
 def produce(*, topic: str | None, keep: bool, connection: Connection, output: str, **options: Any) -> None:
-    """Send records as fast as they are taken, all acknowledged."""
+    """Measure producer throughput, waiting for all acknowledgements."""
 
     async def measure(name: str) -> BenchResult:
         return await _produce(connection, name, options)
@@ -78,12 +80,17 @@ def produce(*, topic: str | None, keep: bool, connection: Connection, output: st
 @size_option
 @partitions_option
 @compression_option
-@click.option("--topic", metavar="TOPIC", help="Read what this one has.", shell_complete=complete_topic)
+@click.option(
+    "--topic", metavar="TOPIC", help="Consume the existing records of this topic.", shell_complete=complete_topic
+)
 @keep_option
 @connection_options
 @output_option(BenchResult)
 def consume(*, topic: str | None, keep: bool, connection: Connection, output: str, **options: Any) -> None:
-    """Read records as fast as they come, in columns. Without --topic they are sent first, which is not measured."""
+    """Measure consumer throughput with columnar reads.
+
+    Without --topic, the records are produced first; that time is not measured.
+    """
 
     async def measure(name: str) -> BenchResult:
         if topic is None:
@@ -97,12 +104,12 @@ def consume(*, topic: str | None, keep: bool, connection: Connection, output: st
 @records_option(2_000)
 @size_option
 @partitions_option
-@click.option("--rate", type=Number(1), default=200, show_default=True, help="Records in a second.")
+@click.option("--rate", type=Number(1), default=200, show_default=True, help="Records per second.")
 @keep_option
 @connection_options
 @output_option(BenchResult)
 def latency(*, keep: bool, connection: Connection, output: str, **options: Any) -> None:
-    """From sending a record to having it back from a consumer, at a steady rate."""
+    """Measure end-to-end latency from producer to consumer at a fixed rate."""
 
     async def measure(name: str) -> BenchResult:
         return await _latency(connection, name, options)

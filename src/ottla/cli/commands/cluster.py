@@ -72,14 +72,14 @@ APIS: Final = (
 
 @click.group(name="cluster", context_settings=HELP_NAMES)
 def command() -> None:
-    """The cluster as a whole: brokers, quorum, log directories, features, health."""
+    """Inspect a cluster: brokers, quorum, log directories, features and health."""
 
 
 @command.command()
 @connection_options
 @output_option(ClusterInfo)
 def info(*, connection: Connection, output: str) -> None:
-    """Brokers of the cluster, and how many topics and partitions it has."""
+    """Show the brokers and the number of topics and partitions."""
     from ottla.cli.calls import cluster as calls
 
     cluster: ClusterInfo = run_client(_with(connection, calls.cluster_info))
@@ -104,7 +104,7 @@ def info(*, connection: Connection, output: str) -> None:
 @connection_options
 @output_option(list[BrokerRow])
 def brokers(*, connection: Connection, output: str) -> None:
-    """List brokers, fenced ones too where the cluster tells of them."""
+    """List brokers, including fenced ones if the cluster reports them."""
     from ottla.cli.calls import cluster as calls
 
     show_all(output, run_client(_with(connection, calls.cluster_info)).brokers, BROKERS)
@@ -114,7 +114,7 @@ def brokers(*, connection: Connection, output: str) -> None:
 @connection_options
 @output_option(ClusterHealth)
 def health(*, connection: Connection, output: str) -> int:
-    """Judge the cluster. The exit code is 1 if something needs attention."""
+    """Check cluster health. Exits with 1 if something needs attention."""
     from ottla.cli.checks.cluster_health import judge_cluster
 
     result: ClusterHealth = run_client(_with(connection, lambda admin: judge_cluster(admin, connection)))
@@ -129,7 +129,7 @@ def health(*, connection: Connection, output: str) -> int:
 @connection_options
 @output_option(Quorum)
 def quorum(*, connection: Connection, output: str) -> None:
-    """Voters and observers of the metadata log, and how far behind each is."""
+    """Show the voters and observers of the metadata quorum, with their lag."""
     from ottla.cli.calls import cluster as calls
 
     description: Quorum = run_client(_with(connection, calls.describe_quorum))
@@ -148,11 +148,11 @@ def quorum(*, connection: Connection, output: str) -> None:
 
 
 @command.command()
-@click.option("--broker", "node_ids", type=int, multiple=True, metavar="ID", help="Only this one's; repeatable.")
+@click.option("--broker", "node_ids", type=int, multiple=True, metavar="ID", help="Only this broker; repeatable.")
 @connection_options
 @output_option(list[LogDirRow])
 def logdirs(node_ids: tuple[int, ...], *, connection: Connection, output: str) -> int:
-    """Log directories of the brokers: state, size, room on the disk."""
+    """Show the state, size and free disk space of each log directory."""
     from ottla.cli.calls import cluster as calls
     from ottla.cli.errors.messages import say_outcomes
 
@@ -167,7 +167,7 @@ def logdirs(node_ids: tuple[int, ...], *, connection: Connection, output: str) -
 @connection_options
 @output_option(list[FeatureRow])
 def features(*, connection: Connection, output: str) -> None:
-    """Features of the cluster: the level settled on, the levels possible."""
+    """Show the finalized and supported feature levels."""
     from ottla.cli.calls import cluster as calls
 
     show_all(output, run_client(_with(connection, calls.features)), FEATURES)
@@ -177,7 +177,7 @@ def features(*, connection: Connection, output: str) -> None:
 @connection_options
 @output_option(list[ApiRow])
 def apis(*, connection: Connection, output: str) -> None:
-    """The APIs that a broker serves, and the version this command speaks of each."""
+    """List the API versions that a broker supports and the version this client uses."""
     from ottla.cli.calls import cluster as calls
 
     async def ask() -> list[ApiRow]:
@@ -192,22 +192,22 @@ def apis(*, connection: Connection, output: str) -> None:
 @yes_option
 @connection_options
 def unregister(node_id: int, *, yes: bool, connection: Connection) -> None:
-    """Forget the broker ID, which was stopped for good. Asks.
+    """Unregister the permanently stopped broker ID, after confirmation.
 
-    Its replicas have to be on other brokers before: `ottla partition move --from ID`.
+    Reassign its replicas first: `ottla partition move --from ID`.
     """
     from ottla.cli.calls import cluster as calls
 
     cluster: ClusterInfo = run_client(_with(connection, calls.describe_cluster))
     found = next((one for one in cluster.brokers if one.node_id == node_id), None)
     if found is None:
-        raise Failure(f"the cluster has no broker {node_id}", "`ottla cluster brokers` lists them.")
+        raise Failure(f"the cluster has no broker {node_id}", "`ottla cluster brokers` lists the brokers.")
     if found.replicas:
         held = count_text(found.replicas, "replica")
-        raise Failure(f"broker {node_id} has {held}", f"move them first: `ottla partition move --from {node_id}`.")
+        raise Failure(f"broker {node_id} has {held}", f"reassign them first: `ottla partition move --from {node_id}`.")
     if not found.fenced:
-        raise Failure(f"broker {node_id} runs", "stop it first: a running broker registers again.")
-    confirm(f"Forget broker {node_id}?", (), yes=yes)
+        raise Failure(f"broker {node_id} is still running", "stop it first: a running broker registers again.")
+    confirm(f"Unregister broker {node_id}?", (), yes=yes)
     run_client(_with(connection, lambda admin: admin.unregister_broker(node_id)))
     say(f"unregistered broker {node_id}")
 

@@ -16,11 +16,11 @@ WHERE: Final = {
 @click.command(
     name="completion",
     context_settings=HELP_NAMES,
-    epilog="Put into " + "; ".join(WHERE.values()),
+    epilog="Add to " + "; ".join(WHERE.values()),
 )
 @click.argument("shell", type=click.Choice(list(WHERE)))
 def command(shell: str) -> None:
-    """Print the completion script for a SHELL. Topic and group names come from the cluster as it is."""
+    """Print the completion script for SHELL. Topic and group names are completed from the cluster."""
     from click.shell_completion import get_completion_class
 
     from ottla.cli.main import root

@@ -45,20 +45,21 @@ name_argument: Final = click.argument("name")
 
 @click.group(name="config", context_settings=HELP_NAMES)
 def command() -> None:
-    """Configurations of topics, brokers, groups and client metrics; the table of all keys.
+    """Show and change the configuration of topics, brokers, groups and client metrics.
 
-    KIND is topic, broker, broker-logger, group or client-metrics. The broker named `default` stands for all brokers.
+    KIND is topic, broker, broker-logger, group or client-metrics. The broker name `default` selects the cluster-wide
+    default.
     """
 
 
 @command.command()
 @kind_argument
 @name_argument
-@click.option("-a", "--all", "every", is_flag=True, help="Show defaults too.")
+@click.option("-a", "--all", "every", is_flag=True, help="Include default values.")
 @connection_options
 @output_option(list[ConfigEntry])
 def describe(kind: str, name: str, *, every: bool, connection: Connection, output: str) -> None:
-    """Print what is configured for NAME, and where each value comes from."""
+    """Show the configuration of NAME and the source of each value."""
     entries = run_client(_describe(connection, kind, name, None))
     show_all(output, [one for one in entries if every or not one.default], ENTRIES)
 
@@ -70,13 +71,13 @@ def describe(kind: str, name: str, *, every: bool, connection: Connection, outpu
 @connection_options
 @output_option(list[ConfigEntry])
 def get(kind: str, name: str, keys: tuple[str, ...], *, connection: Connection, output: str) -> None:
-    """Print the values of KEYs: the value alone if there is one KEY and no other format is asked for."""
+    """Print the values of KEYs. With one KEY and no output format, print only the value."""
     entries = {one.name: one for one in run_client(_describe(connection, kind, name, keys))}
     missing = [key for key in keys if key not in entries]
     if missing:
         raise Failure(
             f"{kind} {name!r} has no configuration {missing[0]!r}",
-            f"`ottla config describe {kind} {name} --all` shows what there is.",
+            f"`ottla config describe {kind} {name} --all` lists its keys.",
         )
     if len(keys) == 1 and output == "table":
         click.echo("" if (value := entries[keys[0]].value) is None else value)
@@ -91,7 +92,7 @@ def get(kind: str, name: str, keys: tuple[str, ...], *, connection: Connection, 
 @click.option("--dry-run", is_flag=True, help="Validate only.")
 @connection_options
 def set_values(kind: str, name: str, values: dict[str, str], *, dry_run: bool, connection: Connection) -> None:
-    """Set KEYs of NAME and print before and after."""
+    """Set KEYs of NAME and show the old and new values."""
     run_client(alter_and_show(connection, (kind, name), dict(values), dry_run=dry_run))
 
 
@@ -111,18 +112,20 @@ def unset(kind: str, name: str, keys: tuple[str, ...], *, dry_run: bool, connect
 @connection_options
 @output_option(list[ResourceRow])
 def list_resources(kinds: tuple[str, ...], *, connection: Connection, output: str) -> None:
-    """List the resources that can be described or that something is configured for."""
+    """List the resources that can be described or have a configuration."""
     show_all(output, run_client(_list(connection, kinds or RESOURCES)), NAMED)
 
 
 @command.command()
 @click.argument("pattern", required=False, default="")
-@click.option("-s", "--scope", type=click.Choice(SCOPES), default="broker", show_default=True, help="Whose keys.")
+@click.option(
+    "-s", "--scope", type=click.Choice(SCOPES), default="broker", show_default=True, help="Which kind of keys to list."
+)
 @output_option(list[KeyRow], formats=(*FORMATS, "markdown"))
 def table(pattern: str, scope: str, output: str) -> None:
-    """Print every configuration key that Ottla knows, or those whose name holds PATTERN.
+    """List all configuration keys, or those whose name contains PATTERN.
 
-    `-o markdown` is the whole reference page.
+    `-o markdown` prints the complete reference page.
     """
     from ottla.config.definitions import broker_keys, group_keys, topic_keys
     from ottla.config.reference import markdown
@@ -190,7 +193,7 @@ async def _list(connection: Connection, kinds: Sequence[str]) -> list[ResourceRo
 
 def _resource_name(kind: str, name: str) -> str:
     if kind in ("broker", "broker-logger") and not name.isdigit() and name != DEFAULT_BROKER:
-        raise click.BadParameter(f"{name!r} is not the number of a broker", param_hint="NAME")
+        raise click.BadParameter(f"{name!r} is not a broker id", param_hint="NAME")
     return "" if kind == "broker" and name == DEFAULT_BROKER else name
 
 

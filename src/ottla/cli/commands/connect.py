@@ -15,7 +15,7 @@ NAME: Final = "connect"
 
 @click.group(name=NAME, context_settings=HELP_NAMES)
 def command() -> None:
-    """Kafka Connect: records from databases and files into topics, and back."""
+    """Run Kafka Connect to copy records between topics and databases or files."""
 
 
 @command.command(context_settings=HELP_NAMES)
@@ -24,22 +24,22 @@ def command() -> None:
     "properties",
     type=click.Path(dir_okay=False, exists=True),
     metavar="FILE",
-    help="A worker's settings as Java's Connect has them: group.id, config.storage.topic, value.converter ...",
+    help="Kafka Connect worker properties: group.id, config.storage.topic, value.converter ...",
 )
-@click.option("--host", help=f"Address to listen on.  [default: that of listeners in FILE, or {DEFAULT_HOST}]")
+@click.option("--host", help=f"Address to listen on.  [default: from listeners in FILE, else {DEFAULT_HOST}]")
 @click.option(
     "--port",
     type=Number(0, 65535),
-    help=f"0: a free one.  [default: that of listeners in FILE, or {SERVICES[NAME].port}]",
+    help=f"Port, 0 for a free one.  [default: from listeners in FILE, else {SERVICES[NAME].port}]",
 )
 @service_settings_option
 @connection_options
 def start(
     properties: str | None, host: str | None, port: int | None, assignments: dict[str, str], connection: Connection
 ) -> None:
-    """Serve Connect for a cluster. Workers with the same group.id share their connectors.
+    """Start a Connect worker. Workers with the same group.id share their connectors.
 
-    When it can serve, the first line on stdout is `ready connect=http://HOST:PORT`.
+    Once ready, it prints `ready connect=http://HOST:PORT` as the first line on stdout.
     """
     from ottla.connect.config.worker_settings import worker_settings
     from ottla.connect.data import ConfigError

@@ -8,7 +8,7 @@ from ottla.cli.options import HELP_NAMES
 
 @click.group(name="console", context_settings=HELP_NAMES)
 def command() -> None:
-    """A page that shows topics, records as they arrive, and groups with their lag."""
+    """Run the web console, which shows topics, live records and consumer lag."""
 
 
 command.add_command(start_command("console"))

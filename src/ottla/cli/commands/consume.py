@@ -26,11 +26,11 @@ SETTLE_SECONDS: Final = 60.0
 """How long `--exit` waits for a group to assign partitions."""
 EXAMPLES: Final = """\b
 Examples:
-  ottla consume greetings -o end               # what comes from now on
+  ottla consume greetings -o end               # only new records
   ottla consume greetings -o -10 -e            # the last 10 of each partition
   ottla consume greetings -o @-1h -e -f json   # the last hour, as JSON
   ottla consume greetings -f '%k\\t%v\\n' -e     # key, tab, value
-  ottla consume greetings -g billing           # as a member of a group
+  ottla consume greetings -g billing           # in a consumer group
 """
 
 Show = Callable[["ConsumerRecord"], bytes]
@@ -67,8 +67,9 @@ class ConsumeOptions(Struct, frozen=True, kw_only=True):
     default="start",
     show_default=True,
     metavar=SYNTAX,
-    help="Where to begin, and before what to end: an offset, -N for the last N of each partition, +N for N after its "
-    "start, @TIME for a time (milliseconds, 2026-01-31T12:00, or -1h ago), FROM:TO for a range.",
+    help="Start position, or FROM:TO for a range (TO is exclusive): an offset, -N for the last N of each "
+    "partition, +N for N after its start, or @TIME (epoch milliseconds, 2026-01-31T12:00, or -1h for an "
+    "hour ago).",
 )
 @click.option("-n", "--count", type=Number(0), help="Stop after this many records.")
 @click.option(
@@ -81,42 +82,46 @@ class ConsumeOptions(Struct, frozen=True, kw_only=True):
     help="%k key, %v value, %o offset, %p partition, %t topic, %T timestamp, %h headers, \\n, \\t; %v{hex}, {base64}, "
     "{json}, %T{iso}; or json, which `produce -f json` reads back byte for byte.",
 )
-@click.option("-p", "--partition", "partitions", type=Number(0), multiple=True, help="Only this; repeatable.")
-@click.option("-e", "--exit", "exit_at_end", is_flag=True, help="Stop at the end as it is now.")
-@click.option("-g", "--group", metavar="GROUP", help="Read as a member of this group.", shell_complete=complete_group)
+@click.option("-p", "--partition", "partitions", type=Number(0), multiple=True, help="Only this partition; repeatable.")
+@click.option("-e", "--exit", "exit_at_end", is_flag=True, help="Exit at the current end offsets.")
+@click.option(
+    "-g", "--group", metavar="GROUP", help="Consume as a member of this consumer group.", shell_complete=complete_group
+)
 @click.option(
     "--group-protocol",
     type=click.Choice(["classic", "consumer"]),
     default="classic",
     show_default=True,
-    help="How the group shares partitions.",
+    help="Rebalance protocol of the group.",
 )
-@click.option("--no-commit", is_flag=True, help="Leave the group's offsets as they are.")
+@click.option("--no-commit", is_flag=True, help="Do not commit offsets.")
 @click.option("--key", "key_filter", metavar="GLOB", help="Only records whose key matches: * and ?, or ~REGEX.")
 @click.option("--value", "value_filter", metavar="GLOB", help="Only records whose value matches.")
-@click.option("--header", "headers", metavar="NAME[=GLOB]", multiple=True, help="Only with this header; repeatable.")
+@click.option(
+    "--header", "headers", metavar="NAME[=GLOB]", multiple=True, help="Only records with this header; repeatable."
+)
 @click.option(
     "--isolation",
     type=click.Choice(["read_uncommitted", "read_committed"]),
     default="read_uncommitted",
     show_default=True,
-    help="Whether to show records of open and aborted transactions.",
+    help="Isolation level: whether to show records of open and aborted transactions.",
 )
 @click.option(
     "--schema/--no-schema",
     default=None,
-    help="Print keys and values with a registered schema as JSON.  [default: where the registry is known, except with "
-    "-f json, {hex} and {base64}]",
+    help="Decode keys and values that have a registered schema to JSON.  [default: on if a registry is known, "
+    "except with -f json, {hex} and {base64}]",
 )
 @registry_option
-@click.option("--rate", is_flag=True, help="Say at the end how many records and bytes came in a second.")
+@click.option("--rate", is_flag=True, help="Report records and bytes per second on exit.")
 @connection_options
 def command(form: str, connection: Connection, registry: str | None, *, schema: bool | None, **options: Any) -> None:
-    """Print the records of TOPICs: values, a line each, unless a format says otherwise.
+    """Print the records of TOPICs, by default one value per line.
 
-    Follows them until -n records are printed, the end is reached with -e or a range, or Ctrl-C. With -g the place to
-    begin is where the group is, and -o says where a group without offsets begins (start or end); what was printed is
-    committed, and no record behind it.
+    Runs until -n records are printed, the end is reached (with -e or a range), or you press Ctrl-C. With -g,
+    consumption resumes at the group's committed offsets, and -o (start or end) applies only where it has none. Only
+    printed records are committed.
     """
     chosen = _options(**options)
     readable = reader(registry, connection, form, wanted=schema)
@@ -129,7 +134,9 @@ def _options(*, offset: str, exit_at_end: bool, no_commit: bool, **rest: Any) ->
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="-o") from None
     if rest["group"] is not None and (begin.kind not in ("start", "end") or end is not None or rest["partitions"]):
-        raise click.UsageError("with -g, -o is start or end, and the group shares out partitions: -p is not for it")
+        raise click.UsageError(
+            "with -g, -o must be start or end, and -p is not allowed: the group assigns the partitions"
+        )
     if exit_at_end and end is None:
         end = Position(kind="end")
     for name in ("key_filter", "value_filter", "headers"):

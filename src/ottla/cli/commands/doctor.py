@@ -17,10 +17,10 @@ from ottla.cli.output.rows import ClusterHealth, HealthRow
 @connection_options
 @output_option(ClusterHealth)
 def command(directory: Path | None, *, connection: Connection, output: str) -> int:
-    """Examine a running cluster, or with DIRECTORY the files of a broker that does not run.
+    """Diagnose a running cluster, or the data DIRECTORY of a stopped broker.
 
-    Looks at the machine first. Reads only. The exit code is 1 if something needs attention, 3 if the cluster cannot be
-    reached.
+    Checks the local machine first, and changes nothing. Exits with 1 if something needs attention, and with 3 if the
+    cluster is unreachable.
     """
     import msgspec
 
@@ -58,7 +58,11 @@ def _machine() -> list[HealthRow]:
     try:
         rows.append(ok("event loop", f"uvloop {importlib.metadata.version('uvloop')}"))
     except importlib.metadata.PackageNotFoundError:
-        rows.append(warning("event loop", "asyncio's own", "`pip install uvloop` makes broker and clients faster."))
+        rows.append(
+            warning(
+                "event loop", "asyncio (standard library)", "`pip install uvloop` speeds up the broker and clients."
+            )
+        )
     rows.append(_scanner())
     try:
         import resource
@@ -66,7 +70,7 @@ def _machine() -> list[HealthRow]:
         return rows
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if 0 <= soft < 4096:
-        fix = f"`ulimit -n {hard if hard > 0 else 65536}` before starting a broker: it keeps files of segments open."
+        fix = f"run `ulimit -n {hard if hard > 0 else 65536}` before starting a broker: it keeps segment files open."
         rows.append(warning("open files", f"at most {soft}", fix))
     else:
         rows.append(ok("open files", "no limit" if soft < 0 else f"at most {soft}"))
@@ -80,5 +84,5 @@ def _scanner() -> HealthRow:
 
     if COMPILED:
         return ok("record scanner", "compiled")
-    fix = "install Ottla again where there is a C compiler: consumers read faster then."
+    fix = "reinstall Ottla with a C compiler available to speed up consumers."
     return warning("record scanner", "pure Python", fix)

@@ -38,17 +38,18 @@ WIDE: Final = frozenset(("crc", "timestamp_type", "headers", "base_sequence", "p
 
 @click.command(name="dump", context_settings=HELP_NAMES)
 @click.argument("paths", metavar="PATH...", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True))
-@click.option("-r", "--records", is_flag=True, help="Of a log: its records instead of its batches.")
-@click.option("-n", "--count", type=Number(0), help="Stop after this many rows of a file.")
+@click.option("-r", "--records", is_flag=True, help="Print the records of a log instead of its batches.")
+@click.option("-n", "--count", type=Number(0), help="Stop after this many rows per file.")
 @output_option(list[SHAPES])  # type: ignore[valid-type]  # a shape is data here
 def command(paths: tuple[Path, ...], *, records: bool, count: int | None, output: str) -> int:
-    """Print what files of a data directory hold. Nothing is changed, and no broker is needed.
+    """Print the contents of data files. Changes nothing and needs no broker.
 
-    A PATH is a segment (.log), an index (.index, .timeindex, .txnindex), producers (.snapshot), a metadata snapshot
-    (.checkpoint), leader-epoch-checkpoint, *-offset-checkpoint, quorum-state, meta.properties, partition.metadata; or a
-    partition's directory, whose segments are checked and listed; or a data directory with all its partitions. Records
-    of __cluster_metadata, __consumer_offsets and __transaction_state are decoded. The exit code is 1 if something is
-    damaged.
+    PATH is a segment (.log), an index (.index, .timeindex, .txnindex), a producer snapshot (.snapshot), a metadata
+    snapshot (.checkpoint), leader-epoch-checkpoint, *-offset-checkpoint, quorum-state, meta.properties or
+    partition.metadata. For a partition directory or a whole data directory, the segments are verified and listed.
+
+    Records of __cluster_metadata, __consumer_offsets and __transaction_state are decoded. Exits with 1 if a file is
+    corrupt.
     """
     from ottla.cli.calls.data_files import NotADataFile
 
@@ -57,7 +58,7 @@ def command(paths: tuple[Path, ...], *, records: bool, count: int | None, output
         try:
             rows = _rows(path, records=records, count=count)
         except NotADataFile as error:
-            raise Failure(str(error), "`ottla dump --help` lists what can be read.") from None
+            raise Failure(str(error), "`ottla dump --help` lists the supported files.") from None
         damaged |= any(getattr(row, "flaw", None) for row in rows)
         if output in ("table", "wide"):
             if len(paths) > 1:
@@ -65,7 +66,7 @@ def command(paths: tuple[Path, ...], *, records: bool, count: int | None, output
             if rows:
                 show_all(output, rows, _columns(rows))
             else:
-                say(f"{path.name} holds nothing")
+                say(f"{path.name} is empty")
         else:
             print_data(output, msgspec.to_builtins(rows))
     return 1 if damaged else 0
@@ -80,7 +81,7 @@ def _rows(path: Path, *, records: bool, count: int | None) -> list[Any]:
         return list(islice(data_files.read_file(path, records=records), count))
     inner = data_files.partitions(path)
     if not inner and not any(data_files.is_log(one) for one in path.iterdir()):
-        raise data_files.NotADataFile(f"{path} is no directory of a partition, and holds none")
+        raise data_files.NotADataFile(f"{path} is not a partition directory and contains none")
     directories = inner or [path]
     rows = chain.from_iterable(data_files.segments(one) for one in directories)
     return list(islice(rows, count))

@@ -25,7 +25,7 @@ NEAR: Final = 0.8
 @click.argument("words", metavar="NAME|NUMBER|WORD...", nargs=-1, required=True)
 @output_option(ErrorRow | list[ErrorRow])
 def command(words: Sequence[str], *, output: str) -> None:
-    """Explain the error with this NAME or NUMBER, or list the errors that have to do with WORDs.
+    """Explain a Kafka error by NAME or NUMBER, or search the errors for WORDs.
 
     For example: `ottla explain 3`, `ottla explain NOT_COORDINATOR`, `ottla explain leader`.
     """
@@ -35,7 +35,7 @@ def command(words: Sequence[str], *, output: str) -> None:
     if code is None:
         errors = _search(words)
         if not errors:
-            raise click.UsageError(f"no error of Kafka's has to do with {' '.join(words)!r}{_near(words)}")
+            raise click.UsageError(f"no Kafka error matches {' '.join(words)!r}{_near(words)}")
         show_all(output, errors, ERRORS)
         return
     row = _row(code)
@@ -46,7 +46,7 @@ def command(words: Sequence[str], *, output: str) -> None:
         (
             ("error", f"{row.name} ({row.number})"),
             ("meaning", row.meaning),
-            ("try again", "yes: clients do that by themselves" if row.retriable else "no"),
+            ("try again", "yes: clients retry automatically" if row.retriable else "no"),
             ("fix", row.fix),
         )
     )

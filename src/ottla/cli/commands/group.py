@@ -85,7 +85,7 @@ watch_option: Final = click.option(
 
 @click.group(name="group", context_settings=HELP_NAMES)
 def command() -> None:
-    """List, describe, move and delete groups of consumers."""
+    """List, describe and delete consumer groups, and reset their offsets."""
 
 
 @command.command(name="list")
@@ -97,7 +97,7 @@ def command() -> None:
     "types",
     type=click.Choice(["classic", "consumer", "share", "streams"]),
     multiple=True,
-    help="Only these.",
+    help="Only groups of this type.",
 )
 @watch_option
 @connection_options
@@ -111,7 +111,7 @@ def list_groups(
     connection: Connection,
     output: str,
 ) -> None:
-    """List groups, all of them or those that match a PATTERN with * and ?."""
+    """List all groups, or those that match PATTERN (wildcards * and ?)."""
     from fnmatch import fnmatchcase
 
     async def look(admin: "Admin") -> None:
@@ -151,16 +151,18 @@ def describe(names: tuple[str, ...], *, watch: float | None, connection: Connect
 
 @command.command()
 @click.argument("name", shell_complete=complete_group)
-@click.option("--to", "target", metavar="start|end|N|-N|+N|@TIME", help="Where to, in every partition.")
-@click.option("--to-group", metavar="GROUP", help="Where that group is.", shell_complete=complete_group)
+@click.option("--to", "target", metavar="start|end|N|-N|+N|@TIME", help="Reset every partition to this position.")
+@click.option(
+    "--to-group", metavar="GROUP", help="Copy the committed offsets of this group.", shell_complete=complete_group
+)
 @click.option(
     "--to-file",
     type=click.File("rb"),
     metavar="FILE",
-    help="What a file says: lines `topic partition offset`, or JSON as `group describe` and `group seek` print it.",
+    help="Read offsets from a file: `topic partition offset` lines, or the JSON of `group describe` or `group seek`.",
 )
-@click.option("--topic", "topics", multiple=True, metavar="TOPIC[:PARTITION]", help="Only these; repeatable.")
-@click.option("--dry-run", is_flag=True, help="Show what would change, change nothing.")
+@click.option("--topic", "topics", multiple=True, metavar="TOPIC[:PARTITION]", help="Only this topic; repeatable.")
+@click.option("--dry-run", is_flag=True, help="Show the changes without applying them.")
 @yes_option
 @connection_options
 @output_option(list[SeekRow])
@@ -176,11 +178,11 @@ def seek(
     connection: Connection,
     output: str,
 ) -> None:
-    """Move the committed offsets of the group NAME. Shows before and after, and asks.
+    """Reset the committed offsets of the group NAME, after a preview and confirmation.
 
-    The group must have no members. Without --topic, every partition it has an offset of is moved (with --to-group and
-    --to-file: every one that is named there). Moved offsets lose their metadata; --to-group NAME clears it and leaves
-    the offsets where they are.
+    The group must have no active members. Without --topic, all partitions with a committed offset are reset (with
+    --to-group and --to-file: all partitions of that source). A reset drops the offset's metadata; --to-group NAME
+    clears the metadata and keeps the offsets.
     """
     if sum(one is not None for one in (target, to_group, to_file)) != 1:
         raise click.UsageError("pass one of --to, --to-group and --to-file")
@@ -195,11 +197,11 @@ def seek(
     show_all(output, rows, SEEKS)
     changed = [row for row in rows if row.change != 0 or to_group == name]
     if dry_run or not changed:
-        say("nothing was changed" + ("" if changed else ": every offset is as wanted"))
+        say("nothing was changed" + ("" if changed else ": all offsets are already at the target"))
         return
-    confirm(f"Move {count_text(len(changed), 'offset')} of {name}?", (), yes=yes)
+    confirm(f"Reset {count_text(len(changed), 'offset')} of {name}?", (), yes=yes)
     run_client(_with(connection, lambda admin: offset_reset.carry_out(admin, name, changed)))
-    say(f"moved {count_text(len(changed), 'offset')} of {name}")
+    say(f"reset {count_text(len(changed), 'offset')} of {name}")
 
 
 @command.command()
@@ -207,7 +209,7 @@ def seek(
 @yes_option
 @connection_options
 def delete(names: tuple[str, ...], *, yes: bool, connection: Connection) -> int:
-    """Delete groups with their offsets. They must have no members."""
+    """Delete groups and their committed offsets. The groups must have no active members."""
     from ottla.cli.errors.messages import say_outcomes
 
     preview = []
@@ -223,11 +225,18 @@ def delete(names: tuple[str, ...], *, yes: bool, connection: Connection) -> int:
 
 @command.command(name="delete-offsets")
 @click.argument("name", shell_complete=complete_group)
-@click.option("--topic", "topics", multiple=True, required=True, metavar="TOPIC[:PARTITION]", help="Whose; repeatable.")
+@click.option(
+    "--topic",
+    "topics",
+    multiple=True,
+    required=True,
+    metavar="TOPIC[:PARTITION]",
+    help="Topic whose offsets to delete; repeatable.",
+)
 @yes_option
 @connection_options
 def delete_offsets(name: str, topics: tuple[str, ...], *, yes: bool, connection: Connection) -> None:
-    """Make the group NAME forget its offsets of topics it does not read any more."""
+    """Delete the committed offsets of the group NAME for topics it no longer subscribes to."""
     from ottla.cli.calls import groups, offset_reset
     from ottla.cli.errors.messages import raise_first
 

@@ -24,11 +24,15 @@ OFFSETS: Final = (
 
 @click.command(name="offsets", context_settings=HELP_NAMES)
 @click.argument("topics", metavar="TOPIC...", nargs=-1, required=True, shell_complete=complete_topic)
-@click.option("--at", metavar="start|end|-N|+N|@TIME", help="The offset at a place or time: @-1h, @2026-01-31T12:00.")
+@click.option(
+    "--at",
+    metavar="start|end|-N|+N|@TIME",
+    help="Also look up the offset at a position or time: @-1h, @2026-01-31T12:00.",
+)
 @connection_options
 @output_option(list[OffsetRow])
 def command(topics: tuple[str, ...], at: str | None, *, connection: Connection, output: str) -> None:
-    """Print where the partitions of TOPICs begin and end, and with --at which offset a place or a time is."""
+    """Show the start and end offsets of the partitions of TOPICs."""
     from ottla.cli.positions import parse_position
 
     try:

@@ -50,7 +50,7 @@ ELECTIONS: Final = (
     Column("LEADER", lambda row: None if row.leader < 0 else row.leader),
 )
 STATES: Final = ("offline", "under-min-isr", "under-replicated", "moving", "not-preferred")
-GOES_ON: Final = "the moves go on: `ottla partition wait` follows them, `ottla partition cancel` takes them back"
+GOES_ON: Final = "the reassignment continues: `ottla partition wait` follows it, `ottla partition cancel` cancels it"
 SIZES: Final = {"": 1, "k": 10**3, "m": 10**6, "g": 10**9}
 
 topics_option: Final = click.option(
@@ -59,12 +59,12 @@ topics_option: Final = click.option(
     multiple=True,
     metavar="TOPIC[:PARTITION]",
     shell_complete=complete_topic,
-    help="Only these, also a pattern with * and ?; repeatable.",
+    help="Only this topic or pattern (wildcards * and ?); repeatable.",
 )
 partitions_option: Final = click.option(
-    "-p", "--partition", "numbers", type=Number(0), multiple=True, help="Only this one of each topic; repeatable."
+    "-p", "--partition", "numbers", type=Number(0), multiple=True, help="Only this partition of each topic; repeatable."
 )
-dry_run_option: Final = click.option("--dry-run", is_flag=True, help="Show the plan, change nothing.")
+dry_run_option: Final = click.option("--dry-run", is_flag=True, help="Show the plan without applying it.")
 
 
 def _rate(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> int | None:
@@ -82,7 +82,7 @@ def _brokers(_ctx: click.Context, _parameter: click.Parameter, value: str | None
     """Parse ids of brokers, separated by commas."""
     words = [] if value is None else [word.strip() for word in value.split(",")]
     if not all(word.isascii() and word.isdigit() for word in words) or len(set(words)) != len(words):
-        raise click.BadParameter(f"{value!r} is not a list of different brokers such as 1,2,3")
+        raise click.BadParameter(f"{value!r} is not a list of distinct broker ids such as 1,2,3")
     return tuple(map(int, words))
 
 
@@ -90,23 +90,25 @@ throttle_option: Final = click.option(
     "--throttle",
     callback=_rate,
     metavar="BYTES/S",
-    help="Limit the copying, 20M for example, until the moves have ended.",
+    help="Throttle replication to this rate, such as 20M, until the reassignment completes.",
 )
 save_option: Final = click.option(
     "--save", "saved", type=click.File("wb"), help="Write the plan to a file, for --file or kafka-reassign-partitions."
 )
-wait_option: Final = click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until all has moved.")
+wait_option: Final = click.option(
+    "--wait/--no-wait", default=True, show_default=True, help="Wait for the reassignment to complete."
+)
 
 
 @click.group(name="partition", context_settings=HELP_NAMES)
 def command() -> None:
-    """The replicas and leaders of partitions: list them, move them, elect leaders."""
+    """List partitions, reassign replicas and elect leaders."""
 
 
 @command.command(name="list")
 @topics_option
 @partitions_option
-@click.option("--broker", type=Number(0), metavar="ID", help="Only those with a replica on this broker.")
+@click.option("--broker", type=Number(0), metavar="ID", help="Only partitions with a replica on this broker.")
 @states_option(STATES)
 @connection_options
 @output_option(list[PlaceRow])
@@ -119,7 +121,7 @@ def list_partitions(
     connection: Connection,
     output: str,
 ) -> None:
-    """List partitions with their leaders, replicas and troubles."""
+    """List partitions with their leaders, replicas and problems."""
     from ottla.cli.calls.partitions import place_rows
     from ottla.model import TopicPartition
 
@@ -139,11 +141,14 @@ def list_partitions(
 @command.command()
 @topics_option
 @partitions_option
-@click.option("--to", "targets", callback=_brokers, metavar="ID,...", help="The brokers that get the replicas.")
-@click.option("--from", "source", type=Number(0), metavar="ID", help="Take all replicas away from this broker.")
-@click.option("-r", "--replicas", type=Number(1), help="How many replicas each partition gets.")
+@click.option("--to", "targets", callback=_brokers, metavar="ID,...", help="Target brokers.")
+@click.option("--from", "source", type=Number(0), metavar="ID", help="Move all replicas off this broker.")
+@click.option("-r", "--replicas", type=Number(1), help="New replication factor.")
 @click.option(
-    "--file", "file", type=click.File("rb"), help="A plan: the JSON of --dry-run or kafka-reassign-partitions."
+    "--file",
+    "file",
+    type=click.File("rb"),
+    help="Reassignment plan: the JSON of --dry-run or kafka-reassign-partitions.",
 )
 @throttle_option
 @save_option
@@ -162,18 +167,18 @@ def move(
     file: Any,
     **options: Any,
 ) -> int:
-    """Move partitions to other brokers. Shows the plan, and asks.
+    """Reassign partitions to other brokers, after a preview and confirmation.
 
-    --to 2,3 alone puts the partitions of --topic on exactly these brokers, and the first one becomes the preferred
-    leader; several partitions take turns. --from 4 empties a broker, and -r 3 changes the number of replicas; --to then
-    limits the choice of brokers.
+    --to 2,3 alone assigns the partitions of --topic to exactly these brokers. The first is the preferred leader; with
+    several partitions the order rotates. --from 4 drains a broker, and -r 3 changes the replication factor; with
+    either, --to limits the candidate brokers.
     """
     if file is not None and (targets or replicas or source is not None):
-        raise click.UsageError("--file says it all: leave out --to, --from and --replicas")
+        raise click.UsageError("--file cannot be combined with --to, --from or --replicas")
     if source is None and file is None and not topics:
-        raise click.UsageError("name the partitions with --topic")
+        raise click.UsageError("select the partitions with --topic")
     if source is None and file is None and replicas is None and not targets:
-        raise click.UsageError("say where to with --to, --from, --replicas or --file")
+        raise click.UsageError("specify the target with --to, --from, --replicas or --file")
     given = None if file is None else _read_file(file.read())
 
     def plan(picture: "Picture") -> "Plan":
@@ -185,7 +190,7 @@ def move(
         if given is not None:
             unknown = next((one for one in chosen if one not in picture.partitions), None)
             if unknown is not None:
-                raise Failure(f"the partition {unknown} does not exist", "`ottla topic list` shows what there is.")
+                raise Failure(f"the partition {unknown} does not exist", "`ottla topic list` lists the topics.")
             return {one: given[one] for one in chosen if given[one] != picture.partitions[one].replicas}
         if source is not None:
             return layout.away_from(source, targets, count=replicas)
@@ -196,7 +201,7 @@ def move(
 
 @command.command()
 @topics_option
-@click.option("--leaders", "leaders_only", is_flag=True, help="Only spread the leaders, copy nothing.")
+@click.option("--leaders", "leaders_only", is_flag=True, help="Only balance leadership; copy no data.")
 @throttle_option
 @save_option
 @wait_option
@@ -205,7 +210,10 @@ def move(
 @connection_options
 @output_option(list[MoveRow])
 def balance(*, topics: tuple[str, ...], leaders_only: bool, **options: Any) -> int:
-    """Spread replicas and leaders evenly over the brokers, with as few moves as possible. Shows the plan, and asks."""
+    """Balance replicas and leaders across the brokers.
+
+    Moves as few replicas as possible, after a preview and confirmation.
+    """
 
     def plan(picture: "Picture") -> "Plan":
         from ottla.cli.calls.reassignment_plan import Layout
@@ -219,7 +227,9 @@ def balance(*, topics: tuple[str, ...], leaders_only: bool, **options: Any) -> i
 @command.command()
 @topics_option
 @partitions_option
-@click.option("--unclean", is_flag=True, help="Of partitions without a leader: take a replica that lacks records.")
+@click.option(
+    "--unclean", is_flag=True, help="Elect an out-of-sync replica for partitions without a leader; can lose records."
+)
 @dry_run_option
 @yes_option
 @connection_options
@@ -234,10 +244,10 @@ def elect(
     connection: Connection,
     output: str,
 ) -> int:
-    """Make the preferred replicas leaders: the first ones in REPLICAS.
+    """Run a preferred leader election: the first replica in REPLICAS becomes the leader.
 
-    With --unclean, partitions without a leader get one that was not in sync. Records that only other replicas have are
-    lost. Asks.
+    With --unclean, partitions without a leader elect an out-of-sync replica, after confirmation. Records that exist
+    only on other replicas are lost.
     """
     from ottla.cli.errors.messages import say_outcomes
 
@@ -247,11 +257,11 @@ def elect(
         rows = [_election(one, now, -1 if unclean else waiting[one][1]) for one, now in due.items()]
         if rows or output not in ("table", "wide"):
             show_all(output, rows, ELECTIONS)
-        say("nothing was changed" + ("" if due else ": every partition has the leader that it should have"))
+        say("nothing was changed" + ("" if due else ": no election is needed"))
         return 0
     if unclean:
         names = ", ".join(map(str, due))
-        confirm(f"Elect leaders that lack records, and lose these, for {names}?", (), yes=yes)
+        confirm(f"Elect out-of-sync leaders for {names}? Records that they lack will be lost.", (), yes=yes)
     outcomes = run_client(_with(connection, lambda admin: admin.elect_leaders(list(due), unclean=unclean)))
     code = say_outcomes("elected", {str(one): error for one, error in outcomes.items() if error is not None})
     elected = {one: now for one, now in due.items() if outcomes.get(one) is None}
@@ -264,7 +274,7 @@ def elect(
 @command.command()
 @connection_options
 def wait(*, connection: Connection) -> None:
-    """Follow the moves in progress until all have ended. Then remove their throttle."""
+    """Wait for ongoing reassignments to complete, then remove their throttle."""
     run_client(_with(connection, _follow))
 
 
@@ -274,14 +284,14 @@ def wait(*, connection: Connection) -> None:
 @yes_option
 @connection_options
 def cancel(*, topics: tuple[str, ...], numbers: tuple[int, ...], yes: bool, connection: Connection) -> int:
-    """Take back moves that have not ended: the old replicas stay. Asks."""
+    """Cancel ongoing reassignments and keep the original replicas, after confirmation."""
     from ottla.cli.calls import reassignment
     from ottla.cli.calls.partitions import moves_in_progress
 
     moves = run_client(_with(connection, moves_in_progress))
     chosen = _chosen(sorted(moves), topics, numbers) if moves else []
     if not chosen:
-        say("nothing was changed: no partition moves")
+        say("nothing was changed: no reassignment in progress")
         return 0
     preview = [
         f"{one}: keeps {','.join(str(each) for each in moves[one].replicas if each not in moves[one].adding)}"
@@ -312,10 +322,10 @@ def _carry_out(
     try:
         plan = make_plan(now)
     except NoPlace as error:
-        raise Failure(str(error), "start more brokers, or lower the number of replicas with -r.") from None
+        raise Failure(str(error), "start more brokers, or lower the replication factor with -r.") from None
     offline = sorted(now.offline & plan.keys())
     if offline:
-        say(f"left out, because they have no leader to copy from: {', '.join(map(str, offline))}")
+        say(f"skipped (no leader to replicate from): {', '.join(map(str, offline))}")
         plan = {partition: replicas for partition, replicas in plan.items() if partition not in now.offline}
     rows = reassignment.rows_of(now, plan)
     if rows or output not in ("table", "wide"):
@@ -323,7 +333,7 @@ def _carry_out(
     if saved is not None:
         saved.write(reassignment.write_plan(plan))
     if dry_run or not plan:
-        say("nothing was changed" + ("" if plan or offline else ": every replica is where it should be"))
+        say("nothing was changed" + ("" if plan or offline else ": the replicas are already assigned as requested"))
         return 1 if offline else 0
     size = sum(row.bytes_to_copy for row in rows)
     confirm(f"Change {count_text(len(plan), 'partition')} and copy {size_text(size)}?", (), yes=yes)
@@ -336,7 +346,7 @@ def _carry_out(
             others = await reassignment.not_moved(admin, plan)
             say(f"changed {count_text(len(plan) - len(others), 'partition')}")
             if others:
-                say(f"not changed, refused or cancelled: {', '.join(map(str, others))}")
+                say(f"not reassigned (rejected or cancelled): {', '.join(map(str, others))}")
             return 1 if others or offline else code
         return code
 
@@ -357,7 +367,7 @@ async def _follow(admin: "Admin") -> None:
     moves = await moves_in_progress(admin)
     await reassignment.follow(admin, moves)
     throttled = await reassignment.remove_throttle(admin)
-    ended = f"{count_text(len(moves), 'partition')} moved" if moves else "no partition moves"
+    ended = f"{count_text(len(moves), 'partition')} moved" if moves else "no reassignment in progress"
     say(ended + ("; removed the throttle" if throttled else ""))
 
 
@@ -386,7 +396,7 @@ def _chosen(known: "Sequence[TopicPartition]", topics: Sequence[str], numbers: S
             and one.partition in (numbers or (one.partition,))
         ]
         if not matching and topics:
-            raise Failure(f"no such partition: {topic}", "`ottla partition list` shows what there is.")
+            raise Failure(f"no such partition: {topic}", "`ottla partition list` lists the partitions.")
         found |= dict.fromkeys(matching)
     return list(found)
 
@@ -396,7 +406,8 @@ def _check_brokers(picture: "Picture", brokers: Sequence[int]) -> None:
     missing = sorted(set(brokers) - picture.racks.keys())
     if missing:
         raise Failure(
-            f"these brokers do not run: {', '.join(map(str, missing))}", "`ottla cluster brokers` shows those that do."
+            f"these brokers are not running: {', '.join(map(str, missing))}",
+            "`ottla cluster brokers` lists the brokers.",
         )
 
 

@@ -29,8 +29,8 @@ DRAIN_SECONDS: Final = 10.0
 EXAMPLES: Final = """\b
 Examples:
   echo 'hello, world' | ottla produce greetings
-  ottla produce events events.jsonl                     # any JSON: a line is a value
-  ottla produce orders -f csv --key-column id a.csv     # a row is a JSON object
+  ottla produce events events.jsonl                     # one JSON value per line
+  ottla produce orders -f csv --key-column id a.csv     # one JSON object per row
   ottla produce prices -K : prices.txt                  # key:value
   ottla produce orders -f '%k\\t%h\\t%v' a.tsv b.tsv      # key, headers, value
   ottla consume a -e -f json | ottla produce b -f json  # an exact copy
@@ -48,34 +48,40 @@ Examples:
     default="lines",
     show_default=True,
     metavar="lines|csv|json|TEMPLATE",
-    help="lines: a line is a value, JSON or not. csv: a row is a JSON object of strings, or a value of --schema. "
-    "json: only for what `consume -f json` or `kcat -J` printed, with keys and headers. Or fields with text between "
-    "them: %k %v %p %T %h, %k{hex}, %v{base64}.",
+    help="lines: each line is a value, JSON or not. csv: each row becomes a JSON object of strings, or a value "
+    "of --schema. json: the output of `consume -f json` or `kcat -J`, with keys and headers. Or a template "
+    "of fields with separators: %k %v %p %T %h, %k{hex}, %v{base64}.",
 )
 @click.option("-k", "--key", help="The key of every record.")
-@click.option("-K", "--key-separator", metavar="SEP", help="A line is KEY SEP VALUE; SEP may be \\t.")
-@click.option("-p", "--partition", type=Number(0), help="Send everything to this partition.")
-@click.option("-H", "--header", "headers", metavar="NAME=VALUE", multiple=True, help="A header; repeatable.")
-@click.option("-Z", "--empty-is-null", is_flag=True, help="An empty value is null: on a compacted topic, a deletion.")
-@click.option("--raw", is_flag=True, help="Keep all bytes of a line: CR at its end, a byte-order mark, UTF-16.")
+@click.option(
+    "-K", "--key-separator", metavar="SEP", help="Split each line into key and value at SEP, which may be \\t."
+)
+@click.option("-p", "--partition", type=Number(0), help="Send all records to this partition.")
+@click.option("-H", "--header", "headers", metavar="NAME=VALUE", multiple=True, help="Add a header; repeatable.")
+@click.option(
+    "-Z", "--empty-is-null", is_flag=True, help="Send empty values as null (tombstones on a compacted topic)."
+)
+@click.option(
+    "--raw", is_flag=True, help="Send bytes unchanged, including a trailing CR, a byte-order mark and UTF-16."
+)
 @click.option(
     "--schema",
     metavar="FILE|latest",
-    help="Values are JSON or CSV, and are written with this schema: the one in FILE, which is registered for the "
-    "topic, or the latest that is.",
+    help="Serialize JSON or CSV values with a schema: the one in FILE, which is registered for the topic, or the "
+    "latest registered one.",
 )
-@click.option("--key-schema", metavar="FILE|latest", help="The same for keys.")
-@click.option("--message", metavar="NAME", help="Which message of a .proto FILE.  [default: the first]")
+@click.option("--key-schema", metavar="FILE|latest", help="Like --schema, for keys.")
+@click.option("--message", metavar="NAME", help="Message type in a .proto FILE.  [default: the first]")
 @registry_option
 @csv_options
-@click.option("--timestamp", "timestamp_ms", type=Number(0), metavar="MS", help="The time of every record.")
+@click.option("--timestamp", "timestamp_ms", type=Number(0), metavar="MS", help="The timestamp of every record.")
 @click.option("--keep-partitions", is_flag=True, help="JSON: send each record to the partition it names.")
 @click.option(
     "--acks",
     type=click.Choice(["all", "1", "0"]),
     default="all",
     show_default=True,
-    help="Which replicas must confirm a record.",
+    help="Acknowledgements required for each record.",
 )
 @click.option(
     "-z",
@@ -83,17 +89,17 @@ Examples:
     type=click.Choice(["none", "gzip", "snappy", "lz4", "zstd"]),
     default="none",
     show_default=True,
-    help="Codec of the batches.",
+    help="Compression codec.",
 )
-@click.option("--rate", type=Number(1), metavar="RECORDS", help="Send no more than this in a second.")
+@click.option("--rate", type=Number(1), metavar="RECORDS", help="Maximum records per second.")
 @connection_options
 def command(
     form: str, connection: Connection, acks: str, compression: str, *, files: Sequence[str], raw: bool, **rest: Any
 ) -> None:
-    """Send the lines of FILEs, or of stdin, to TOPIC: a record a line, without the line's end.
+    """Send the lines of FILEs or stdin to TOPIC, one record per line.
 
-    A line ends with LF or CR LF. UTF-16 with a byte-order mark is converted; other text, Latin-1 for example, is sent
-    as its bytes. A topic that does not exist is created if the broker allows that.
+    The line ending (LF or CRLF) is removed. UTF-16 with a byte-order mark is converted to UTF-8; other encodings, such
+    as Latin-1, are sent unchanged. A missing topic is created if the broker allows auto-creation.
     """
     given = {name: rest.pop(name) for name in ("registry", "key_schema", "schema", "message")}
     schemas = SchemaOptions(connection=connection, **given) if given["schema"] or given["key_schema"] else None
@@ -133,7 +139,7 @@ def _check_csv(form: str, csv: CsvOptions, options: ProduceOptions, *, raw: bool
     if options.separator is not None:
         raise click.UsageError("-K does not apply to CSV: pass --key-column NAME, and --delimiter if necessary")
     if options.key is not None and csv.key_column is not None:
-        raise click.UsageError("--key and --key-column exclude each other")
+        raise click.UsageError("--key and --key-column are mutually exclusive")
     if raw or options.keep_partitions:
         raise click.UsageError(f"{'--raw' if raw else '--keep-partitions'} does not apply to CSV")
 
@@ -141,7 +147,7 @@ def _check_csv(form: str, csv: CsvOptions, options: ProduceOptions, *, raw: bool
 def _options(*, key: str | None, key_separator: str | None, headers: Sequence[str], **rest: Any) -> ProduceOptions:
     separator = None if key_separator is None else read_separator(key_separator)
     if key is not None and separator is not None:
-        raise click.UsageError("--key and --key-separator exclude each other")
+        raise click.UsageError("--key and --key-separator are mutually exclusive")
     if separator == b"":
         raise click.UsageError("--key-separator must not be empty")
     return ProduceOptions(
@@ -172,7 +178,7 @@ async def _produce(
         async with connection.producer(batch_size=BATCH_BYTES, **arguments) as producer:
             schemas = None if reading.schemas is None else await reading.schemas.register(producer, options.topic)
             if source.typed:
-                say("type a record a line; Ctrl-D ends")
+                say("enter one record per line; press Ctrl-D to finish")
             sending = _Sending(producer, source, options, progress)
             await sending.run(reading, schemas)
     except (Exception, KeyboardInterrupt) as error:
@@ -263,7 +269,7 @@ class _Sending:
             return "nothing was sent"
         text = f"{self._delivery.acknowledged:,} of {self.records:,} records were acknowledged"
         pending = self._delivery.pending
-        return text + (f"; whether {pending:,} more arrived is not known" if pending else "")
+        return text + (f"; the outcome of {pending:,} more is unknown" if pending else "")
 
     async def _send_lines(self, chunk: Chunk) -> None:
         """Send a whole chunk of lines in one call, which is the fast way."""

@@ -23,24 +23,26 @@ COLUMNS: Final = (
     Column("FILE", lambda row: row.file),
 )
 project_option: Final = click.option(
-    "--project", is_flag=True, help=f"In the project's {PROJECT_FILE} (made here if there is none above)."
+    "--project", is_flag=True, help=f"Use the project's {PROJECT_FILE} (created here if no parent directory has one)."
 )
 
 
 @click.group(name="profile", context_settings=HELP_NAMES)
 def command() -> None:
-    """Names for clusters and how to reach them; per person, or per project."""
+    """Manage connection profiles, per user or per project."""
 
 
 @command.command()
 @click.argument("name")
-@click.option("-b", "--bootstrap", metavar="HOST:PORT,...", required=True, help="Brokers to begin with.")
-@click.option("-X", "settings", metavar="KEY=VALUE", multiple=True, callback=key_values, help="A setting; repeatable.")
-@click.option("--use", is_flag=True, help="And use it from now on.")
+@click.option("-b", "--bootstrap", metavar="HOST:PORT,...", required=True, help="Bootstrap servers.")
+@click.option(
+    "-X", "settings", metavar="KEY=VALUE", multiple=True, callback=key_values, help="Client setting; repeatable."
+)
+@click.option("--use", is_flag=True, help="Make it the current profile.")
 @project_option
 @yes_option
 def create(name: str, bootstrap: str, settings: dict[str, str], *, use: bool, project: bool, yes: bool) -> None:
-    """Create the profile NAME, or replace it. Asks before it replaces another."""
+    """Create the profile NAME. Asks before replacing an existing one."""
     from ottla.cli.connection import Connection
 
     config = {"bootstrap.servers": bootstrap, **settings}
@@ -61,7 +63,7 @@ def create(name: str, bootstrap: str, settings: dict[str, str], *, use: bool, pr
 @click.argument("name")
 @project_option
 def use(name: str, *, project: bool) -> None:
-    """Use the profile NAME where no other is named."""
+    """Make NAME the current profile."""
     _guard(lambda: load().named(name))
     file = _Opened.at(project)
     file.save(name, file.profiles.profiles)
@@ -71,7 +73,7 @@ def use(name: str, *, project: bool) -> None:
 @command.command(name="list")
 @output_option(list[ProfileRow])
 def list_profiles(*, output: str) -> None:
-    """List profiles; * marks the one in use."""
+    """List profiles; * marks the current one."""
     known = _guard(load)
     rows = [
         ProfileRow(
@@ -87,14 +89,14 @@ def list_profiles(*, output: str) -> None:
 
 @command.command()
 @click.argument("name", required=False)
-@click.option("--secrets", is_flag=True, help="Show passwords and tokens too.")
+@click.option("--secrets", is_flag=True, help="Reveal passwords and tokens.")
 @output_option(dict[str, str])
 def show(name: str | None, *, secrets: bool, output: str) -> None:
-    """Print the settings of the profile NAME, or of the one in use."""
+    """Show the settings of the profile NAME, or of the current profile."""
     known = _guard(load)
     chosen = name or known.current
     if chosen is None:
-        raise click.UsageError("no profile is in use: name one, or `ottla profile use NAME`")
+        raise click.UsageError("no current profile: pass a name, or run `ottla profile use NAME`")
     config = _guard(lambda: known.named(chosen))
     if not secrets:
         config = {key: _masked(key, value) for key, value in config.items()}
@@ -120,7 +122,7 @@ def delete(name: str, *, project: bool, yes: bool) -> None:
 
 @command.command()
 def prompt() -> None:
-    """Print the name of the profile in use, for a shell's prompt; nothing if there is none."""
+    """Print the name of the current profile, if any, for a shell prompt."""
     known = _guard(load)
     if known.current is not None:
         click.echo(known.current)

@@ -15,7 +15,7 @@ NAME: Final = "registry"
 
 @click.group(name=NAME, context_settings=HELP_NAMES)
 def command() -> None:
-    """The schema registry, with Confluent's API."""
+    """Run a Confluent-compatible schema registry."""
 
 
 @command.command(context_settings=HELP_NAMES)
@@ -24,22 +24,22 @@ def command() -> None:
     "properties",
     type=click.Path(dir_okay=False, exists=True),
     metavar="FILE",
-    help="Settings as Confluent's registry has them: host.name, schema.registry.group.id, kafkastore.topic ...",
+    help="Confluent Schema Registry properties: host.name, schema.registry.group.id, kafkastore.topic ...",
 )
-@click.option("--host", help=f"Address to listen on.  [default: that of listeners in FILE, or {DEFAULT_HOST}]")
+@click.option("--host", help=f"Address to listen on.  [default: from listeners in FILE, else {DEFAULT_HOST}]")
 @click.option(
     "--port",
     type=Number(0, 65535),
-    help=f"0: a free one.  [default: that of listeners in FILE, or {SERVICES[NAME].port}]",
+    help=f"Port, 0 for a free one.  [default: from listeners in FILE, else {SERVICES[NAME].port}]",
 )
 @service_settings_option
 @connection_options
 def start(
     properties: str | None, host: str | None, port: int | None, assignments: dict[str, str], connection: Connection
 ) -> None:
-    """Serve the registry for a cluster. Several instances share it: one writes, all answer.
+    """Start a schema registry. With several instances, one is the writer and all serve requests.
 
-    When it can serve, the first line on stdout is `ready registry=http://HOST:PORT`.
+    Once ready, it prints `ready registry=http://HOST:PORT` as the first line on stdout.
     """
     from ottla.registry.instance_settings import instance_settings
 

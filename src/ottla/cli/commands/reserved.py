@@ -7,9 +7,9 @@ import click
 from ottla.cli.options import HELP_NAMES
 
 WHAT: Final = {
-    "acl": "who may do what",
+    "acl": "access control lists",
     "user": "users and their SCRAM credentials",
-    "quota": "limits on clients",
+    "quota": "client quotas",
 }
 
 
@@ -17,15 +17,15 @@ def _reserve(name: str) -> click.Command:
     @click.command(
         name=name,
         context_settings={**HELP_NAMES, "ignore_unknown_options": True},
-        help=f"Reserved for {WHAT[name]}: not a command yet.",
+        help=f"Reserved for {WHAT[name]}; not implemented yet.",
         hidden=True,
     )
     @click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
     def command(arguments: tuple[str, ...]) -> None:
         del arguments
         raise click.UsageError(
-            f"`ottla {name}` is reserved for {WHAT[name]} and does nothing yet; "
-            "`ottla.client.Admin` and Apache Kafka's own tools do this against any cluster."
+            f"`ottla {name}` is reserved for {WHAT[name]} and is not implemented yet; use `ottla.client.Admin` or "
+            "Apache Kafka's tools, which work with any cluster."
         )
 
     return command

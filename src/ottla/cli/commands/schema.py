@@ -43,8 +43,8 @@ def registry_option(command: Callable[..., Any]) -> Callable[..., Any]:
         "--registry",
         metavar="URL",
         envvar="SCHEMA_REGISTRY_URL",
-        help="The schema registry; several with commas between them. Confluent's do too.  [env: SCHEMA_REGISTRY_URL; "
-        f"default: schema.registry.url of the profile, else {DEFAULT_REGISTRY}]",
+        help="Ottla or Confluent schema registry URLs, comma-separated.  [env: SCHEMA_REGISTRY_URL; default: "
+        f"schema.registry.url of the profile, else {DEFAULT_REGISTRY}]",
     )(settings_options(with_registry))
 
 
@@ -70,21 +70,21 @@ file_argument: Final = click.argument("file", type=click.File("rb"))
 def schema_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """How to read FILE as a schema: the parameters ``kind``, ``references`` and ``normalize``."""
     for option in (
-        click.option("--normalize", is_flag=True, help="The order of keys does not make another schema."),
+        click.option("--normalize", is_flag=True, help="Normalize the schema, so that key order is ignored."),
         click.option(
             "-r",
             "--reference",
             "references",
             multiple=True,
             metavar="NAME=SUBJECT[:VERSION]",
-            help="A schema that this one uses; repeatable.",
+            help="Schema reference; repeatable.",
         ),
         click.option(
             "-t",
             "--type",
             "kind",
             type=click.Choice(TYPES, case_sensitive=False),
-            help="The type of the schema.  [default: as the name and the content of FILE say]",
+            help="Schema type.  [default: inferred from the name and content of FILE]",
         ),
     ):
         command = option(command)
@@ -93,17 +93,17 @@ def schema_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 @click.group(name="schema", context_settings=HELP_NAMES)
 def command() -> None:
-    """Schemas of a registry, Ottla's or Confluent's."""
+    """Manage schemas in an Ottla or Confluent schema registry."""
 
 
 @command.command(name="list")
 @click.argument("patterns", metavar="[PATTERN]...", nargs=-1)
-@click.option("-a", "--all", "every", is_flag=True, help="All versions, not only the latest.")
-@click.option("--deleted", is_flag=True, help="Deleted ones, too.")
+@click.option("-a", "--all", "every", is_flag=True, help="List all versions, not only the latest.")
+@click.option("--deleted", is_flag=True, help="Include soft-deleted schemas.")
 @registry_option
 @output_option(list[SchemaRow])
 def list_schemas(patterns: tuple[str, ...], *, every: bool, deleted: bool, registry: "Registry", output: str) -> None:
-    """List subjects with their latest schemas, all of them or those that match a PATTERN with * and ?."""
+    """List all subjects with their latest schemas, or those that match PATTERN (wildcards * and ?)."""
     from fnmatch import fnmatchcase
 
     rows = registry.schemas(latest_only=not every, deleted=deleted)
@@ -113,14 +113,14 @@ def list_schemas(patterns: tuple[str, ...], *, every: bool, deleted: bool, regis
 
 @command.command()
 @optional_subject
-@click.option("-v", "--version", metavar="N|latest", help="Which version.  [default: latest]")
-@click.option("--id", "number", type=Number(1), help="The schema with this id, instead of a subject's.")
+@click.option("-v", "--version", metavar="N|latest", help="Schema version.  [default: latest]")
+@click.option("--id", "number", type=Number(1), help="Look up by schema id instead of by subject.")
 @registry_option
 @output_option(SchemaDescription)
 def get(subject: str | None, *, version: str | None, number: int | None, registry: "Registry", output: str) -> None:
-    """Print a schema: of a SUBJECT, or the one with an --id. Deleted ones are found by their number."""
+    """Print a schema by SUBJECT or --id. Soft-deleted schemas are found by version number or id."""
     if (subject is None) == (number is None) or (version is not None and subject is None):
-        raise click.UsageError("pass a SUBJECT, with --version if it is not the latest, or an --id")
+        raise click.UsageError("pass either SUBJECT (optionally with --version) or --id")
     found = registry.by_id(number) if number is not None else registry.version(subject or "", version or "latest")
     if output not in ("table", "wide"):
         _print_one(output, found)
@@ -151,7 +151,7 @@ def register(
     registry: "Registry",
     output: str,
 ) -> None:
-    """Register the schema in FILE (- is stdin) under a SUBJECT. One that is there already keeps its version and id."""
+    """Register the schema in FILE (- for stdin) under SUBJECT. An existing schema keeps its version and id."""
     row = registry.register(subject, _schema_of(file, kind, references), normalize=normalize)
     _show_one(output, row, lambda one: f"{one.subject} version {one.version} has id {one.id}")
 
@@ -161,7 +161,10 @@ def register(
 @file_argument
 @schema_options
 @click.option(
-    "-v", "--version", metavar="N|latest", help="Compare with this one.  [default: all that the level asks for]"
+    "-v",
+    "--version",
+    metavar="N|latest",
+    help="Compare with this version.  [default: those that the compatibility level requires]",
 )
 @registry_option
 @output_option(SchemaCheck)
@@ -176,7 +179,7 @@ def check(
     registry: "Registry",
     output: str,
 ) -> int:
-    """Say whether the schema in FILE may follow those of a SUBJECT. Nothing is registered. Exit code 1: it may not."""
+    """Check that the schema in FILE is compatible with SUBJECT. Registers nothing; exits with 1 if it is not."""
     found = registry.check(subject, _schema_of(file, kind, references), version, normalize=normalize)
     if output in ("table", "wide"):
         put("compatible\n" if found.compatible else style("not compatible", RED) + "\n")
@@ -189,11 +192,13 @@ def check(
 @command.command()
 @subject_argument
 @click.option("-v", "--version", metavar="N|latest", help="Only this version.")
-@click.option("--permanent", is_flag=True, help="For good: records with its id can no longer be read.")
+@click.option(
+    "--permanent", is_flag=True, help="Hard delete: records with this schema id can no longer be deserialized."
+)
 @yes_option
 @registry_option
 def delete(subject: str, *, version: str | None, permanent: bool, yes: bool, registry: "Registry") -> None:
-    """Delete a SUBJECT or one version. Schemas can still be found by their id, unless it is --permanent."""
+    """Delete SUBJECT or one version. Without --permanent, schemas remain available by id."""
     rows = registry.versions(subject, version, deleted=permanent)
     confirm(
         f"Delete {subject}{' for good' if permanent else ''}?",
@@ -209,11 +214,11 @@ def delete(subject: str, *, version: str | None, permanent: bool, yes: bool, reg
 @click.option(
     "--set", "value", type=click.Choice(LEVELS, case_sensitive=False), metavar="LEVEL", help=f"{', '.join(LEVELS)}."
 )
-@click.option("--unset", is_flag=True, help="Back to what holds for all subjects, or to BACKWARD for these.")
+@click.option("--unset", is_flag=True, help="Revert a subject to the global level, or the global level to BACKWARD.")
 @registry_option
 @output_option(SchemaSetting)
 def config(subject: str | None, *, value: str | None, unset: bool, registry: "Registry", output: str) -> None:
-    """Show or set which changes of schemas are compatible: for a SUBJECT, or for all without a level of their own."""
+    """Show or set the compatibility level of SUBJECT, or the global default."""
     _setting("config", subject, (value, unset), registry, output)
 
 
@@ -222,13 +227,14 @@ def config(subject: str | None, *, value: str | None, unset: bool, registry: "Re
 @click.option(
     "--set", "value", type=click.Choice(MODES, case_sensitive=False), metavar="MODE", help=f"{', '.join(MODES)}."
 )
-@click.option("--unset", is_flag=True, help="Back to what holds for all subjects, or to READWRITE for these.")
+@click.option("--unset", is_flag=True, help="Revert a subject to the global mode, or the global mode to READWRITE.")
 @registry_option
 @output_option(SchemaSetting)
 def mode(subject: str | None, *, value: str | None, unset: bool, registry: "Registry", output: str) -> None:
-    """Show or set whether schemas can be registered: for a SUBJECT, or for all that have no mode of their own.
+    """Show or set the mode of SUBJECT, or the global default.
 
-    In the mode IMPORT, schemas are registered with the ids and versions that they had in another registry.
+    The mode controls whether schemas can be registered. In IMPORT mode, they keep the ids and versions from another
+    registry.
     """
     _setting("mode", subject, (value, unset), registry, output)
 
@@ -246,7 +252,7 @@ def _setting(
     _show_one(
         output,
         registry.setting(name, subject),
-        lambda one: one.value + (", as for all subjects" if one.inherited and subject is not None else ""),
+        lambda one: one.value + (" (global default)" if one.inherited and subject is not None else ""),
     )
 
 

@@ -36,9 +36,11 @@ def _names_file(argument: str) -> bool:
     default=f"http://127.0.0.1:{SERVICES['sql'].port}",
     show_default=True,
     show_envvar=True,
-    help="The SQL server to speak to; ksqlDB's do too.",
+    help="Ottla SQL or ksqlDB URL.",
 )
-@click.option("-e", "--execute", "texts", metavar="STATEMENTS", multiple=True, help="Run these and exit; repeatable.")
+@click.option(
+    "-e", "--execute", "texts", metavar="STATEMENTS", multiple=True, help="Run these statements and exit; repeatable."
+)
 @click.option(
     "-f",
     "--file",
@@ -59,15 +61,15 @@ def command(
     files: tuple[str, ...],
     encoding: str | None,
 ) -> None:
-    """SQL over topics, with ksqlDB's API.
+    """Run SQL over topics, with ksqlDB's API.
 
-    Without a command this is a prompt. The statements of -e, then those of files, or else those of standard input, are
-    run one after the other, until one fails.
+    Without a subcommand, opens an interactive prompt. Statements from -e and then from files, or otherwise from stdin,
+    run in order and stop at the first error.
     """
     if ctx.invoked_subcommand is not None:
         if texts or files or encoding:
             option = "-e" if texts else "-f" if files else "--encoding"
-            ctx.fail(f"{option} runs statements on a server: leave out {ctx.invoked_subcommand!r}")
+            ctx.fail(f"{option} runs statements on a server and cannot be combined with {ctx.invoked_subcommand!r}")
         return
     from ottla.cli.sql.client import SqlClient
     from ottla.cli.sql.scripts import read_script, script_of_arguments

@@ -30,7 +30,7 @@ SERVICE_SETTINGS: Final = ("ottla.services.", "ottla.connect.")
 @click.option("--host", help=f"Address to listen on.  [default: {DEFAULT_HOST}]")
 @click.option("--port", type=click.IntRange(0, 65535), help=f"Port, 0 for a free one.  [default: {DEFAULT_PORT}]")
 @click.option("--data", type=click.Path(path_type=Path, file_okay=False), help="Data directory.  [default: ./.ottla]")
-@click.option("--ephemeral", is_flag=True, help="Keep data in a temporary directory and remove it at the end.")
+@click.option("--ephemeral", is_flag=True, help="Keep data in a temporary directory that is removed on exit.")
 @click.option(
     "--config",
     "config_file",
@@ -40,24 +40,24 @@ SERVICE_SETTINGS: Final = ("ottla.services.", "ottla.connect.")
 @click.option(
     "--services",
     metavar="NAME[:PORT],...",
-    help="Services beside the broker: registry, connect, sql, console, or all or none.  [default: all with port 9092, "
-    "else none]",
+    help="Services to run with the broker: registry, connect, sql, console, all or none.  [default: all on port "
+    "9092, otherwise none]",
 )
 @click.option(
     "--brokers",
     type=click.IntRange(1, 99),
     default=1,
     show_default=True,
-    help="Run a cluster of so many brokers on this machine, with the next ports and data directories.",
+    help="Run a local cluster of this many brokers, with consecutive ports and data directories.",
 )
 @click.option("--ends-with-stdin", is_flag=True, hidden=True, help="End when standard input is closed.")
-@click.option("-c", "assignments", metavar="KEY=VALUE", multiple=True, help="A configuration; repeatable.")
+@click.option("-c", "assignments", metavar="KEY=VALUE", multiple=True, help="Broker setting; repeatable.")
 @click.option(
     "--log-level",
     type=click.Choice(["debug", "info", "warning", "error"]),
     default="warning",
     show_default=True,
-    help="What to tell on stderr.",
+    help="Log level (logs go to stderr).",
 )
 def command(
     *,
@@ -72,11 +72,11 @@ def command(
     assignments: tuple[str, ...],
     log_level: str,
 ) -> int:
-    """Run a broker, with the services that belong to the platform.
+    """Run a broker and the platform's services.
 
-    When it can serve, the first line on stdout is `ready bootstrap=HOST:PORT`. A line follows for each service, such as
-    `ready registry=http://HOST:PORT`. A service takes no memory before its first client connects. A node that is only
-    a controller has no clients, and prints `ready controller=HOST:PORT`.
+    Once ready, it prints `ready bootstrap=HOST:PORT` as the first line on stdout, then a line for each service, such as
+    `ready registry=http://HOST:PORT`. A service uses no memory until its first client connects. A controller-only node
+    serves no clients and prints `ready controller=HOST:PORT`.
     """
     from ottla.runtime import garbage_collector
 
@@ -89,7 +89,7 @@ def command(
     from ottla.runtime.logging import log_to_stderr
 
     if ephemeral and data is not None:
-        raise click.UsageError("--data and --ephemeral exclude each other")
+        raise click.UsageError("--data and --ephemeral are mutually exclusive")
     log_to_stderr(log_level)
     settings = read_settings(host, port, data, config_file, assignments)
     temporary = tempfile.mkdtemp(prefix="ottla-") if ephemeral else None
@@ -101,7 +101,7 @@ def command(
         _warn_without_effect(settings)
         if brokers > 1:
             if not config.is_broker:
-                raise click.UsageError("--brokers starts brokers, but process.roles is just 'controller'")
+                raise click.UsageError("--brokers needs the broker role, but process.roles is 'controller'")
             if {*config.log_dirs, config.metadata_log_dir} != {config.log_dirs[0]}:
                 raise click.UsageError(
                     "--brokers gives each broker one directory. With several log.dirs or a metadata.log.dir, start "
@@ -220,7 +220,7 @@ def _plan_services(services: str | None, config: "BrokerConfig") -> "ServicesPla
 def _warn_without_services(config: "BrokerConfig") -> None:
     from ottla.runtime.logging import get_logger
 
-    reason = f"on another port than {DEFAULT_PORT} there are no services without --services"
+    reason = f"services are off on ports other than {DEFAULT_PORT} unless --services is given"
     for name in config.properties:
         if name.startswith(SERVICE_SETTINGS):
             get_logger(__name__).warning("setting without effect", key=name, reason=reason)
@@ -269,7 +269,7 @@ async def _serve_controller(config: "BrokerConfig", services: str | None, *, eph
     from ottla.runtime.limits import raise_open_files_limit
 
     if services not in (None, "none"):
-        raise click.UsageError("--services needs a broker, but process.roles is just 'controller'")
+        raise click.UsageError("--services needs the broker role, but process.roles is 'controller'")
     raise_open_files_limit()
     stop = asyncio.Event()
     _stop_on_signals(stop)
@@ -403,20 +403,23 @@ def _greet(bootstrap: str) -> None:
 def _explain_address(config: "BrokerConfig", error: OSError) -> int:
     if not config.is_broker:
         say(f"error: cannot listen on {error.strerror}")
-        say("fix: choose a free address of this machine in `listeners`, the same as in controller.quorum.voters.")
+        say("fix: set `listeners` to a free local address that matches controller.quorum.voters.")
         return 1
     listeners = ", ".join(f"{one.host or '*'}:{one.port}" for one in config.broker_listeners)
     if error.errno == errno.EADDRINUSE:
         port = config.broker_listeners[0].port
-        say(f"error: {listeners} is taken by another process")
-        say(f"fix: stop that one, or choose another port: `ottla start --port {port + 1}`, or 0 for any free one.")
+        say(f"error: {listeners} is in use by another process")
+        say(
+            f"fix: stop that process, or choose another port: `ottla start --port {port + 1}`, or 0 for any free "
+            f"one. On ports other than {DEFAULT_PORT}, services are off unless --services is given."
+        )
     else:
         say(f"error: cannot listen on {listeners}: {error.strerror}")
-        say("fix: choose an address of this machine with --host and a port above 1023 with --port.")
+        say("fix: choose a local address with --host and a port above 1023 with --port.")
     return 1
 
 
 def _explain_directory(error: OSError) -> int:
     say(f"error: the broker cannot use {error.filename}: {error.strerror}")
-    say("fix: let this user write there, or choose another directory with --data.")
+    say("fix: give this user write permission, or choose another directory with --data.")
     return 1

@@ -64,14 +64,16 @@ TRIMS = (
 
 @click.group(name="topic", context_settings=HELP_NAMES)
 def command() -> None:
-    """Create, list, describe, change, trim and delete topics."""
+    """Create, list, describe, alter, trim and delete topics."""
 
 
 @command.command()
 @click.argument("names", metavar="NAME...", nargs=-1, required=True)
-@click.option("-p", "--partitions", type=Number(1), help="Partitions.  [default: the broker's num.partitions]")
-@click.option("-r", "--replicas", type=Number(1), help="Replicas.  [default: the broker's]")
-@click.option("-c", "--config", metavar="K=V", multiple=True, callback=key_values, help="A configuration; repeatable.")
+@click.option(
+    "-p", "--partitions", type=Number(1), help="Number of partitions.  [default: the broker's num.partitions]"
+)
+@click.option("-r", "--replicas", type=Number(1), help="Replication factor.  [default: the broker's]")
+@click.option("-c", "--config", metavar="K=V", multiple=True, callback=key_values, help="Topic setting; repeatable.")
 @click.option("--if-not-exists", is_flag=True, help="Do nothing if the topic exists.")
 @click.option("--dry-run", is_flag=True, help="Validate only.")
 @connection_options
@@ -97,7 +99,7 @@ def create(
     refused = {name: one for name, one in outcomes.items() if isinstance(one, KafkaError)}
     for name, error in list(refused.items()):
         if if_not_exists and error.code is ErrorCode.TOPIC_ALREADY_EXISTS:
-            say(f"{name} exists already")
+            say(f"{name} already exists")
             del refused[name]
     if output not in ("table", "wide"):
         if rows or len(names) > 1:
@@ -112,11 +114,11 @@ def create(
 
 @command.command(name="list")
 @click.argument("patterns", metavar="[PATTERN]...", nargs=-1)
-@click.option("--internal", is_flag=True, help="Show Kafka's own topics too.")
+@click.option("--internal", is_flag=True, help="Include internal topics.")
 @connection_options
 @output_option(list[TopicRow])
 def list_topics(patterns: tuple[str, ...], *, internal: bool, connection: Connection, output: str) -> None:
-    """List topics, all of them or those that match a PATTERN with * and ?."""
+    """List all topics, or those that match PATTERN (wildcards * and ?)."""
     from fnmatch import fnmatchcase
 
     topics = run_client(_list(connection, internal=internal))
@@ -126,7 +128,7 @@ def list_topics(patterns: tuple[str, ...], *, internal: bool, connection: Connec
 
 @command.command()
 @click.argument("names", metavar="NAME...", nargs=-1, required=True, shell_complete=complete_topic)
-@click.option("-a", "--all", "all_configs", is_flag=True, help="Show configurations that are defaults too.")
+@click.option("-a", "--all", "all_configs", is_flag=True, help="Include settings with default values.")
 @connection_options
 @output_option(list[TopicDescription])
 def describe(names: tuple[str, ...], *, all_configs: bool, connection: Connection, output: str) -> None:
@@ -143,8 +145,12 @@ def describe(names: tuple[str, ...], *, all_configs: bool, connection: Connectio
 
 @command.command()
 @click.argument("name", shell_complete=complete_topic)
-@click.option("-c", "--config", metavar="K=V", multiple=True, callback=key_values, help="Set it; repeatable.")
-@click.option("-d", "--delete", "deleted", metavar="K", multiple=True, help="Back to the default; repeatable.")
+@click.option(
+    "-c", "--config", metavar="K=V", multiple=True, callback=key_values, help="Set a topic setting; repeatable."
+)
+@click.option(
+    "-d", "--delete", "deleted", metavar="K", multiple=True, help="Reset a setting to its default; repeatable."
+)
 @click.option("--dry-run", is_flag=True, help="Validate only.")
 @connection_options
 def alter(
@@ -161,12 +167,12 @@ def alter(
 
 @command.command(name="add-partitions")
 @click.argument("name", shell_complete=complete_topic)
-@click.option("-n", "--num", type=Number(1), help="How many more.")
-@click.option("--to", "total", type=Number(1), help="How many in the end.")
+@click.option("-n", "--num", type=Number(1), help="Number of partitions to add.")
+@click.option("--to", "total", type=Number(1), help="New total number of partitions.")
 @click.option("--dry-run", is_flag=True, help="Validate only.")
 @connection_options
 def add_partitions(name: str, num: int | None, total: int | None, *, dry_run: bool, connection: Connection) -> None:
-    """Give the topic NAME more partitions. It cannot have fewer again, and keys find other partitions than before."""
+    """Add partitions to the topic NAME. This cannot be undone, and changes which partition a key maps to."""
     if (num is None) == (total is None):
         raise click.UsageError("pass either --num or --to")
     before, after = run_client(_add_partitions(connection, name, (num, total), dry_run=dry_run))
@@ -175,15 +181,15 @@ def add_partitions(name: str, num: int | None, total: int | None, *, dry_run: bo
 
 @command.command()
 @click.argument("name", shell_complete=complete_topic)
-@click.option("-o", "--offset", required=True, metavar="N|-N|+N|@TIME|end", help="The new first offset.")
-@click.option("-p", "--partition", "partitions", type=Number(0), multiple=True, help="Only this; repeatable.")
+@click.option("-o", "--offset", required=True, metavar="N|-N|+N|@TIME|end", help="The new log start offset.")
+@click.option("-p", "--partition", "partitions", type=Number(0), multiple=True, help="Only this partition; repeatable.")
 @yes_option
-@click.option("--dry-run", is_flag=True, help="Show what would go, delete nothing.")
+@click.option("--dry-run", is_flag=True, help="Show what would be deleted without deleting it.")
 @connection_options
 def trim(
     name: str, offset: str, partitions: tuple[int, ...], *, yes: bool, dry_run: bool, connection: Connection
 ) -> None:
-    """Delete the records of NAME before an offset. Shows first what would go, and asks."""
+    """Delete the records of NAME before an offset, after a preview and confirmation."""
     from ottla.cli.positions import parse_position
 
     try:
@@ -205,15 +211,18 @@ def trim(
 @yes_option
 @connection_options
 def delete(names: Sequence[str], *, yes: bool, connection: Connection) -> int:
-    """Delete topics with all their records, also all that match a PATTERN with * and ?. Shows first what would go, and
-    asks. Patterns skip the topics in which the schema registry, Connect and SQL keep their state.
+    """Delete topics and all their records, after a preview and confirmation.
+
+    A PATTERN (wildcards * and ?) skips the state topics of the schema registry, Connect and SQL.
     """
     from ottla.cli.errors.messages import say_outcomes
 
     if any(map(_is_pattern, names)):
         names = run_client(_matching(connection, names))
         if not names:
-            raise Failure("nothing was deleted: only state topics of services match", "name a topic to delete it.")
+            raise Failure(
+                "nothing was deleted: only state topics of services match", "pass a topic's exact name to delete it."
+            )
     preview = []
     if not yes:
         for topic, offsets, _ in run_client(_describe(connection, names)):
@@ -263,11 +272,11 @@ async def _matching(connection: Connection, names: Sequence[str]) -> list[str]:
     for name in names:
         matches = matching(known, name) if _is_pattern(name) else [name]
         if not matches:
-            raise Failure(f"no topic matches {name!r}", "`ottla topic list` shows what there is.")
+            raise Failure(f"no topic matches {name!r}", "`ottla topic list` lists the topics.")
         names_found |= dict.fromkeys(matches)
     skipped = [name for name in names_found if is_state_topic(name) and name not in names]
     if skipped:
-        say(f"skipped {', '.join(skipped)}: the state of a service is deleted only by its exact name")
+        say(f"skipped {', '.join(skipped)}: a service's state topic is deleted only by its exact name")
     return [name for name in names_found if name not in skipped]
 
 

@@ -50,12 +50,12 @@ PRODUCERS: Final = (
 
 @click.group(name="txn", context_settings=HELP_NAMES)
 def command() -> None:
-    """Transactions: list, describe, find those that hang, end them."""
+    """Inspect transactions; find and abort hanging ones."""
 
 
 @command.command(name="list")
 @states_option(STATES)
-@click.option("--longer-than", metavar="DURATION", help="Only those open for longer, 10m say.")
+@click.option("--longer-than", metavar="DURATION", help="Only transactions open for longer than this, such as 10m.")
 @connection_options
 @output_option(list[TransactionRow])
 def list_transactions(states: tuple[str, ...], longer_than: str | None, *, connection: Connection, output: str) -> None:
@@ -99,7 +99,7 @@ def describe(name: str, *, connection: Connection, output: str) -> None:
 @connection_options
 @output_option(list[ProducerRow])
 def producers(topic: str, *, connection: Connection, output: str) -> None:
-    """List the producers that the partitions of TOPIC know, open transactions among them."""
+    """List the active producers and open transactions of each partition of TOPIC."""
     from ottla.cli.calls import transactions as calls
 
     async def look(admin: "Admin") -> list[ProducerRow]:
@@ -109,12 +109,18 @@ def producers(topic: str, *, connection: Connection, output: str) -> None:
 
 
 @command.command(name="find-hanging")
-@click.option("--topic", metavar="TOPIC", help="Look here only.", shell_complete=complete_topic)
-@click.option("--older-than", default=HANGING_AFTER, show_default=True, metavar="DURATION", help="Open for longer.")
+@click.option("--topic", metavar="TOPIC", help="Only this topic.", shell_complete=complete_topic)
+@click.option(
+    "--older-than",
+    default=HANGING_AFTER,
+    show_default=True,
+    metavar="DURATION",
+    help="Only transactions open for longer than this.",
+)
 @connection_options
 @output_option(list[ProducerRow])
 def find_hanging(topic: str | None, older_than: str, *, connection: Connection, output: str) -> None:
-    """Find transactions that no coordinator will end: they keep readers of committed records waiting."""
+    """Find hanging transactions, which no coordinator will complete. They block read_committed consumers."""
     rows = run_client(_with(connection, lambda admin: _hanging(admin, topic, _duration(older_than))))
     show_all(output, rows, PRODUCERS)
 
@@ -122,12 +128,14 @@ def find_hanging(topic: str | None, older_than: str, *, connection: Connection, 
 @command.command()
 @click.argument("topic", shell_complete=complete_topic)
 @click.argument("partition", type=Number(0))
-@click.option("--start-offset", type=Number(0), required=True, help="Where it begins: OPEN-SINCE.")
-@click.option("--force", is_flag=True, help="Even if its coordinator may still end it.")
+@click.option(
+    "--start-offset", type=Number(0), required=True, help="First offset of the transaction (the OPEN-SINCE column)."
+)
+@click.option("--force", is_flag=True, help="Abort even if the coordinator may still complete it.")
 @yes_option
 @connection_options
 def abort(topic: str, partition: int, *, start_offset: int, force: bool, yes: bool, connection: Connection) -> None:
-    """Abort the hanging transaction of a PARTITION of TOPIC that begins at --start-offset."""
+    """Abort the hanging transaction that starts at --start-offset in PARTITION of TOPIC."""
     from ottla.cli.calls import transactions as calls
     from ottla.model import TopicPartition
 
@@ -139,16 +147,16 @@ def abort(topic: str, partition: int, *, start_offset: int, force: bool, yes: bo
             what = "open" if force else "hanging"
             raise Failure(
                 f"no {what} transaction of {topic}-{partition} begins at offset {start_offset}",
-                f"`ottla txn producers {topic}` shows open ones, `ottla txn find-hanging` hanging ones.",
+                f"`ottla txn producers {topic}` lists open transactions, `ottla txn find-hanging` hanging ones.",
             )
         return open_rows[0]
 
     row = run_client(_with(connection, find))
     preview = (
         f"{topic}-{partition}: producer {row.producer_id} epoch {row.producer_epoch}, open since offset "
-        f"{row.open_since_offset}, last heard of {moment(row.last_ms)}"
+        f"{row.open_since_offset}, last active {moment(row.last_ms)}"
     )
-    confirm("Abort this transaction? Its records will never be read as committed.", [preview], yes=yes)
+    confirm("Abort this transaction? read_committed consumers will never see its records.", [preview], yes=yes)
 
     topic_partition = TopicPartition(topic, partition)
     run_client(_with(connection, lambda admin: admin.abort_transaction(topic_partition, start_offset)))
@@ -168,7 +176,9 @@ async def _topic_partitions(admin: "Admin", name: str | None) -> "list[TopicPart
     topics = await (admin.list_topics(internal=True) if name is None else admin.describe_topics([name]))
     without = sum(one.leader < 0 for topic in topics for one in topic.partitions.values())
     if without:
-        sys.stderr.write(f"warning: {without} partitions have no leader to ask: `ottla doctor` names them\n")
+        sys.stderr.write(
+            f"warning: {without} partitions have no leader and were not checked: `ottla doctor` lists them\n"
+        )
     return led(topics)
 
 

@@ -28,7 +28,7 @@ service_settings_option: Final = click.option(
     metavar="KEY=VALUE",
     multiple=True,
     callback=key_values,
-    help="A setting of the service, such as ottla.services.allowed.origins; repeatable.",
+    help="Service setting, such as ottla.services.allowed.origins; repeatable.",
 )
 
 
@@ -38,7 +38,7 @@ def start_command(name: str) -> click.Command:
     @click.command(name="start", context_settings=HELP_NAMES)
     @click.option("--host", default=DEFAULT_HOST, show_default=True, help="Address to listen on.")
     @click.option(
-        "--port", type=Number(0, 65535), default=SERVICES[name].port, show_default=True, help="0: a free one."
+        "--port", type=Number(0, 65535), default=SERVICES[name].port, show_default=True, help="Port, 0 for a free one."
     )
     @service_settings_option
     @connection_options
@@ -51,8 +51,7 @@ def start_command(name: str) -> click.Command:
         run_standalone(name, config, host, port)
 
     start.help = (
-        f"Serve the {name} service for a cluster. When it can serve, the first line on stdout is "
-        f"`ready {name}=http://HOST:PORT`."
+        f"Start the {name} service. Once ready, it prints `ready {name}=http://HOST:PORT` as the first line on stdout."
     )
     return start
 

@@ -30,7 +30,7 @@ encoding_option: Final = click.option(
     "--encoding",
     metavar="NAME",
     callback=lambda _context, _parameter, name: _checked(name),
-    help="The encoding of CSV or of a script.  [default: by the byte-order mark, else UTF-8, else Windows-1252]",
+    help="Encoding of CSV input or a script.  [default: from the byte-order mark, else UTF-8, else Windows-1252]",
 )
 
 

@@ -35,7 +35,7 @@ def registry_option(command: Callable[..., Any]) -> Callable[..., Any]:
         "--registry",
         metavar="URL",
         envvar="SCHEMA_REGISTRY_URL",
-        help="The schema registry.  [env: SCHEMA_REGISTRY_URL; default: schema.registry.url of the profile, else "
+        help="Schema registry URL.  [env: SCHEMA_REGISTRY_URL; default: schema.registry.url of the profile, else "
         f"{DEFAULT_REGISTRY} for a broker at {DEFAULT_BOOTSTRAP}]",
     )(command)
 

@@ -28,25 +28,25 @@ class CsvOptions(Struct, frozen=True, kw_only=True):
 def csv_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add an option for each field of ``CsvOptions``."""
     options = [
-        click.option("--key-column", metavar="NAME", help="CSV: the column that is the key."),
+        click.option("--key-column", metavar="NAME", help="CSV: the column to use as the key."),
         click.option(
             "--delimiter",
             metavar="CHAR",
             callback=_delimiter,
-            help="CSV: what separates cells; may be \\t.  [default: a sep= line, else one of , ; tab |]",
+            help="CSV: the field delimiter; may be \\t.  [default: from a sep= line, else detected among , ; tab |]",
         ),
         click.option(
             "--columns",
             metavar="NAME,...",
             callback=lambda _context, _parameter, names: None if names is None else tuple(names.split(",")),
-            help="CSV: the input has no header, and these are its columns.",
+            help="CSV: column names for input without a header.",
         ),
         click.option(
             "--drop-column",
             metavar="NAME",
             multiple=True,
             callback=lambda _context, _parameter, names: names or None,
-            help="CSV: leave this column out of the value; repeatable.",
+            help="CSV: omit this column from the value; repeatable.",
         ),
         click.option("--skip-lines", type=Number(0), metavar="N", help="CSV: ignore the first N lines of each file."),
         encoding_option,
