@@ -187,7 +187,7 @@ def test_several_topics_are_created_and_deleted_at_once(ottla: Ottla, unique: Ca
     said = ottla("topic", "create", *names, code=1).stderr.decode()
     assert said.count("TOPIC_ALREADY_EXISTS)") == 2
     assert f"created {names[2]}: 1 partition, 1 replica\n" in said
-    assert b"exists already" in ottla("topic", "create", names[0], "--if-not-exists").stderr
+    assert b"already exists" in ottla("topic", "create", names[0], "--if-not-exists").stderr
     refused = ottla("topic", "delete", f"{stem}-?", code=2).stderr.decode()
     assert [f"{name}: 1 partition, 0 offsets" in refused for name in names] == [True] * 3
     ottla("topic", "delete", f"{stem}-*", "--yes")

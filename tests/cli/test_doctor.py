@@ -54,11 +54,11 @@ def test_groups_left_alone(ottla: Ottla, unique: Callable[[str], str]) -> None:
     def finding(text: str) -> list[str]:
         return [row["finding"] for row in findings(ottla, "groups") if text in row["finding"]]
 
-    assert f"{group} (lag 3)" in finding("without members")[0]
-    assert by_hand not in finding("without members")[0]
-    assert finding("gone before they were read") == []
+    assert f"{group} (lag 3)" in finding("no active members")[0]
+    assert by_hand not in finding("no active members")[0]
+    assert finding("deleted before these groups consumed them") == []
     ottla("topic", "trim", topic, "-o", "2", "--yes")
-    assert group in finding("gone before they were read")[0]
+    assert group in finding("deleted before these groups consumed them")[0]
     ottla("group", "seek", group, "--to", "end", "--yes")
     assert group not in "".join(finding(""))
 

@@ -44,7 +44,7 @@ def test_templates_both_ways(ottla: Ottla) -> None:
     shown = ottla("consume", topic, "-e", "-f", "%o %T{iso} %k %H %v{base64} %v{json}\\n").stdout
     assert shown == b'0 1970-01-01T00:00:01.000Z k1 2 dnwx "v|1"\n1 1970-01-01T00:00:02.000Z  0 IA== " "\n'
     assert b"line 1" in ottla("produce", topic, "-f", "%k:%v", stdin=b"none\n", code=1).stderr
-    assert b"must be text" in ottla("produce", topic, "-f", "%k%v", code=2).stderr
+    assert b"needs a separator before it" in ottla("produce", topic, "-f", "%k%v", code=2).stderr
 
 
 def test_tombstones_times_and_headers(ottla: Ottla) -> None:

@@ -51,8 +51,8 @@ FAILED = {
 WRONG_USE = {
     "topic": "Usage",
     "topic nonsense": "No such command",
-    "topic delete TOPIC": "no terminal to ask on",
-    "config set broker x a=1": "not the number of a broker",
+    "topic delete TOPIC": "cannot ask for confirmation without a terminal",
+    "config set broker x a=1": "is not a broker id",
     "group list --state nonsense": "nonsense",
     "txn list --state nonsense": "nonsense",
     "topic list -o xml": "xml",

@@ -74,14 +74,14 @@ def test_references(schema: Ottla) -> None:
     schema("schema", "register", using, "-", "-t", "avro", "-r", f"Order={used}", stdin=user)
     assert schema.json("schema", "get", using)["references"] == [{"name": "Order", "subject": used, "version": 1}]
     refused = schema("schema", "delete", used, "-y", code=1).stderr
-    assert b"fix: delete the schemas first that use this one." in refused
+    assert b"fix: first delete the schemas that reference this one." in refused
     assert b"is not of the form" in schema("schema", "register", using, "-", "-r", "Order", stdin=user, code=2).stderr
 
 
 def test_levels_and_modes(schema: Ottla) -> None:
     subject = names.unique("levels")
     assert schema("schema", "config").stdout == b"BACKWARD\n"
-    assert schema("schema", "config", subject).stdout == b"BACKWARD, as for all subjects\n"
+    assert schema("schema", "config", subject).stdout == b"BACKWARD (global default)\n"
     assert schema.json("schema", "config", subject, "--set", "full") == {
         "subject": subject,
         "value": "FULL",
@@ -92,7 +92,7 @@ def test_levels_and_modes(schema: Ottla) -> None:
     refused = schema("schema", "register", subject, "-", stdin=text(), code=1).stderr
     assert b"READONLY" in refused
     assert b"fix: `ottla schema mode`" in refused
-    assert schema("schema", "mode", subject, "--unset").stdout == b"READWRITE, as for all subjects\n"
+    assert schema("schema", "mode", subject, "--unset").stdout == b"READWRITE (global default)\n"
     schema("schema", "mode", subject, "--set", "readwrite", "--unset", code=2)
 
 

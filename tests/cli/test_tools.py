@@ -60,7 +60,10 @@ def test_settings_saved_on_windows(ottla: Ottla, tmp_path: Path, encoding: str) 
     profiles = tmp_path / ".ottla.toml"
     profiles.write_bytes(f'current = "ä"\r\n[profiles."ä"]\r\nbootstrap = "{good}"\r\n'.encode(encoding))
     if encoding == "latin-1":
-        assert b".ottla.toml, line 1: TOML has to be UTF-8" in ottla("topic", "list", cwd=tmp_path, code=2).stderr
+        assert (
+            b".ottla.toml, line 1: not valid UTF-8, which TOML requires"
+            in ottla("topic", "list", cwd=tmp_path, code=2).stderr
+        )
     else:
         ottla("topic", "list", cwd=tmp_path)
 
@@ -189,7 +192,7 @@ def test_dump_and_doctor_of_a_directory(cluster_kind: str, tmp_path: Path) -> No
         if "t-0" in row["finding"]
     ]
     log.write_bytes(damaged[:30])
-    assert b"no batch" in ottla("dump", str(log), code=1).stdout
+    assert b"not a complete batch" in ottla("dump", str(log), code=1).stdout
     assert b"not a file of a data directory" in ottla("dump", __file__, code=1).stderr
 
 

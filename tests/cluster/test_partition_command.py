@@ -57,7 +57,7 @@ def test_records_move_to_other_brokers(ottla: Ottla, tmp_path: Path) -> None:
     assert replicas(ottla, topic) == [[3], [3]]
     ottla("partition", "move", "--file", str(saved), "--yes")
     assert replicas(ottla, topic) == [[3, 2], [2, 3]]
-    assert b"do not run: 9" in ottla("partition", "move", "--topic", topic, "--to", "9", "--yes", code=1).stderr
+    assert b"are not running: 9" in ottla("partition", "move", "--topic", topic, "--to", "9", "--yes", code=1).stderr
 
 
 def test_a_throttled_move_takes_as_long_as_its_bytes_need(three: OttlaCluster, ottla: Ottla) -> None:
@@ -105,7 +105,7 @@ def test_a_move_that_cannot_end_is_cancelled(three: OttlaCluster, ottla: Ottla) 
         finally:
             three.nodes[3].resume()
     assert replicas(ottla, topic) == [[1]]
-    assert b"no partition moves" in ottla("partition", "wait").stderr
+    assert b"no reassignment in progress" in ottla("partition", "wait").stderr
 
 
 def test_a_broker_that_is_gone_is_replaced_and_forgotten(three: OttlaCluster, ottla: Ottla) -> None:
@@ -126,7 +126,7 @@ def test_a_broker_that_is_gone_is_replaced_and_forgotten(three: OttlaCluster, ot
             assert b"removed the throttle" in ottla("partition", "wait").stderr
             wait_until(lambda: throttled(admin, slow) == [], seconds=SECONDS, what="the removal of the throttle")
             left = ottla(*move, "--topic", topic, "--topic", alone, code=1)
-            assert f"no leader to copy from: {alone}-0".encode() in left.stderr
+            assert f"no leader to replicate from): {alone}-0".encode() in left.stderr
             assert replicas(ottla, topic) == [[1, 3], [1, 3]]
             ottla("topic", "delete", alone, "--yes")
             ottla("partition", "move", "--from", "2", "-r", "1", "--yes")

@@ -169,4 +169,4 @@ def test_the_port_of_a_node_that_is_taken_is_named(tmp_path: Path) -> None:
         done = start_fails(tmp_path / "data", "--brokers", "3", "--port", str(port))
     assert done.returncode == 1
     assert f"{port + 1}" in done.stderr
-    assert "broker 2 could not start" in done.stderr
+    assert "broker 2 failed to start" in done.stderr

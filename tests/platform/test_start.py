@@ -49,13 +49,20 @@ def test_without_the_usual_port_there_are_no_services(tmp_path: Path) -> None:
     with started(tmp_path, lines=1) as (process, addresses):
         assert tuple(addresses) == ("bootstrap",)
         assert children(process) == []
+    assert "services are off on ports other than 9092 unless --services is given" in (tmp_path / "log").read_text()
+
+
+def test_services_that_were_turned_off_need_no_note(tmp_path: Path) -> None:
+    with started(tmp_path, "--services", "none", lines=1):
+        pass
+    assert (tmp_path / "log").read_text() == ""
 
 
 def test_an_unknown_service_is_refused(tmp_path: Path) -> None:
     command = [*ottla_command(), "start", "--port", "0", "--data", str(tmp_path / "data"), "--services", "registri"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     assert done.returncode == 2
-    assert "there is no service 'registri'; there are registry, connect, sql, console" in done.stderr
+    assert "unknown service 'registri'; choose from registry, connect, sql, console" in done.stderr
 
 
 def test_a_port_that_is_taken_costs_one_service_only(tmp_path: Path) -> None:
@@ -64,7 +71,7 @@ def test_a_port_that_is_taken_costs_one_service_only(tmp_path: Path) -> None:
         with started(tmp_path, "--services", f"registry:{port},sql", lines=2) as (_, addresses):
             assert tuple(addresses) == ("bootstrap", "sql")
     assert (
-        f"registry is not served: it cannot listen on port {port}: another process has it"
+        f"registry is disabled: cannot listen on port {port}: the port is in use by another process"
         in (tmp_path / "log").read_text()
     )
 
@@ -89,7 +96,8 @@ def test_a_taken_port_of_the_broker_is_the_only_complaint(tmp_path: Path) -> Non
             [*ottla_command(), "start", *options], capture_output=True, text=True, timeout=30, check=False
         )
     assert done.returncode == 1
-    assert done.stderr.startswith(f"error: 127.0.0.1:{port} is taken by another process\n")
+    assert done.stderr.startswith(f"error: 127.0.0.1:{port} is in use by another process\n")
+    assert "services are off unless --services is given" in done.stderr
 
 
 def test_a_service_alone_names_the_port_that_is_taken() -> None:
@@ -98,4 +106,7 @@ def test_a_service_alone_names_the_port_that_is_taken() -> None:
         command = [*ottla_command(), "console", "start", "-b", f"127.0.0.1:{port}", "--port", port]
         done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     assert done.returncode == 1
-    assert f"error: console cannot listen on 127.0.0.1, port {port}: another process has it\n" in done.stderr
+    assert (
+        f"error: console cannot listen on 127.0.0.1, port {port}: the port is in use by another process\n"
+        in done.stderr
+    )

@@ -130,8 +130,8 @@ def confirm(question: str, preview: Sequence[str], *, yes: bool) -> None:
     if yes:
         return
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
-        refusal = click.UsageError("nothing was changed: there is no terminal to ask on")
-        refusal.fix = "pass --yes to do it without being asked."  # type: ignore[attr-defined]  # shown by main
+        refusal = click.UsageError("nothing was changed: cannot ask for confirmation without a terminal")
+        refusal.fix = "pass --yes to skip the confirmation."  # type: ignore[attr-defined]  # shown by main
         raise refusal
     if not click.confirm(question, err=True):
         say("nothing was changed")

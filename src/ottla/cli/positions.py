@@ -74,9 +74,7 @@ def parse_time(text: str, now_ms: int | None = None) -> int:
     try:
         when = datetime.fromisoformat(text)
     except ValueError:
-        raise ValueError(
-            f"{text!r} is neither milliseconds, nor a date and time, nor a duration ago like -1h"
-        ) from None
+        raise ValueError(f"{text!r} is not epoch milliseconds, a date and time, or a relative time like -1h") from None
     return int((when if when.tzinfo is not None else when.replace(tzinfo=UTC)).timestamp() * 1000)
 
 

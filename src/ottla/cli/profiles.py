@@ -36,7 +36,7 @@ class Profiles(msgspec.Struct, frozen=True, kw_only=True):
     def named(self, name: str) -> dict[str, str]:
         """Return the settings of a profile. Raises ``ProfileError``."""
         if name not in self.profiles:
-            known = ", ".join(sorted(self.profiles)) or "there are none yet: `ottla profile create NAME -b HOST:PORT`"
+            known = ", ".join(sorted(self.profiles)) or "none; create one with `ottla profile create NAME -b HOST:PORT`"
             raise ProfileError(f"no profile {name!r}; known: {known}")
         return self.profiles[name]
 
@@ -83,15 +83,17 @@ def read(path: Path) -> Profiles:
         parsed = tomllib.loads(decode_marked(content).replace("\r\n", "\n"))
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
-        raise ProfileError(f"{path}, line {line}: TOML has to be UTF-8: save the file as that") from None
+        raise ProfileError(
+            f"{path}, line {line}: not valid UTF-8, which TOML requires: save the file as UTF-8"
+        ) from None
     except ValueError as error:
         raise ProfileError(f"{path}: {error}") from None
     unknown = parsed.keys() - {"current", "profiles"}
     if unknown:
-        raise ProfileError(f"{path}: unknown key {min(unknown)!r}; there are current and profiles")
+        raise ProfileError(f"{path}: unknown key {min(unknown)!r}; expected current or profiles")
     tables = parsed.get("profiles", {})
     if not isinstance(tables, dict) or not all(isinstance(table, dict) for table in tables.values()):
-        raise ProfileError(f"{path}: profiles holds a table for each profile")
+        raise ProfileError(f"{path}: profiles must contain one table per profile")
     profiles = {name: _settings(table) for name, table in tables.items()}
     current = parsed.get("current")
     return Profiles(

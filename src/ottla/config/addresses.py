@@ -54,11 +54,14 @@ def explain_reach(listeners: Sequence[Listener], advertised: Sequence[Listener],
     if all(_is_local(host) for host, _ in addresses):
         if all(_is_local(given) for _, given in addresses):
             return None
-        return f"clients are told to connect to {bootstrap}, but only this machine can: let others in by --host 0.0.0.0"
+        return (
+            f"the advertised address is {bootstrap}, which only this machine can reach: use --host 0.0.0.0 to "
+            "accept remote clients"
+        )
     name, port = listeners[0].name, bootstrap.rpartition(":")[2]
     return (
-        f"clients are told to connect to {bootstrap}; for other machines and containers name an address that they "
-        f"reach: -c advertised.listeners={name}://ADDRESS:{port}"
+        f"the advertised address is {bootstrap}; for other machines and containers, advertise an address that "
+        f"they can reach: -c advertised.listeners={name}://ADDRESS:{port}"
     )
 
 

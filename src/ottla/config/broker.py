@@ -590,7 +590,7 @@ def _check_roles(config: BrokerConfig) -> None:
     key, ids = "controller.quorum.voters", [voter.node_id for voter in config.quorum.voters]
     required = f"included in the set of voters {key}={','.join(map(str, ids))}"
     if len(set(ids)) != len(ids):
-        raise ConfigError(key, f"{key} names a node twice")
+        raise ConfigError(key, f"{key} lists a node twice")
     if config.is_controller and ids and config.node_id not in ids:
         raise ConfigError(
             key,

@@ -155,7 +155,7 @@ def plugin_key(name: str) -> ConfigKey:
         rule="",
         effect=Effect.PLANNED,
         internal=False,
-        documentation="Belongs to a plugin.",
+        documentation="A plugin's setting.",
     )
 
 

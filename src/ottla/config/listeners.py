@@ -87,7 +87,7 @@ def _parse_listener(key: str, address: str, protocols: Mapping[str, str]) -> Lis
     if protocol != "PLAINTEXT":
         raise ConfigError(
             key,
-            f"{key}: listener {name} asks for {protocol}, which is not there yet; "
-            "serving it without encryption or authentication would be unsafe",
+            f"{key}: listener {name} requires {protocol}, which is not supported yet; serving it without "
+            "encryption or authentication would be unsafe",
         )
     return Listener(name=name, host=host, port=port, protocol=protocol)

@@ -11,25 +11,25 @@ _INTRODUCTION = """\
 
 This page is generated from the table in `src/ottla/config` by `tools/generate_config_docs.py`.
 
-Ottla takes Apache Kafka's names, types and defaults (version 4.3.1); its own keys begin with `ottla.`.
+Ottla uses Apache Kafka's names, types and defaults (version 4.3.1); its own keys begin with `ottla.`.
 
-Settings come from a file (`ottla start --config FILE`) and from `-c KEY=VALUE`; the command line wins. The file is a
-Java `server.properties`, or TOML if its name ends in `.toml`; there nested tables are joined with dots.
+Settings come from a file (`ottla start --config FILE`) and from `-c KEY=VALUE`; the command line takes precedence.
+The file is a Java `server.properties`, or TOML if its name ends in `.toml`; nested tables are joined with dots.
 
-A value that does not fit is an error, and so is an unknown key on the command line or one that begins with `ottla.`.
-Other unknown keys of a file are ignored with a warning, as in Apache Kafka: a file of Kafka 3 or of another product
-works.
+An invalid value is an error, and so is an unknown key on the command line or one that begins with `ottla.`.
+Other unknown keys in a file are ignored with a warning, as in Apache Kafka, so a file written for Kafka 3
+or another product works.
 
-"Changed" tells where a broker key may be changed while the broker runs: nowhere (read-only), for one broker
-(per-broker), or also for all of them (cluster-wide).
+The update mode says whether a broker key can be changed at run time: not at all (read-only), for one broker
+(per-broker), or also for all brokers (cluster-wide). [Durability](durability.md) explains `ottla.flush`.
 
-The keys that work come first. [Those without effect](#keys-without-effect) are at the end.
+Supported keys come first. [Keys without effect](#keys-without-effect) are at the end.
 
 ## Which address clients are given
 
-A client connects to any address of the broker, and is then told the one to use: `advertised.listeners`.
+A client bootstraps from any address of the broker, then connects to the one in `advertised.listeners`.
 
-| start | listens on | clients are told |
+| start | listens on | advertised address |
 |---|---|---|
 | `ottla start` | 127.0.0.1:9092 | 127.0.0.1:9092 |
 | `--port 9094` | 127.0.0.1:9094 | 127.0.0.1:9094 |
@@ -37,17 +37,17 @@ A client connects to any address of the broker, and is then told the one to use:
 | `--host 0.0.0.0 -c advertised.listeners=PLAINTEXT://kafka:9092` | every interface | kafka:9092 |
 | `-c listeners=PLAINTEXT://:9092` | every interface | the name of this machine, as in Apache Kafka |
 
-`--host` and `--port` change the first listener of a file and leave the others. What the file advertises stays; its port
-follows `--port` if both were the same.
+`--host` and `--port` change the first listener of a file and no other. The file's advertised address is kept; its port
+follows `--port` if it was equal to the listener's port.
 """
 
 _WITHOUT_EFFECT = """
 ## Keys without effect
 
-`ottla start` warns if one of them has another value than its default.
+`ottla start` warns if one of them is set to a non-default value.
 
 - **inert**: accepted and shown, without effect.
-- **planned**: accepted and shown; the feature is not there yet, and nothing is less safe without it.
+- **planned**: accepted and shown; the feature is not implemented yet, and ignoring the key is safe.
 - **refused**: any value but the default is an error, because ignoring it would be unsafe.
 
 """
@@ -83,7 +83,7 @@ def _table(keys: Iterable[ConfigKey]) -> str:
         for key in keys
         if not key.internal
     ]
-    return "| key | type | default | changed | meaning |\n|---|---|---|---|---|\n" + "".join(rows)
+    return "| key | type | default | update mode | description |\n|---|---|---|---|---|\n" + "".join(rows)
 
 
 def _idle_table(scopes: Iterable[tuple[str, Iterable[ConfigKey]]]) -> str:
@@ -94,7 +94,7 @@ def _idle_table(scopes: Iterable[tuple[str, Iterable[ConfigKey]]]) -> str:
         for key in keys
         if key.effect is not Effect.ACTIVE and not key.internal
     ]
-    return "| key | of a | type | default | status | meaning |\n|---|---|---|---|---|---|\n" + "".join(rows)
+    return "| key | scope | type | default | status | description |\n|---|---|---|---|---|---|\n" + "".join(rows)
 
 
 def _meaning(key: ConfigKey) -> str:

@@ -105,7 +105,7 @@ def _flatten(table: Mapping[str, Any], prefix: str, values: dict[str, str], name
             case bool() | int() | float() | str():
                 values[full] = _scalar(value)
             case _:
-                raise ConfigError(full, f"{full}: a configuration cannot hold {value!r}", origin=name)
+                raise ConfigError(full, f"{full}: {value!r} is not a valid configuration value", origin=name)
 
 
 def _scalar(value: object) -> str:

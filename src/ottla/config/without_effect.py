@@ -12,10 +12,10 @@ from ottla.config.key import Effect
 _OLDER: Final = {
     "advertised.host.name": "use advertised.listeners",
     "advertised.port": "use advertised.listeners",
-    "delegation.token.master.key": "there are no delegation tokens yet",
+    "delegation.token.master.key": "delegation tokens are not supported yet",
     "host.name": "use listeners",
-    "inter.broker.protocol.version": "the cluster keeps its version itself: `ottla cluster features`",
-    "log.message.format.version": "all records have the present format",
+    "inter.broker.protocol.version": "the cluster stores its version in its metadata: `ottla cluster features`",
+    "log.message.format.version": "all records use the current message format",
     "log.message.timestamp.difference.max.ms": (
         "use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms"
     ),
@@ -24,8 +24,8 @@ _OLDER: Final = {
 """Keys of Kafka up to 3.9, with the keys that replaced them."""
 
 _REASONS: Final = {
-    Effect.INERT: "Ottla has no use for it",
-    Effect.PLANNED: "its feature is not there yet",
+    Effect.INERT: "it does not apply to Ottla",
+    Effect.PLANNED: "its feature is not implemented yet",
 }
 
 
@@ -34,11 +34,11 @@ def explain_unknown(name: str) -> str | None:
     if is_plugin_key(name) or name.startswith("ottla.") or broker_key(name) is not None:
         return None
     if name.startswith("zookeeper."):
-        return "Kafka needs no ZooKeeper since version 4"
+        return "Kafka 4 does not use ZooKeeper"
     from difflib import get_close_matches  # noqa: PLC0415 - only for a key that is unknown
 
     near = get_close_matches(name, broker_key_names(), n=1, cutoff=0.88)
-    return _OLDER.get(name) or (f"did you mean {near[0]}?" if near else "Kafka 4 does not know it")
+    return _OLDER.get(name) or (f"did you mean {near[0]}?" if near else "it is not a Kafka 4 setting")
 
 
 def find_without_effect(settings: Mapping[str, str]) -> Iterator[tuple[str, str]]:

@@ -20,11 +20,11 @@ from ottla.config.without_effect import explain_unknown, find_without_effect
         ("zookeeper.connection.timeout.ms", "ZooKeeper"),
         ("inter.broker.protocol.version", "ottla cluster features"),
         ("log.message.timestamp.difference.max.ms", "log.message.timestamp.before.max.ms"),
-        ("delegation.token.master.key", "no delegation tokens"),
+        ("delegation.token.master.key", "delegation tokens are not supported"),
         ("advertised.host.name", "advertised.listeners"),
         ("port", "use listeners"),
-        ("confluent.license.topic.replication.factor", "does not know"),
-        ("broker.id.generation.enable", "does not know"),
+        ("confluent.license.topic.replication.factor", "not a Kafka 4 setting"),
+        ("broker.id.generation.enable", "not a Kafka 4 setting"),
     ],
 )
 def test_a_key_for_another_broker_is_explained(name: str, reason: str | None) -> None:

@@ -124,7 +124,7 @@ def read_batches(path: Path) -> Iterator[BatchRow]:
                 return
             flaw = damage
             if flaw is None and header.base_offset < expected:
-                flaw = f"base offset {header.base_offset} where {expected} or more must come"
+                flaw = f"base offset {header.base_offset}, expected at least {expected}"
             expected = header.next_offset
             yield _batch(position, header, flaw)
 
@@ -156,15 +156,15 @@ def _headers(content: memoryview) -> Iterator[tuple[int, BatchHeader | None, str
             # Space that a running broker has reserved for the next batches.
             return
         if left < BATCH_OVERHEAD:
-            yield position, None, f"{left} bytes at the end are no batch"
+            yield position, None, f"{left} trailing bytes are not a complete batch"
             return
         header = read_header(content, position)
         if not any(start):
-            yield position, None, f"{left} bytes from here on are zeros: preallocated, or lost in a crash"
+            yield position, None, f"the remaining {left} bytes are zeros: preallocated, or lost in a crash"
             return
         if header.magic != MAGIC or header.batch_length <= 0 or header.size > left:
             reason = f"magic {header.magic}" if header.magic != MAGIC else f"length {header.batch_length}, {left} left"
-            yield position, None, f"no batch begins here: {reason}"
+            yield position, None, f"invalid or truncated batch: {reason}"
             return
         flaw = None
         try:

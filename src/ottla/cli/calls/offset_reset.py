@@ -67,7 +67,7 @@ async def plan(admin: "Admin", name: str, goal: Goal, chosen: Chosen) -> list[Se
     before = await groups.committed_offsets(admin, name)
     if goal.position is not None:
         if not before and not chosen:
-            raise Failure(f"group {name!r} has committed no offsets", "name what it is to read with --topic.")
+            raise Failure(f"group {name!r} has committed no offsets", "select the topics with --topic.")
         partitions = await _topic_partitions(admin, before, chosen)
         starts, ends = await groups.bounds(admin, partitions)
         alive = [partition for partition in partitions if partition in ends]
@@ -77,7 +77,8 @@ async def plan(admin: "Admin", name: str, goal: Goal, chosen: Chosen) -> list[Se
         if goal.group and not wanted:
             await groups.describe_group(admin, goal.group)
             raise Failure(
-                f"group {goal.group!r} has committed no offsets", "`ottla group describe` shows those of others."
+                f"group {goal.group!r} has committed no offsets",
+                "`ottla group describe` shows a group's committed offsets.",
             )
         wanted = {partition: offset for partition, offset in wanted.items() if is_chosen(partition, chosen)}
         starts, ends = await groups.bounds(admin, wanted)
@@ -88,7 +89,7 @@ async def plan(admin: "Admin", name: str, goal: Goal, chosen: Chosen) -> list[Se
             if partition in ends
         }
         if gone := sorted(wanted.keys() - after.keys()):
-            say(f"left out, because they do not exist or have no leader: {', '.join(map(str, gone))}")
+            say(f"skipped (nonexistent or without a leader): {', '.join(map(str, gone))}")
     return [_row(name, partition, before.get(partition), after[partition]) for partition in sorted(after)]
 
 
@@ -129,7 +130,7 @@ async def _topic_partitions(
         (described,) = await admin.describe_topics([topic])
         known = described.partitions
         if number is not None and number not in known:
-            raise Failure(f"topic {topic!r} has no partition {number}", f"it has {len(known)}, counted from 0.")
+            raise Failure(f"topic {topic!r} has no partition {number}", f"it has {len(known)}, numbered from 0.")
         partitions |= {TopicPartition(topic, one) for one in known if number in (None, one)}
     return sorted(partitions)
 
@@ -165,7 +166,7 @@ def _json_lines(text: bytes) -> list[_Line]:
                 described = isinstance(item, dict) and isinstance(item.get("partitions"), list)
                 lines += msgspec.convert(item["partitions"] if described else [item], list[_Line])
     except msgspec.MsgspecError as error:
-        raise ValueError(f"not what `group describe -o json` or `group seek -o json` print: {error}") from None
+        raise ValueError(f"not the output of `group describe -o json` or `group seek -o json`: {error}") from None
     return lines
 
 

@@ -42,7 +42,7 @@ def read_plan(content: bytes) -> Plan:
             document = document["partitions"]
         lines = msgspec.convert(document, list[_Line])
     except (UnicodeDecodeError, msgspec.MsgspecError) as error:
-        raise ValueError(f"not a list of partitions with their replicas: {error}") from None
+        raise ValueError(f"not a valid reassignment plan: {error}") from None
     plan: Plan = {}
     for line in lines:
         partition = TopicPartition(line.topic, line.partition)
@@ -51,7 +51,7 @@ def read_plan(content: bytes) -> Plan:
         if not line.replicas:
             raise ValueError(f"{partition} has no replicas in the file")
         if any(directory != "any" for directory in line.log_dirs):
-            raise ValueError(f"{partition} names log directories; leave log_dirs out, the brokers choose")
+            raise ValueError(f"{partition} specifies log directories; remove log_dirs, because the brokers choose them")
         plan[partition] = tuple(line.replicas)
     return plan
 
@@ -111,8 +111,8 @@ async def follow(admin: Admin, partitions: Iterable[TopicPartition]) -> None:
             elif time.monotonic() - changed_at > STALLED_SECONDS:
                 changed_at = float("inf")
                 waits_for = ", ".join(map(str, sorted({broker for move in moves.values() for broker in move.adding})))
-                say(f"no progress for {STALLED_SECONDS:.0f} s. Do these brokers run: {waits_for}?")
-                say("`ottla partition cancel` takes the moves back")
+                say(f"no progress for {STALLED_SECONDS:.0f} s. Check that these brokers are running: {waits_for}")
+                say("`ottla partition cancel` cancels the reassignment")
             left = len(moves)
             await asyncio.sleep(POLL_SECONDS)
     finally:

@@ -20,11 +20,11 @@ PAGE: Final = 1000
 AVRO_NAMED: Final = frozenset(("record", "enum", "fixed"))
 REFERENCE: Final = re.compile(r"(?P<name>[^=]+)=(?P<subject>.+?)(?::(?P<version>\d+))?")
 FIXES: Final[Mapping[int, str]] = {
-    40401: "`ottla schema list` shows the subjects; --deleted those that are deleted, too.",
+    40401: "`ottla schema list` lists the subjects; --deleted includes soft-deleted ones.",
     40402: "`ottla schema list --all` shows the versions.",
     40403: "`ottla schema list --all` shows the ids.",
-    42205: "`ottla schema mode` shows what may be done.",
-    42206: "delete the schemas first that use this one.",
+    42205: "`ottla schema mode` shows the current mode.",
+    42206: "first delete the schemas that reference this one.",
 }
 CREDENTIALS_FIX: Final = "set basic.auth.user.info=USER:PASSWORD or bearer.auth.token in the profile, or with -X."
 
@@ -214,10 +214,10 @@ def _described(answer: Mapping[str, Any]) -> SchemaDescription:
 def failure_of(error: Exception) -> Failure:
     """Return how a command ends when the registry refuses, or does not answer."""
     if not isinstance(error, RegistryClientError):
-        return RegistryFailure(f"the registry answered without {error}")
+        return RegistryFailure(f"the registry's response lacks {error}")
     if error.status:
         fix = CREDENTIALS_FIX if error.status == 401 else FIXES.get(error.code)
         return RegistryFailure(str(error).partition(": ")[2] or str(error), fix)
     if error.fatal:
         return RegistryFailure(str(error))
-    return NoRegistry(str(error), "start one with `ottla registry start`, or name another with --registry URL.")
+    return NoRegistry(str(error), "start one with `ottla registry start`, or pass --registry URL.")

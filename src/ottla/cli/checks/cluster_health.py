@@ -22,9 +22,9 @@ PLAUSIBLE_MS: Final = 978_307_200_000
 DISK_FREE_MIN: Final = 0.05
 TRANSACTION_AGE_MS: Final = 15 * 60_000
 NAMES_SHOWN: Final = 5
-REACH: Final = "see whether that broker runs and is reachable."
-TOO_OLD: Final = "the brokers are too old to tell"
-SPREAD: Final = "`ottla partition balance` spreads replicas and leaders."
+REACH: Final = "check that the broker is running and reachable."
+TOO_OLD: Final = "not supported by this broker version"
+SPREAD: Final = "`ottla partition balance` balances replicas and leaders."
 UPGRADED: Final = ("metadata.version", "group.version", "transaction.version")
 STUCK_STATES: Final = frozenset(("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"))
 
@@ -97,22 +97,23 @@ async def _guarded(name: str, check: Callable[[], Awaitable[list[HealthRow]]]) -
         if error.code is ErrorCode.UNSUPPORTED_VERSION:
             return [ok(name, TOO_OLD)]
         if error.code is ErrorCode.NETWORK_EXCEPTION:
-            return [problem(name, f"cannot be looked at: {error.message}", REACH)]
-        fix = fix_of(error) or f"`ottla explain {error.code.name}` says what this means."
-        return [problem(name, f"cannot be looked at: {error}", fix)]
+            return [problem(name, f"cannot be checked: {error.message}", REACH)]
+        fix = fix_of(error) or f"`ottla explain {error.code.name}` explains this error."
+        return [problem(name, f"cannot be checked: {error}", fix)]
     except ConnectionError as error:
-        return [problem(name, f"cannot be looked at: {error}", REACH)]
+        return [problem(name, f"cannot be checked: {error}", REACH)]
 
 
 def _cluster_id(cluster_ids: Mapping[str, str], info: ClusterInfo) -> HealthRow:
     """Find addresses that serve another cluster, such as a node that was wiped and then founded its own."""
     strangers = [f"{address} has {found}" for address, found in cluster_ids.items() if found != info.cluster_id]
     if not strangers:
-        return ok("cluster id", f"{info.cluster_id}, at every address that answers")
+        return ok("cluster id", f"{info.cluster_id}, at every reachable address")
     own = shown_names([address for address, found in cluster_ids.items() if found == info.cluster_id])
     fix = (
-        "clients reach different clusters. Correct the bootstrap addresses; or stop the node with the wrong id, save "
-        "the records that it accepted, and start it with an empty directory while the others run."
+        "clients reach different clusters. Correct the bootstrap addresses; or stop the node with the wrong "
+        "id, save the records that it accepted, and restart it with an empty directory while the others are "
+        "running."
     )
     return problem("cluster id", f"{own or 'this cluster'} has {info.cluster_id}, but {shown_names(strangers)}", fix)
 
@@ -120,7 +121,9 @@ def _cluster_id(cluster_ids: Mapping[str, str], info: ClusterInfo) -> HealthRow:
 def _controller(node_id: int, info: ClusterInfo) -> HealthRow:
     if min(node_id, info.controller) < 0:
         return problem(
-            "controller", "there is none", "a majority of the controllers has to run: `ottla cluster quorum`."
+            "controller",
+            "no active controller",
+            "a majority of the controllers must be running: `ottla cluster quorum`.",
         )
     is_broker = any(broker.node_id == node_id for broker in info.brokers)
     return ok("controller", f"{'broker' if is_broker else 'node'} {node_id}")
@@ -130,7 +133,7 @@ def _brokers(info: ClusterInfo) -> list[HealthRow]:
     fenced = [one.node_id for one in info.brokers if one.fenced]
     if fenced:
         leave = f"`ottla partition move --from {fenced[0]}`, then `ottla cluster unregister {fenced[0]}`"
-        fix = f"start it, or look at its log: it does not reach the controller. If it is gone for good: {leave}."
+        fix = f"start it, or check its log: it cannot reach the controller. If it is permanently gone: {leave}."
         return [problem("brokers", f"fenced: {shown_names(fenced)}", fix)]
     return [ok("brokers", f"{len(info.brokers)} alive")]
 
@@ -150,20 +153,20 @@ def _partitions(topics: "Sequence[TopicMetadata]", brokers: int) -> list[HealthR
             one_replica += len(one.replicas) == 1
     rows = []
     if leaderless:
-        fix = "start a broker of their replicas, see `ottla partition list -s offline`. Until then they take nothing."
+        fix = "start a broker that hosts a replica (see `ottla partition list -s offline`). Until then, writes fail."
         rows.append(problem("partitions", f"{len(leaderless)} without a leader: {shown_names(leaderless)}", fix))
     if behind:
         who = shown_names(sorted(missing))
-        fix = f"these brokers are down, slow, or have a directory offline: {who}; look at their logs."
+        fix = f"these brokers are down, slow, or have an offline log directory: {who}; check their logs."
         rows.append(problem("partitions", f"{len(behind)} under-replicated: {shown_names(behind)}", fix))
     if not rows:
-        rows.append(ok("partitions", f"all {total} have a leader and all their replicas"))
+        rows.append(ok("partitions", f"all {total} have a leader and a full ISR"))
     if one_replica and brokers > 1:
         rows.append(
             warning(
                 "replication",
                 f"{one_replica} of {total} partitions have one replica in a cluster of {brokers} brokers",
-                "`ottla partition move --topic NAME --replicas 3` copies them to more brokers.",
+                "`ottla partition move --topic NAME --replicas 3` raises the replication factor.",
             )
         )
     return rows
@@ -183,9 +186,9 @@ def _racks(info: ClusterInfo, topics: "Sequence[TopicMetadata]") -> list[HealthR
         and len({racks.get(broker) for broker in one.replicas}) == 1
     ]
     if together:
-        said = f"{len(together)} have all replicas in one rack, and stop with it: {shown_names(together)}"
+        said = f"{len(together)} have all replicas in one rack and go offline if it fails: {shown_names(together)}"
         return [warning("racks", said, SPREAD)]
-    return [ok("racks", "no partition has all its replicas in one")]
+    return [ok("racks", "no partition has all its replicas in one rack")]
 
 
 async def _quorum(admin: "Admin", info: ClusterInfo) -> list[HealthRow]:
@@ -202,10 +205,10 @@ async def _quorum(admin: "Admin", info: ClusterInfo) -> list[HealthRow]:
             return [_controller(info.controller, info), ok("quorum", TOO_OLD)]
         if isinstance(error, KafkaError) and error.code is not ErrorCode.REQUEST_TIMED_OUT:
             raise
-        fix = "a majority of the voters has to run: start those that are missing. Nothing can be changed until then."
-        return [problem("controller", "none answers", fix)]
+        fix = "a majority of the voters must be running: start the missing ones. Metadata cannot change until then."
+        return [problem("controller", "no controller responds", fix)]
     if quorum.leader < 0:
-        return [problem("quorum", "no leader", "a majority of the voters has to run.")]
+        return [problem("quorum", "no leader", "a majority of the voters must be running.")]
     return [_controller(quorum.leader, info), *_replicas(quorum, info), *_clock(quorum, int(time.time() * 1000))]
 
 
@@ -228,13 +231,13 @@ def _replicas(quorum: Quorum, info: ClusterInfo) -> list[HealthRow]:
         if one.role != "leader" and newest - (one.last_caught_up_ms or 0) > QUORUM_SILENCE_MS
     ]
     if silent:
-        fix = "look at these nodes: they do not fetch the metadata log."
-        behind = f"behind for more than {QUORUM_SILENCE_MS // 1000} s: {shown_names(silent)}"
+        fix = "check these nodes: they are not fetching the metadata log."
+        behind = f"lagging for more than {QUORUM_SILENCE_MS // 1000} s: {shown_names(silent)}"
         return [problem("quorum", behind, fix)]
     counts = f"{count_text(len(voters), 'voter')}, {count_text(len(replicas) - len(voters), 'observer')}"
     rows = [ok("quorum", f"leader {quorum.leader}, {counts}")]
     if len(voters) == 2:
-        rows.append(warning("quorum", "two voters survive no failure", "run one voter, or three."))
+        rows.append(warning("quorum", "two voters tolerate no failure", "run one voter, or three."))
     return rows
 
 
@@ -245,9 +248,13 @@ def _clock(quorum: Quorum, now_ms: int) -> list[HealthRow]:
         return []
     ahead = leader.last_fetch_ms - now_ms
     if abs(ahead) <= CLOCK_SKEW_MS:
-        return [ok("clock", "controller and this machine agree")]
+        return [ok("clock", "the controller and this machine are in sync")]
     said = f"the controller is {abs(ahead) / 1000:,.0f} s {'ahead of' if ahead > 0 else 'behind'} this machine"
-    return [warning("clock", said, "set both by NTP: retention, time seeks and tokens go by the clock.")]
+    return [
+        warning(
+            "clock", said, "synchronize both with NTP: retention, timestamp lookups and tokens depend on the clock."
+        )
+    ]
 
 
 async def _directories(admin: "Admin", silent: set[int]) -> list[HealthRow]:
@@ -257,14 +264,16 @@ async def _directories(admin: "Admin", silent: set[int]) -> list[HealthRow]:
     size = 0
     directories, errors = await log_directories(admin)
     silent.update(errors)
-    rows = [problem("brokers", f"{node_id} does not answer: {one.message}", REACH) for node_id, one in errors.items()]
+    rows = [problem("brokers", f"{node_id} does not respond: {one.message}", REACH) for node_id, one in errors.items()]
     for one in directories:
         size += one.size
         where = f"{one.directory} of broker {one.broker}"
         if one.error is not None:
-            rows.append(problem("log directories", f"{where} is offline: {one.error}", "look at the disk and the log."))
+            rows.append(
+                problem("log directories", f"{where} is offline: {one.error}", "check the disk and the broker's log.")
+            )
         elif one.total_bytes and one.usable_bytes is not None and one.usable_bytes < one.total_bytes * DISK_FREE_MIN:
-            fix = "make room, add a directory, or lower retention.ms and retention.bytes."
+            fix = "free disk space, add a log directory, or lower retention.ms and retention.bytes."
             rows.append(problem("log directories", f"the disk of {where} is nearly full", fix))
     return rows or [ok("log directories", f"all {len(directories)} online, {size:,} bytes")]
 
@@ -282,13 +291,20 @@ async def _leaders(info: ClusterInfo, topics: "Sequence[TopicMetadata]") -> list
     rows = []
     if others:
         said = f"{len(others)} are not led by their preferred replica: {shown_names(others)}"
-        rows.append(warning("leaders", said, "`ottla partition elect` lets it lead; the controller does so by and by."))
+        rows.append(
+            warning(
+                "leaders",
+                said,
+                "`ottla partition elect` runs a preferred leader election now; by default, leaders also "
+                "rebalance automatically.",
+            )
+        )
     elif len(loads) > 1 and total > 1 and most == total:
         busy = next(node_id for node_id, leaders in loads.items() if leaders == most)
         rows.append(warning("leaders", f"broker {busy} leads all {total} partitions", SPREAD))
     elif len(loads) > 1 and most > 2 * (total / len(loads)) and most - least > 10:
-        rows.append(warning("leaders", f"unevenly spread: {most} on one broker, {least} on another", SPREAD))
-    return rows or [ok("leaders", "evenly spread")]
+        rows.append(warning("leaders", f"unbalanced: {most} on one broker, {least} on another", SPREAD))
+    return rows or [ok("leaders", "balanced")]
 
 
 async def _moves(admin: "Admin") -> list[HealthRow]:
@@ -299,14 +315,16 @@ async def _moves(admin: "Admin") -> list[HealthRow]:
     moves = await moves_in_progress(admin)
     stuck = sorted(str(partition) for partition, move in moves.items() if set(move.adding) & set(move.removing))
     if stuck:
-        said = f"{len(stuck)} wait for replicas that they also remove, and never end: {shown_names(stuck)}"
-        return [problem("moves", said, "`ottla partition cancel` ends them.")]
+        said = (
+            f"{len(stuck)} cannot complete, because they wait for replicas that they also remove: {shown_names(stuck)}"
+        )
+        return [problem("moves", said, "`ottla partition cancel` cancels them.")]
     if moves:
-        return [ok("moves", f"{count_text(len(moves), 'partition')} on the way to other brokers")]
+        return [ok("moves", f"{count_text(len(moves), 'partition')} being reassigned")]
     if await throttles(admin):
         fix = "`ottla partition wait` removes it."
-        return [warning("moves", "nothing moves, but a throttle still slows down replication", fix)]
-    return [ok("moves", "no partition moves")]
+        return [warning("moves", "no reassignment in progress, but replication is still throttled", fix)]
+    return [ok("moves", "no reassignment in progress")]
 
 
 async def _versions(admin: "Admin") -> list[HealthRow]:
@@ -319,9 +337,9 @@ async def _versions(admin: "Admin") -> list[HealthRow]:
         if one.feature in UPGRADED and one.finalized < one.max_supported:
             lower.append(f"{one.feature} {one.finalized} of {one.max_supported}")
     if lower:
-        fix = "when every broker is upgraded, raise it with Admin.update_features or `kafka-features upgrade`."
-        return [warning("versions", f"the cluster is held at {', '.join(lower)}", fix)]
-    return [ok("versions", f"metadata.version {level}, nothing held back")]
+        fix = "once all brokers are upgraded, raise the level with Admin.update_features or `kafka-features upgrade`."
+        return [warning("versions", f"finalized below the supported level: {', '.join(lower)}", fix)]
+    return [ok("versions", f"metadata.version {level}, no feature upgrade pending")]
 
 
 async def _writing(admin: "Admin", topics: "Sequence[TopicMetadata]") -> list[HealthRow]:
@@ -345,13 +363,18 @@ async def _writing(admin: "Admin", topics: "Sequence[TopicMetadata]") -> list[He
                 refused.append(f"{topic.name}-{one.partition}")
     rows = []
     if refused:
-        fix = "start the brokers that are missing from ISR: `ottla partition list -s under-min-isr`."
-        rows.append(problem("writing", f"{len(refused)} refuse acks=all, too few in sync: {shown_names(refused)}", fix))
+        fix = "start the brokers that are missing from the ISR: `ottla partition list -s under-min-isr`."
+        rows.append(
+            problem("writing", f"{len(refused)} are under min ISR and reject acks=all: {shown_names(refused)}", fix)
+        )
     if fewer:
-        said = f"{len(fewer)} have fewer replicas than min.insync.replicas, which then means less: {shown_names(fewer)}"
-        fix = "give them more replicas, or set min.insync.replicas to what they have."
+        said = (
+            f"{len(fewer)} have fewer replicas than min.insync.replicas, which lowers the effective minimum: "
+            f"{shown_names(fewer)}"
+        )
+        fix = "raise the replication factor, or lower min.insync.replicas to match it."
         rows.append(warning("writing", said, fix))
-    return rows or [ok("writing", "every partition takes acks=all as far as replicas go")]
+    return rows or [ok("writing", "every partition has enough in-sync replicas for acks=all")]
 
 
 async def _times(admin: "Admin", topics: "Sequence[TopicMetadata]") -> list[HealthRow]:
@@ -366,16 +389,22 @@ async def _times(admin: "Admin", topics: "Sequence[TopicMetadata]") -> list[Heal
     past = sorted(str(partition) for partition, at in times.items() if 0 <= at < PLAUSIBLE_MS)
     rows = []
     if future:
-        fix = "set the clocks of their producers; message.timestamp.after.max.ms refuses such records."
+        fix = "correct the producers' clocks; message.timestamp.after.max.ms rejects such records."
         rows.append(
-            warning("times", f"records from the future, which retention keeps too long: {shown_names(future)}", fix)
+            warning(
+                "times", f"records with future timestamps, which retention keeps too long: {shown_names(future)}", fix
+            )
         )
     if past:
-        fix = "timestamps are milliseconds: mend their producers; message.timestamp.before.max.ms refuses such records."
+        fix = "timestamps are in milliseconds: fix the producers; message.timestamp.before.max.ms rejects such records."
         rows.append(
-            warning("times", f"no record newer than 2001, which retention deletes at once: {shown_names(past)}", fix)
+            warning(
+                "times",
+                f"no record is newer than 2001, so retention deletes them immediately: {shown_names(past)}",
+                fix,
+            )
         )
-    return rows or [ok("times", "no record is from the future")]
+    return rows or [ok("times", "no future timestamps")]
 
 
 async def _groups(admin: "Admin") -> list[HealthRow]:
@@ -385,7 +414,7 @@ async def _groups(admin: "Admin") -> list[HealthRow]:
     rows = []
     stuck = [row.group for row in groups if row.state in STUCK_STATES]
     if stuck:
-        fix = "look again in a minute; a member that joins and leaves all the time keeps a group from settling."
+        fix = "check again in a minute; a member that keeps joining and leaving triggers repeated rebalances."
         rows.append(warning("groups", f"{len(stuck)} of {len(groups)} are rebalancing: {shown_names(stuck)}", fix))
     # A group without a protocol never has members, because its consumers choose their partitions themselves.
     idle = [
@@ -394,7 +423,7 @@ async def _groups(admin: "Admin") -> list[HealthRow]:
         if row.state == "Empty" and row.protocol_type and row.type in ("classic", "consumer")
     ]
     rows += await _idle_groups(admin, idle)
-    return rows or [ok("groups", f"{len(groups)}, none of them rebalancing or left alone with a lag")]
+    return rows or [ok("groups", f"{len(groups)}, none rebalancing or inactive with lag")]
 
 
 async def _idle_groups(admin: "Admin", names: list[str]) -> list[HealthRow]:
@@ -412,11 +441,13 @@ async def _idle_groups(admin: "Admin", names: list[str]) -> list[HealthRow]:
             overtaken.append(name)
     rows = []
     if waiting:
-        fix = "start their consumers, or delete groups that are not needed: `ottla group delete NAME`."
-        rows.append(warning("groups", f"{len(waiting)} without members and with a lag: {shown_names(waiting)}", fix))
+        fix = "start their consumers, or delete unused groups: `ottla group delete NAME`."
+        rows.append(warning("groups", f"{len(waiting)} have lag but no active members: {shown_names(waiting)}", fix))
     if overtaken:
-        fix = "choose where they go on: `ottla group seek NAME --to start`; and keep records longer: retention.ms."
-        rows.append(warning("groups", f"records are gone before they were read, of: {shown_names(overtaken)}", fix))
+        fix = "reset the offsets with `ottla group seek NAME --to start`, and raise retention.ms."
+        rows.append(
+            warning("groups", f"records were deleted before these groups consumed them: {shown_names(overtaken)}", fix)
+        )
     return rows
 
 
@@ -438,10 +469,8 @@ async def _transactions(admin: "Admin", topics: "Sequence[TopicMetadata]") -> li
     stuck = await hanging(admin, led(topics), TRANSACTION_AGE_MS, int(time.time() * 1000))
     if stuck:
         names = shown_names([f"{row.topic}-{row.partition}" for row in stuck])
-        fix = "`ottla txn find-hanging` shows them, `ottla txn abort` ends one."
-        return [
-            problem("transactions", f"{len(stuck)} without a coordinator to end them hold up readers of: {names}", fix)
-        ]
+        fix = "`ottla txn find-hanging` lists them, `ottla txn abort` aborts one."
+        return [problem("transactions", f"{len(stuck)} hanging, blocking read_committed consumers of: {names}", fix)]
     return [ok("transactions", "none hanging")]
 
 

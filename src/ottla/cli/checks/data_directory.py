@@ -24,7 +24,7 @@ QUORUM_STATE: Final = "quorum-state"
 FORMAT_VERSION: Final = "1"
 ENTRIES_LOOKED_AT: Final = 1000
 """The number of entries that are checked in an index, spread over it and including the last one."""
-ANEW: Final = "the next start cuts a torn end, and makes broken or missing indexes and the like anew."
+ANEW: Final = "the next start truncates a torn write and rebuilds corrupt or missing indexes and other derived files."
 
 
 def judge_directory(directory: Path) -> list[HealthRow]:
@@ -35,12 +35,12 @@ def judge_directory(directory: Path) -> list[HealthRow]:
     ):
         return [*_rights(directory), _partition(directory)]
     use = _use(directory)
-    shutdown = _shutdown(directory) if use.severity == "ok" else ok("shutdown", "not yet: a broker is at work")
+    shutdown = _shutdown(directory) if use.severity == "ok" else ok("shutdown", "not applicable: a broker is running")
     rows = [_identity(directory), use, shutdown, *_disk(directory), *_rights(directory)]
     partitions = data_files.partitions(directory)
     judged = list(_judged(partitions))
     bad = [row for row in judged if row.severity != "ok"]
-    rows += bad or [ok("logs", f"{count_text(len(partitions), 'partition')}, every batch whole")]
+    rows += bad or [ok("logs", f"{count_text(len(partitions), 'partition')}, all batches intact")]
     rows += [*_checkpoints(directory), *_quorum_state(directory), *_leftovers(directory)]
     return rows
 
@@ -58,18 +58,18 @@ def _identity(directory: Path) -> HealthRow:
     try:
         properties = parse_properties((directory / file_names.META_PROPERTIES).read_text(encoding="utf-8"))
     except FileNotFoundError:
-        fix = "if it is a data directory, meta.properties has to come back from a copy; if not, name another."
+        fix = "if this is a data directory, restore meta.properties from a backup; otherwise pass another directory."
         return problem("identity", f"{directory} has no {file_names.META_PROPERTIES}: no broker has used it", fix)
     except (OSError, ValueError) as error:
-        return problem("identity", f"{file_names.META_PROPERTIES} cannot be read: {error}", "restore it from a copy.")
+        return problem("identity", f"{file_names.META_PROPERTIES} cannot be read: {error}", "restore it from a backup.")
     missing = [key for key in ("cluster.id", "node.id", "version") if key not in properties]
     if missing:
         return problem(
-            "identity", f"{file_names.META_PROPERTIES} lacks {', '.join(missing)}", "restore it from a copy."
+            "identity", f"{file_names.META_PROPERTIES} lacks {', '.join(missing)}", "restore it from a backup."
         )
     if properties["version"] != FORMAT_VERSION:
-        fix = "it was written by another generation of Kafka: open it with that one, and migrate from there."
-        return problem("identity", f"{file_names.META_PROPERTIES} is of version {properties['version']}", fix)
+        fix = "it was written by an incompatible Kafka version: open it with that version and migrate from there."
+        return problem("identity", f"{file_names.META_PROPERTIES} has version {properties['version']}", fix)
     return ok("identity", f"node {properties['node.id']} of cluster {properties['cluster.id']}")
 
 
@@ -83,7 +83,9 @@ def _use(directory: Path) -> HealthRow:
         # A record lock, as Ottla and Java take it.
         fcntl.lockf(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except OSError:
-        return warning("in use", "by a broker: the ends of its logs are moving", "stop it for a certain answer.")
+        return warning(
+            "in use", "by a broker: its logs may change during the check", "stop the broker for a reliable result."
+        )
     finally:
         os.close(descriptor)
     return ok("in use", "by no broker")
@@ -92,7 +94,7 @@ def _use(directory: Path) -> HealthRow:
 def _shutdown(directory: Path) -> HealthRow:
     if (directory / file_names.CLEAN_SHUTDOWN).exists():
         return ok("shutdown", "clean")
-    fix = "nothing by hand: the next start checks the ends of the logs, and takes longer for it."
+    fix = "no action needed: the next start runs log recovery and takes longer."
     return warning("shutdown", "not clean", fix)
 
 
@@ -100,12 +102,12 @@ def _disk(directory: Path) -> Iterator[HealthRow]:
     usage = os.statvfs(directory)
     free = usage.f_bavail / max(usage.f_blocks, 1)
     if free < DISK_FREE_MIN:
-        yield problem("disk", f"{free:.1%} free", "make room: a broker whose disk is full takes its logs offline.")
+        yield problem("disk", f"{free:.1%} free", "free disk space: a broker with a full disk takes its logs offline.")
     else:
         yield ok("disk", f"{free:.0%} free")
     # File systems without a fixed number of inodes report 0.
     if usage.f_files and usage.f_favail / usage.f_files < DISK_FREE_MIN:
-        fix = "remove small files, or move to a file system with more inodes: every segment is four files."
+        fix = "remove small files, or move to a file system with more inodes: each segment needs four files."
         yield problem("disk", f"{usage.f_favail:,} inodes free", fix)
 
 
@@ -126,16 +128,18 @@ def _rights(directory: Path) -> Iterator[HealthRow]:
         if status.st_mode & wanted != wanted:
             closed.append(name)
     if foreign:
-        fix = f"`chown -R {owner} {directory}`: a start under another user left them behind."
-        yield problem("rights", f"{len(foreign)} of another user than the directory: {shown_names(foreign)}", fix)
+        fix = f"`chown -R {owner} {directory}`: they were created by a broker running as another user."
+        yield problem(
+            "rights", f"{len(foreign)} with a different owner than the directory: {shown_names(foreign)}", fix
+        )
     if closed:
         fix = f"`chmod -R u+rwX {directory}`."
-        yield problem("rights", f"{len(closed)} that their owner may not read and write: {shown_names(closed)}", fix)
+        yield problem("rights", f"{len(closed)} not readable and writable by their owner: {shown_names(closed)}", fix)
     if not os.access(directory, os.R_OK | os.W_OK):
-        fix = f"start the broker as user {owner}, or correct owner and mode."
-        yield problem("rights", "the directory cannot be read and written by this user", fix)
+        fix = f"start the broker as user {owner}, or correct the owner and permissions."
+        yield problem("rights", "the directory is not readable and writable by this user", fix)
     if not foreign and not closed:
-        yield ok("rights", f"{seen} files and directories, all of user {owner}")
+        yield ok("rights", f"{seen} files and directories, all owned by {owner}")
 
 
 def _checkpoints(directory: Path) -> Iterator[HealthRow]:
@@ -143,19 +147,19 @@ def _checkpoints(directory: Path) -> Iterator[HealthRow]:
         try:
             rows = list(data_files.read_file(path, records=False))
         except OSError as error:
-            fix = "correct owner and mode."
+            fix = "correct the owner and permissions."
             yield problem("checkpoints", f"{path.name} cannot be read: {error.strerror or error}", fix)
             continue
         except (MalformedFile, ValueError) as error:
-            fix = "delete it while no broker runs: it is made anew, at the price of a longer start."
+            fix = "delete it while the broker is stopped: the next start recreates it, and takes longer."
             yield problem("checkpoints", f"{path.name} cannot be read: {error}", fix)
             continue
         gone = [
             f"{row.topic}-{row.partition}" for row in rows if not (directory / f"{row.topic}-{row.partition}").exists()
         ]
         if gone:
-            fix = "if they were not moved or deleted on purpose, bring their directories back before a broker starts."
-            yield warning("checkpoints", f"{path.name} names partitions that are not here: {shown_names(gone)}", fix)
+            fix = "unless they were moved or deleted on purpose, restore their directories before starting the broker."
+            yield warning("checkpoints", f"{path.name} lists missing partitions: {shown_names(gone)}", fix)
         if path.name == file_names.RECOVERY_POINT_CHECKPOINT:
             yield from _lost_ends(directory, rows)
 
@@ -170,9 +174,9 @@ def _lost_ends(directory: Path, rows: list[CheckpointRow]) -> Iterator[HealthRow
         except OSError:
             continue  # the check of the logs reports that this one cannot be read
         if end is not None and end < row.offset:
-            short.append(f"{path.name} (ends at {end:,}, {row.offset:,} was safe)")
+            short.append(f"{path.name} (log end offset {end:,}, checkpointed offset {row.offset:,})")
     if short:
-        fix = "restore their last segments from a copy or a replica: a start would take them for the whole."
+        fix = "restore their last segments from a backup or a replica: a broker would treat the logs as complete."
         yield problem("checkpoints", f"records are missing at the end of: {shown_names(short)}", fix)
 
 
@@ -182,7 +186,7 @@ def _quorum_state(directory: Path) -> Iterator[HealthRow]:
         if path.exists():
             list(data_files.read_file(path, records=False))
     except (OSError, ValueError) as error:
-        fix = "restore it from a copy; with one voter it may be deleted: the node elects itself anew."
+        fix = "restore it from a backup; with a single voter you can delete it, and the node elects itself again."
         yield problem("quorum", f"{QUORUM_STATE} cannot be read: {error}", fix)
 
 
@@ -190,7 +194,7 @@ def _partition(directory: Path) -> HealthRow:
     try:
         return _partition_read(directory)
     except OSError as error:
-        fix = "correct owner and mode; if that is not it, look at the disk: `dmesg`."
+        fix = "correct the owner and permissions; otherwise check the disk: `dmesg`."
         return problem("logs", f"{directory.name} cannot be read: {error.strerror or error}", fix)
 
 
@@ -203,20 +207,20 @@ def _partition_read(directory: Path) -> HealthRow:
             torn = index == len(segments) - 1 and _is_torn(directory / name)
             flaws.append((f"{name}: {segment.flaw}", torn))
         if expected is not None and segment.base_offset < expected:
-            flaws.append((f"{name} begins before the segment before it ends", False))
+            flaws.append((f"{name} overlaps the previous segment", False))
         expected = None if segment.last_offset is None else segment.last_offset + 1
         flaws += [(flaw, True) for flaw in _indexes(directory, segment.base_offset, segment.size)]
     if not segments:
-        fix = "if there is a copy of its files, bring them back; a start makes an empty log of it."
+        fix = "restore its files from a backup if you have one; otherwise the next start creates an empty log."
         return warning("logs", f"{directory.name} has no segment", fix)
     flaws += [(flaw, True) for flaw in _beside(directory)]
     if not flaws:
-        return ok("logs", f"{directory.name}: {count_text(len(segments), 'segment')}, every batch whole")
+        return ok("logs", f"{directory.name}: {count_text(len(segments), 'segment')}, all batches intact")
     text = f"{directory.name}: {'; '.join(flaw for flaw, _ in flaws[:NAMES_SHOWN])}"
     if all(mended for _, mended in flaws):
         return warning("logs", text, ANEW)
     return problem(
-        "logs", text, f"restore the file from a copy or a replica; `ottla dump {directory}` shows the place."
+        "logs", text, f"restore the file from a backup or a replica; `ottla dump {directory}` shows the position."
     )
 
 
@@ -241,15 +245,15 @@ def _indexes(directory: Path, base: int, log_size: int) -> list[str]:
             flaws.append(f"{path.name} is missing")
             continue
         if path.stat().st_size % entry:
-            flaws.append(f"{path.name} is no whole number of entries")
+            flaws.append(f"{path.name} ends with a partial entry")
         rows = list(data_files.read_file(path, records=False))
         offsets = [row.offset for row in rows]
         if offsets != sorted(offsets):
-            flaws.append(f"{path.name} is not in order")
+            flaws.append(f"{path.name} has entries out of order")
         elif suffix == file_names.OFFSET_INDEX_SUFFIX and any(row.position >= max(log_size, 1) for row in rows):
-            flaws.append(f"{path.name} points behind the end of its log")
+            flaws.append(f"{path.name} points past the end of its log")
         elif suffix == file_names.OFFSET_INDEX_SUFFIX and not _points_at_batches(log, base, rows):
-            flaws.append(f"{path.name} points where no batch begins")
+            flaws.append(f"{path.name} does not point to a batch boundary")
     return flaws
 
 
@@ -295,6 +299,6 @@ def _leftovers(directory: Path) -> list[HealthRow]:
     marked = [one.name for one in directory.iterdir() if one.is_dir() and file_names.parse_marked_directory(one.name)]
     strays = [name for name in marked if name.endswith(file_names.STRAY_DIRECTORY_SUFFIX)]
     if strays:
-        fix = "they belong to no topic the cluster knows; look at them with `ottla dump`, then remove them."
+        fix = "they belong to no known topic; inspect them with `ottla dump`, then remove them."
         return [warning("leftovers", f"stray partitions: {shown_names(strays)}", fix)]
     return []

@@ -46,7 +46,7 @@ def command(words: Sequence[str], *, output: str) -> None:
         (
             ("error", f"{row.name} ({row.number})"),
             ("meaning", row.meaning),
-            ("try again", "yes: clients retry automatically" if row.retriable else "no"),
+            ("retriable", "yes: clients retry automatically" if row.retriable else "no"),
             ("fix", row.fix),
         )
     )

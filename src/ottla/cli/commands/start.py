@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 DEFAULT_HOST: Final = "127.0.0.1"
 DEFAULT_PORT: Final = 9092
 SERVICE_SETTINGS: Final = ("ottla.services.", "ottla.connect.")
+SERVICES_OFF: Final = f"services are off on ports other than {DEFAULT_PORT} unless --services is given"
 
 
 @click.command(name="start", context_settings={"help_option_names": ["-h", "--help"]})
@@ -196,7 +197,9 @@ async def _serve_cluster(config: "BrokerConfig", services: str | None, brokers: 
         files = (file for node in plan.nodes for file in (node.directory / f"{topic}-0").glob("*.log"))
         return any(file.stat().st_size for file in files)
 
-    return await run_cluster(plan, shared, stop, lambda bootstrap: _start_services(chosen, bootstrap, holds_records))
+    return await run_cluster(
+        plan, shared, stop, lambda bootstrap: _start_services(chosen, services, bootstrap, holds_records)
+    )
 
 
 def _plan_services(services: str | None, config: "BrokerConfig") -> "ServicesPlan | None":
@@ -220,10 +223,9 @@ def _plan_services(services: str | None, config: "BrokerConfig") -> "ServicesPla
 def _warn_without_services(config: "BrokerConfig") -> None:
     from ottla.runtime.logging import get_logger
 
-    reason = f"services are off on ports other than {DEFAULT_PORT} unless --services is given"
     for name in config.properties:
         if name.startswith(SERVICE_SETTINGS):
-            get_logger(__name__).warning("setting without effect", key=name, reason=reason)
+            get_logger(__name__).warning("setting without effect", key=name, reason=SERVICES_OFF)
 
 
 async def _serve(
@@ -253,7 +255,7 @@ async def _serve(
         hint = explain_reach(config.broker_listeners, config.advertised_listeners, node.bootstrap)
         if hint is not None:
             say(hint)
-        process = _start_services(chosen, node.bootstrap, lambda topic: _holds_records(node, topic))
+        process = _start_services(chosen, services, node.bootstrap, lambda topic: _holds_records(node, topic))
         await _watch(node, stop)
         if process is not None:
             await process.stop()
@@ -336,9 +338,11 @@ async def _start_unless_stopped(node: "Node | ControllerNode", stop: "asyncio.Ev
 
 
 def _start_services(
-    plan: "ServicesPlan | None", bootstrap: str, holds_records: "Callable[[str], bool]"
+    plan: "ServicesPlan | None", services: str | None, bootstrap: str, holds_records: "Callable[[str], bool]"
 ) -> "ServicesProcess | None":
     if plan is None:
+        if services is None:
+            say(f"note: {SERVICES_OFF}, for example `--services all`")
         return None
     from ottla.cli.launch.embedded_services import start_services
 

@@ -15,452 +15,442 @@ class Meaning(NamedTuple):
     advice: str | None = None
 
 
-_CLIENT_RETRIES: Final = "clients try again by themselves; if it stays, `ottla doctor` looks for the cause."
-_BROKERS: Final = "`ottla cluster brokers` lists the brokers, `ottla doctor` looks for what is wrong."
-_NOT_ALLOWED: Final = "use a profile of another user, or have an administrator add an ACL for this one."
-_ONE_AT_A_TIME: Final = "run one at a time under this name, or give each a name of its own."
+_CLIENT_RETRIES: Final = "clients retry automatically; if the error persists, run `ottla doctor`."
+_BROKERS: Final = "`ottla cluster brokers` lists the brokers, `ottla doctor` diagnoses the cluster."
+_NOT_ALLOWED: Final = "connect as another user, or ask an administrator to add an ACL for this one."
+_ONE_AT_A_TIME: Final = "run only one instance with this id, or give each a unique id."
 _IDLE_MEMBERS: Final = "stop the group's members, or wait until the group is stable: `ottla group describe`."
 _TOKENS: Final = "create a new delegation token, and set it in the client's sasl.jaas.config."
-_BETWEEN_BROKERS: Final = "brokers settle this among themselves; if it stays, look at their logs."
+_BETWEEN_BROKERS: Final = "the brokers resolve this automatically; if the error persists, check their logs."
 _VOTERS: Final = "`ottla cluster quorum` shows the voters."
 
 MEANINGS: Final = {
     ErrorCode.UNKNOWN_SERVER_ERROR: Meaning(
-        "the broker failed in a way that it has no error for", "look at the broker's log: it says what happened."
+        "the broker hit an unexpected error", "check the broker's log for the cause."
     ),
-    ErrorCode.NONE: Meaning("there was no error"),
+    ErrorCode.NONE: Meaning("the request succeeded without error"),
     ErrorCode.OFFSET_OUT_OF_RANGE: Meaning(
-        "the partition does not have this offset: its records were deleted, or it was never reached",
-        "begin with -o start or -o end; `ottla offsets TOPIC` shows which offsets there are.",
+        "the offset is outside the partition's range: its records were deleted, or it is past the log end",
+        "consume from -o start or -o end; `ottla offsets TOPIC` shows the valid range.",
     ),
     ErrorCode.CORRUPT_MESSAGE: Meaning(
-        "a batch of records is damaged: its checksum or its size is wrong",
-        "`ottla doctor DIRECTORY` checks every batch of a broker that is stopped.",
+        "a record batch is corrupt: its checksum or size is wrong",
+        "`ottla doctor DIRECTORY` verifies every batch of a stopped broker.",
     ),
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: Meaning(
-        "there is no such topic or partition, or this user may not see it",
-        "`ottla topic list` shows what there is; `ottla topic create` makes a topic.",
+        "the topic or partition does not exist, or this user is not authorized to see it",
+        "`ottla topic list` lists the topics; `ottla topic create` creates one.",
     ),
-    ErrorCode.INVALID_FETCH_SIZE: Meaning(
-        "a consumer asked for a number of bytes that cannot be", "set fetch.max.bytes to more than 0."
-    ),
+    ErrorCode.INVALID_FETCH_SIZE: Meaning("the requested fetch size is invalid", "set fetch.max.bytes to more than 0."),
     ErrorCode.LEADER_NOT_AVAILABLE: Meaning(
-        "the partition has no leader: the topic was just created, or the brokers that have its replicas are down",
-        "`ottla topic describe` shows which partition has no leader, `ottla doctor` why.",
+        "the partition has no leader: the topic was just created, or the brokers with its replicas are down",
+        "`ottla topic describe` shows which partition has no leader; `ottla doctor` shows why.",
     ),
     ErrorCode.NOT_LEADER_OR_FOLLOWER: Meaning(
-        "the broker that was asked does not lead this partition any more, or has no replica of it",
-        "try again: clients look for the new leader. `ottla topic describe` shows it.",
+        "the broker is no longer the leader of this partition, or has no replica of it",
+        "retry: clients refresh their metadata to find the new leader. `ottla topic describe` shows it.",
     ),
     ErrorCode.REQUEST_TIMED_OUT: Meaning(
-        "the broker could not finish the request in the time it was given",
-        "`ottla doctor` looks for what is slow or gone.",
+        "the request timed out on the broker",
+        "`ottla doctor` checks for slow or unreachable brokers.",
     ),
-    ErrorCode.BROKER_NOT_AVAILABLE: Meaning("the broker that is needed for this is not running", _BROKERS),
+    ErrorCode.BROKER_NOT_AVAILABLE: Meaning("the required broker is not running", _BROKERS),
     ErrorCode.REPLICA_NOT_AVAILABLE: Meaning(
-        "a replica of the partition is missing or not ready", "`ottla topic describe` shows which replicas are in ISR."
+        "a replica of the partition is missing or not ready",
+        "`ottla topic describe` shows which replicas are in the ISR.",
     ),
     ErrorCode.MESSAGE_TOO_LARGE: Meaning(
-        "a record, or a batch of them, is larger than the topic or the client's max.request.size allows",
+        "a record or batch exceeds the topic's size limit or the client's max.request.size",
         "send smaller records, or raise the topic's limit: `ottla topic alter NAME -c max.message.bytes=N`.",
     ),
-    ErrorCode.STALE_CONTROLLER_EPOCH: Meaning(
-        "a controller that has been replaced gave an order to a broker", _BETWEEN_BROKERS
-    ),
+    ErrorCode.STALE_CONTROLLER_EPOCH: Meaning("a broker received a request from a former controller", _BETWEEN_BROKERS),
     ErrorCode.OFFSET_METADATA_TOO_LARGE: Meaning(
-        "the text that was committed beside an offset is too long",
+        "the metadata string of an offset commit is too long",
         "commit shorter metadata, or raise offset.metadata.max.bytes on the brokers.",
     ),
-    ErrorCode.NETWORK_EXCEPTION: Meaning("the connection to the broker was lost before it answered", _BROKERS),
+    ErrorCode.NETWORK_EXCEPTION: Meaning("the connection to the broker was lost before the response arrived", _BROKERS),
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS: Meaning(
-        "the coordinator of this group or transactional id is still reading its records after a start", _CLIENT_RETRIES
+        "the group or transaction coordinator is still loading its state", _CLIENT_RETRIES
     ),
     ErrorCode.COORDINATOR_NOT_AVAILABLE: Meaning(
-        "no broker coordinates this group or transactional id at the moment",
-        "`ottla cluster health`: the topic __consumer_offsets or __transaction_state may have no leader.",
+        "no coordinator is currently available for this group or transactional id",
+        "run `ottla cluster health`: __consumer_offsets or __transaction_state may have no leader.",
     ),
     ErrorCode.NOT_COORDINATOR: Meaning(
-        "another broker coordinates this group or transactional id now", _CLIENT_RETRIES
+        "another broker is now the coordinator of this group or transactional id", _CLIENT_RETRIES
     ),
     ErrorCode.INVALID_TOPIC_EXCEPTION: Meaning(
-        "the name of the topic is not allowed, or it is an internal topic that clients may not write to",
-        "use letters, digits, '.', '_' and '-', at most 249 of them.",
+        "the topic name is invalid, or clients may not write to this internal topic",
+        "use at most 249 letters, digits, '.', '_' and '-'.",
     ),
     ErrorCode.RECORD_LIST_TOO_LARGE: Meaning(
-        "a batch of records is larger than a segment of the topic",
-        "send smaller batches (batch.size), or raise segment.bytes of the topic.",
+        "a record batch is larger than the topic's segment size",
+        "send smaller batches (batch.size), or raise the topic's segment.bytes.",
     ),
     ErrorCode.NOT_ENOUGH_REPLICAS: Meaning(
-        "fewer replicas are in sync than the topic's min.insync.replicas: nothing was written",
-        "start more brokers, or lower min.insync.replicas of the topic.",
+        "there are fewer in-sync replicas than the topic's min.insync.replicas: nothing was written",
+        "start more brokers, or lower the topic's min.insync.replicas.",
     ),
     ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND: Meaning(
-        "the records were written, but then fewer replicas were in sync than min.insync.replicas demands",
-        "start more brokers, or lower min.insync.replicas of the topic. Sending again may write the records twice.",
+        "the records were written, but the ISR then shrank below min.insync.replicas",
+        "start more brokers, or lower the topic's min.insync.replicas. A retry may write duplicates.",
     ),
-    ErrorCode.INVALID_REQUIRED_ACKS: Meaning(
-        "the producer asked for acks that do not exist", "set acks to all, 1 or 0."
-    ),
+    ErrorCode.INVALID_REQUIRED_ACKS: Meaning("the producer's acks value is invalid", "set acks to all, 1 or 0."),
     ErrorCode.ILLEGAL_GENERATION: Meaning(
-        "the group has rebalanced since this member joined, so its partitions may belong to others", _IDLE_MEMBERS
+        "the group has rebalanced since this member joined, so its partitions may have been reassigned", _IDLE_MEMBERS
     ),
     ErrorCode.INCONSISTENT_GROUP_PROTOCOL: Meaning(
         "the member has no assignor or protocol in common with the other members of the group",
         "give all members the same partition.assignment.strategy and group.protocol.",
     ),
-    ErrorCode.INVALID_GROUP_ID: Meaning(
-        "the name of the group is empty or not allowed", "the group's name must not be empty."
-    ),
+    ErrorCode.INVALID_GROUP_ID: Meaning("the group id is empty or invalid", "use a non-empty group id."),
     ErrorCode.UNKNOWN_MEMBER_ID: Meaning(
-        "the group does not have this member: it left, its heartbeats stopped, or it never joined",
-        "clients join again by themselves; while a group has members, only they change its offsets: stop them first.",
+        "the coordinator does not know this member: it left, its session timed out, or it never joined",
+        "clients rejoin automatically. To change the offsets of a group from outside, stop its members first.",
     ),
     ErrorCode.INVALID_SESSION_TIMEOUT: Meaning(
-        "the member's session.timeout.ms is outside of what the brokers allow",
-        "keep it between group.min.session.timeout.ms and group.max.session.timeout.ms of the brokers.",
+        "the member's session.timeout.ms is outside the range that the brokers allow",
+        "keep it between the brokers' group.min.session.timeout.ms and group.max.session.timeout.ms.",
     ),
-    ErrorCode.REBALANCE_IN_PROGRESS: Meaning(
-        "the group is just sharing out its partitions anew, and members have to join again", _IDLE_MEMBERS
-    ),
+    ErrorCode.REBALANCE_IN_PROGRESS: Meaning("the group is rebalancing, and its members must rejoin", _IDLE_MEMBERS),
     ErrorCode.INVALID_COMMIT_OFFSET_SIZE: Meaning(
-        "an offset could not be committed, because its record would be too large",
+        "the offset commit is too large",
         "commit shorter metadata, or fewer partitions at once.",
     ),
-    ErrorCode.TOPIC_AUTHORIZATION_FAILED: Meaning("this user may not do this with the topic", _NOT_ALLOWED),
-    ErrorCode.GROUP_AUTHORIZATION_FAILED: Meaning("this user may not do this with the group", _NOT_ALLOWED),
-    ErrorCode.CLUSTER_AUTHORIZATION_FAILED: Meaning("this user may not do this with the cluster", _NOT_ALLOWED),
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED: Meaning(
+        "this user is not authorized for this operation on the topic", _NOT_ALLOWED
+    ),
+    ErrorCode.GROUP_AUTHORIZATION_FAILED: Meaning(
+        "this user is not authorized for this operation on the group", _NOT_ALLOWED
+    ),
+    ErrorCode.CLUSTER_AUTHORIZATION_FAILED: Meaning(
+        "this user is not authorized for this operation on the cluster", _NOT_ALLOWED
+    ),
     ErrorCode.INVALID_TIMESTAMP: Meaning(
-        "a record's time is further from the broker's clock than the topic allows",
-        "send a time within message.timestamp.before.max.ms and message.timestamp.after.max.ms of the topic.",
+        "a record's timestamp differs from the broker's clock by more than the topic allows",
+        "keep timestamps within the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms.",
     ),
     ErrorCode.UNSUPPORTED_SASL_MECHANISM: Meaning(
-        "the broker does not offer the SASL mechanism that the client wants",
-        "set sasl.mechanism to one that the broker offers.",
+        "the broker does not support the requested SASL mechanism",
+        "set sasl.mechanism to one that the broker has enabled.",
     ),
     ErrorCode.ILLEGAL_SASL_STATE: Meaning(
-        "the client did not log in where the broker wants it, or did where it does not",
-        "set security.protocol to what the listener is: SASL_PLAINTEXT or SASL_SSL.",
+        "the client skipped required SASL authentication, or attempted it where the broker does not expect it",
+        "set security.protocol to match the listener: SASL_PLAINTEXT or SASL_SSL.",
     ),
     ErrorCode.UNSUPPORTED_VERSION: Meaning(
-        "the broker does not have the version of the request that this needs",
-        "`ottla cluster apis` shows what the brokers serve; an older broker cannot do this.",
+        "the broker does not support the required API version",
+        "`ottla cluster apis` lists the supported versions; the broker may be too old for this operation.",
     ),
     ErrorCode.TOPIC_ALREADY_EXISTS: Meaning(
-        "a topic of this name exists already", "choose another name, or pass --if-not-exists."
+        "a topic with this name already exists", "choose another name, or pass --if-not-exists."
     ),
     ErrorCode.INVALID_PARTITIONS: Meaning(
-        "the topic cannot have this number of partitions",
-        "partitions can be added, never taken away: ask for more than there are.",
+        "the number of partitions is invalid",
+        "the partition count can only increase: request more than the topic has.",
     ),
     ErrorCode.INVALID_REPLICATION_FACTOR: Meaning(
-        "the topic cannot have this number of replicas, because there are not so many brokers",
-        "ask for at most as many replicas as there are brokers.",
+        "the replication factor is invalid or exceeds the number of brokers",
+        "use a replication factor no larger than the number of brokers.",
     ),
     ErrorCode.INVALID_REPLICA_ASSIGNMENT: Meaning(
-        "the list of brokers for a partition's replicas is wrong",
-        "name brokers of `ottla cluster brokers`, each once for a partition.",
+        "the replica assignment of a partition is invalid",
+        "use ids from `ottla cluster brokers`, each at most once per partition.",
     ),
     ErrorCode.INVALID_CONFIG: Meaning(
-        "a configuration does not exist, or not with this value",
-        "`ottla config table --scope topic` shows every key with its values.",
+        "a configuration key is unknown, or its value is invalid",
+        "`ottla config table --scope topic` lists the keys and their valid values.",
     ),
     ErrorCode.NOT_CONTROLLER: Meaning(
-        "another broker is the controller now", "try again; `ottla cluster quorum` shows the controller."
+        "this node is not the active controller", "retry; `ottla cluster quorum` shows the active controller."
     ),
     ErrorCode.INVALID_REQUEST: Meaning(
-        "the request contradicts itself or lacks something",
-        "the message says what is wrong; `ottla cluster apis` shows what the brokers serve.",
+        "the request is inconsistent or incomplete",
+        "see the error message for the cause; `ottla cluster apis` lists the supported APIs.",
     ),
     ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT: Meaning(
-        "the topic's records are in an old format that cannot do this",
+        "the topic's message format is too old for this operation",
         "copy the records to a new topic: `ottla consume OLD -e -f json | ottla produce NEW -f json`.",
     ),
     ErrorCode.POLICY_VIOLATION: Meaning(
-        "the brokers have a policy that refuses this",
-        "the message says why; their administrator can change the policy.",
+        "the request violates a policy configured on the brokers",
+        "see the error message for the reason; an administrator can change the policy.",
     ),
     ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER: Meaning(
-        "an idempotent producer's records arrived with a gap: some before them are missing",
-        "start the producer anew, and check which of its last records arrived.",
+        "an idempotent producer's sequence numbers have a gap: earlier records are missing",
+        "restart the producer, and check which of its last records were written.",
     ),
-    ErrorCode.DUPLICATE_SEQUENCE_NUMBER: Meaning("the broker has these records of an idempotent producer already"),
+    ErrorCode.DUPLICATE_SEQUENCE_NUMBER: Meaning("the broker already has these records from the idempotent producer"),
     ErrorCode.INVALID_PRODUCER_EPOCH: Meaning(
-        "a newer producer with the same transactional id has taken over from this one", _ONE_AT_A_TIME
+        "this producer was fenced by a newer one with the same transactional id", _ONE_AT_A_TIME
     ),
     ErrorCode.INVALID_TXN_STATE: Meaning(
-        "the transaction is in a state in which this cannot be done",
-        "`ottla txn describe` shows the state; a producer that is started anew aborts what is open.",
+        "the operation is not valid in the transaction's current state",
+        "`ottla txn describe` shows the state; restarting the producer aborts its open transaction.",
     ),
     ErrorCode.INVALID_PRODUCER_ID_MAPPING: Meaning(
-        "the transactional id belongs to another producer now, or the broker has forgotten it after a long silence",
-        "start the producer anew.",
+        "the transactional id is now assigned to another producer id, or has expired",
+        "restart the producer.",
     ),
     ErrorCode.INVALID_TRANSACTION_TIMEOUT: Meaning(
-        "the producer's transaction.timeout.ms is longer than the brokers allow",
-        "keep it at or below transaction.max.timeout.ms of the brokers.",
+        "the producer's transaction.timeout.ms exceeds the brokers' maximum",
+        "keep it at or below the brokers' transaction.max.timeout.ms.",
     ),
     ErrorCode.CONCURRENT_TRANSACTIONS: Meaning(
-        "the transaction before this one with the same transactional id is just ending", _CLIENT_RETRIES
+        "the previous transaction with this transactional id is still completing", _CLIENT_RETRIES
     ),
     ErrorCode.TRANSACTION_COORDINATOR_FENCED: Meaning(
-        "a coordinator that has been replaced tried to end a transaction",
-        "the new coordinator ends it; `ottla txn find-hanging` shows transactions that stay open.",
+        "a former transaction coordinator tried to complete a transaction",
+        "the new coordinator completes it; `ottla txn find-hanging` lists transactions that stay open.",
     ),
     ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED: Meaning(
-        "this user may not use the transactional id", _NOT_ALLOWED
+        "this user is not authorized to use the transactional id", _NOT_ALLOWED
     ),
     ErrorCode.SECURITY_DISABLED: Meaning(
-        "the brokers check no rights, so they have no ACLs either", "set authorizer.class.name on the brokers."
+        "the brokers have no authorizer, so ACLs are not available", "set authorizer.class.name on the brokers."
     ),
     ErrorCode.OPERATION_NOT_ATTEMPTED: Meaning(
-        "this part of a request was not tried, because another part of it failed",
-        "look for the part that failed, mend it, and send the request again.",
+        "this part of the request was not attempted, because another part failed",
+        "fix the part that failed, and retry the request.",
     ),
     ErrorCode.KAFKA_STORAGE_ERROR: Meaning(
-        "the broker could not read or write the files of the partition",
-        "look at the broker's log and disk: a directory may be full or failing; `ottla cluster logdirs` shows them.",
+        "the broker could not read or write the partition's files",
+        "check the broker's log and disks: a log directory may be full or failing; `ottla cluster logdirs` lists them.",
     ),
     ErrorCode.LOG_DIR_NOT_FOUND: Meaning(
-        "the broker has no such log directory", "`ottla cluster logdirs` shows the directories there are."
+        "the broker has no such log directory", "`ottla cluster logdirs` lists the log directories."
     ),
     ErrorCode.SASL_AUTHENTICATION_FAILED: Meaning(
-        "the broker does not accept the user or the password",
-        "check sasl.username, sasl.password and sasl.mechanism of the profile.",
+        "authentication failed: the broker rejected the user name or password",
+        "check sasl.username, sasl.password and sasl.mechanism in the profile.",
     ),
     ErrorCode.UNKNOWN_PRODUCER_ID: Meaning(
-        "the broker knows nothing of this producer: its records were deleted, or it was silent for too long",
-        "start the producer anew.",
+        "the broker has no state for this producer id: its records were deleted, or the id expired",
+        "restart the producer.",
     ),
     ErrorCode.REASSIGNMENT_IN_PROGRESS: Meaning(
-        "replicas of the partition are just moving to other brokers",
-        "wait until they have moved; `ottla topic describe` shows the replicas.",
+        "a reassignment of the partition is in progress",
+        "wait for it to complete; `ottla topic describe` shows the replicas.",
     ),
     ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED: Meaning(
-        "the brokers do not use delegation tokens", "set delegation.token.secret.key on the brokers."
+        "delegation tokens are not enabled on the brokers", "set delegation.token.secret.key on the brokers."
     ),
-    ErrorCode.DELEGATION_TOKEN_NOT_FOUND: Meaning("the brokers do not know this delegation token", _TOKENS),
+    ErrorCode.DELEGATION_TOKEN_NOT_FOUND: Meaning("the delegation token was not found", _TOKENS),
     ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH: Meaning(
         "the delegation token belongs to another user", "use it as its owner, or as one of its renewers."
     ),
     ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED: Meaning(
-        "delegation tokens can only be managed over a connection that is logged in, and not with a token itself",
+        "managing delegation tokens requires a connection that is authenticated, and not with a token",
         "connect with SASL or with a client certificate.",
     ),
     ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED: Meaning(
-        "this user may not use the delegation token", _NOT_ALLOWED
+        "this user is not authorized to use the delegation token", _NOT_ALLOWED
     ),
     ErrorCode.DELEGATION_TOKEN_EXPIRED: Meaning("the delegation token has expired", _TOKENS),
     ErrorCode.INVALID_PRINCIPAL_TYPE: Meaning(
-        "only users can own or renew a delegation token", "write it as User:NAME."
+        "only users can own or renew a delegation token", "write the principal as User:NAME."
     ),
     ErrorCode.NON_EMPTY_GROUP: Meaning(
-        "the group still has members", "stop its members first; `ottla group describe` names them."
+        "the group still has members", "stop its members first; `ottla group describe` lists them."
     ),
-    ErrorCode.GROUP_ID_NOT_FOUND: Meaning("there is no such group", "`ottla group list` shows what there is."),
+    ErrorCode.GROUP_ID_NOT_FOUND: Meaning("the group does not exist", "`ottla group list` lists the groups."),
     ErrorCode.FETCH_SESSION_ID_NOT_FOUND: Meaning(
-        "the broker has forgotten what this consumer reads, to make room for others", _CLIENT_RETRIES
+        "the broker evicted the consumer's fetch session from its cache", _CLIENT_RETRIES
     ),
     ErrorCode.INVALID_FETCH_SESSION_EPOCH: Meaning(
-        "the consumer and the broker disagree about which request comes next", _CLIENT_RETRIES
+        "the consumer's fetch session epoch does not match the broker's", _CLIENT_RETRIES
     ),
     ErrorCode.LISTENER_NOT_FOUND: Meaning(
-        "the partition's leader has no listener of the name that this client connected to",
+        "the partition's leader has no listener with the name that this client connected to",
         "give all brokers the same listener names in advertised.listeners.",
     ),
     ErrorCode.TOPIC_DELETION_DISABLED: Meaning(
-        "the brokers do not allow topics to be deleted", "set delete.topic.enable=true on the brokers."
+        "topic deletion is disabled on the brokers", "set delete.topic.enable=true on the brokers."
     ),
-    ErrorCode.FENCED_LEADER_EPOCH: Meaning(
-        "the client knows an older leader of the partition than the broker", _CLIENT_RETRIES
-    ),
-    ErrorCode.UNKNOWN_LEADER_EPOCH: Meaning(
-        "the client knows a newer leader of the partition than the broker", _CLIENT_RETRIES
-    ),
+    ErrorCode.FENCED_LEADER_EPOCH: Meaning("the client's leader epoch is older than the broker's", _CLIENT_RETRIES),
+    ErrorCode.UNKNOWN_LEADER_EPOCH: Meaning("the client's leader epoch is newer than the broker's", _CLIENT_RETRIES),
     ErrorCode.UNSUPPORTED_COMPRESSION_TYPE: Meaning(
-        "the records are compressed with a codec that the client or the broker cannot read",
-        "send with another codec, `-z none` for example.",
+        "the client or the broker does not support the compression codec of the records",
+        "produce with another codec, such as `-z none`.",
     ),
     ErrorCode.STALE_BROKER_EPOCH: Meaning(
-        "a broker that has been restarted since then sent this request", _BETWEEN_BROKERS
+        "the request carries the epoch of a broker that has since restarted", _BETWEEN_BROKERS
     ),
     ErrorCode.OFFSET_NOT_AVAILABLE: Meaning(
-        "a new leader does not know yet where the partition's committed records end", _CLIENT_RETRIES
+        "the high watermark of a newly elected leader has not caught up yet", _CLIENT_RETRIES
     ),
     ErrorCode.MEMBER_ID_REQUIRED: Meaning(
-        "a new member has to join once more with the id that the coordinator gave it",
-        "clients do that by themselves.",
+        "a new member must rejoin with the member id that the coordinator assigned",
+        "clients do this automatically.",
     ),
     ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE: Meaning(
-        "the first replica of the partition cannot lead: its broker is down or not in sync", _BROKERS
+        "the preferred replica cannot become the leader: its broker is down or out of sync", _BROKERS
     ),
     ErrorCode.GROUP_MAX_SIZE_REACHED: Meaning(
-        "the group has as many members as the brokers allow", "stop members, or raise group.max.size on the brokers."
+        "the group has reached its maximum number of members", "stop members, or raise group.max.size on the brokers."
     ),
     ErrorCode.FENCED_INSTANCE_ID: Meaning(
-        "another member with the same group.instance.id has taken over from this one", _ONE_AT_A_TIME
+        "this static member was fenced by another with the same group.instance.id", _ONE_AT_A_TIME
     ),
     ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE: Meaning(
-        "no replica that has all records of the partition is running",
-        "start a broker that is in the partition's replicas: `ottla topic describe`.",
+        "no replica that is eligible to be leader is online",
+        "start a broker that hosts a replica of the partition: `ottla topic describe`.",
     ),
-    ErrorCode.ELECTION_NOT_NEEDED: Meaning("the partition has the leader that it should have"),
-    ErrorCode.NO_REASSIGNMENT_IN_PROGRESS: Meaning(
-        "the partition's replicas are not moving, so there is nothing to cancel"
-    ),
+    ErrorCode.ELECTION_NOT_NEEDED: Meaning("the partition needs no leader election"),
+    ErrorCode.NO_REASSIGNMENT_IN_PROGRESS: Meaning("the partition has no reassignment in progress to cancel"),
     ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC: Meaning(
-        "the group reads the topic whose offsets are to be deleted", "stop the group's members first."
+        "offsets cannot be deleted while the group is subscribed to the topic", "stop the group's members first."
     ),
     ErrorCode.INVALID_RECORD: Meaning(
-        "the broker refuses a record, for example one without a key for a compacted topic",
-        "a compacted topic takes no record without a key: pass -k or -K.",
+        "the broker rejected a record, such as one without a key for a compacted topic",
+        "a compacted topic requires a key: pass -k or -K.",
     ),
     ErrorCode.UNSTABLE_OFFSET_COMMIT: Meaning(
-        "offsets of the group were committed in a transaction that is still open",
-        "wait until it ends; `ottla txn find-hanging` shows whether it ever will.",
+        "the group has offsets pending in an open transaction",
+        "wait for the transaction to complete; `ottla txn find-hanging` shows whether it is hanging.",
     ),
     ErrorCode.THROTTLING_QUOTA_EXCEEDED: Meaning(
-        "this user or client changes topics faster than its quota allows",
-        "slow down, or raise the quota of this client.",
+        "this user or client exceeded its quota for topic changes",
+        "lower the request rate, or raise the client's quota.",
     ),
     ErrorCode.PRODUCER_FENCED: Meaning(
-        "another producer with the same transactional id has taken over from this one", _ONE_AT_A_TIME
+        "this producer was fenced by another with the same transactional id", _ONE_AT_A_TIME
     ),
     ErrorCode.RESOURCE_NOT_FOUND: Meaning(
-        "the cluster does not have what is asked for", "`ottla config list` shows what there is."
+        "the requested resource does not exist", "`ottla config list` lists the resources."
     ),
-    ErrorCode.DUPLICATE_RESOURCE: Meaning("the request names the same thing twice", "name it once."),
+    ErrorCode.DUPLICATE_RESOURCE: Meaning("the request lists the same resource twice", "list each resource once."),
     ErrorCode.UNACCEPTABLE_CREDENTIAL: Meaning(
-        "the brokers refuse the new password or the way it is stored",
-        "use SCRAM-SHA-256 or SCRAM-SHA-512 with 4,096 to 16,384 iterations, and a name that is not empty.",
+        "the brokers rejected the new credential or its parameters",
+        "use SCRAM-SHA-256 or SCRAM-SHA-512 with 4,096 to 16,384 iterations, and a non-empty user name.",
     ),
     ErrorCode.INCONSISTENT_VOTER_SET: Meaning(
-        "a message between voting controllers came from or to a controller that does not vote",
-        "give all of them the same controller.quorum.voters, or the same controller.quorum.bootstrap.servers.",
+        "the sender or recipient of a quorum request is not a voter",
+        "give all controllers the same controller.quorum.voters or controller.quorum.bootstrap.servers.",
     ),
     ErrorCode.INVALID_UPDATE_VERSION: Meaning(
-        "something else changed this at the same time", "look at what holds now, and try again."
+        "the update conflicts with a concurrent change", "check the current state, and retry."
     ),
     ErrorCode.FEATURE_UPDATE_FAILED: Meaning(
-        "the cluster cannot go to this level of a feature",
-        "`ottla cluster features` shows the levels that are possible.",
+        "the feature cannot be updated to this level",
+        "`ottla cluster features` shows the supported levels.",
     ),
     ErrorCode.PRINCIPAL_DESERIALIZATION_FAILURE: Meaning(
-        "the controller cannot read for which user a broker forwarded a request",
+        "the controller cannot deserialize the principal of a forwarded request",
         "give all brokers the same principal.builder.class.",
     ),
     ErrorCode.SNAPSHOT_NOT_FOUND: Meaning(
-        "the controller has deleted the metadata snapshot that another node was reading", _BETWEEN_BROKERS
+        "the controller has deleted the metadata snapshot that another node was fetching", _BETWEEN_BROKERS
     ),
     ErrorCode.POSITION_OUT_OF_RANGE: Meaning(
-        "a node asked for a part of a metadata snapshot behind its end", _BETWEEN_BROKERS
+        "a node requested a position past the end of a metadata snapshot", _BETWEEN_BROKERS
     ),
     ErrorCode.UNKNOWN_TOPIC_ID: Meaning(
-        "no topic has this id: the topic was deleted, or the broker has not heard of it yet",
-        "`ottla topic list -o wide` shows the ids there are.",
+        "the topic id is unknown: the topic was deleted, or the broker's metadata is not up to date",
+        "`ottla topic list -o wide` lists the topic ids.",
     ),
     ErrorCode.DUPLICATE_BROKER_REGISTRATION: Meaning(
-        "another broker with the same node.id is running", "give each broker a node.id of its own."
+        "another broker with the same node.id is running", "give each broker a unique node.id."
     ),
-    ErrorCode.BROKER_ID_NOT_REGISTERED: Meaning("the cluster has no broker with this id", _BROKERS),
+    ErrorCode.BROKER_ID_NOT_REGISTERED: Meaning("no broker with this id is registered", _BROKERS),
     ErrorCode.INCONSISTENT_TOPIC_ID: Meaning(
-        "the topic was deleted and created again, and its id is another one now", _CLIENT_RETRIES
+        "the topic was deleted and recreated with a different id", _CLIENT_RETRIES
     ),
     ErrorCode.INCONSISTENT_CLUSTER_ID: Meaning(
         "the request was meant for another cluster",
-        "check the addresses: `ottla cluster info` shows the id of the cluster that answers.",
+        "check the addresses: `ottla cluster info` shows the id of the cluster that they reach.",
     ),
     ErrorCode.TRANSACTIONAL_ID_NOT_FOUND: Meaning(
-        "there is no such transactional id, or it was not used for a long time", "`ottla txn list` shows what there is."
+        "the transactional id does not exist or has expired", "`ottla txn list` lists the transactional ids."
     ),
     ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR: Meaning(
-        "the consumer named topics by name before and by id now, or the other way round", _CLIENT_RETRIES
+        "the consumer switched between topic names and topic ids within a fetch session", _CLIENT_RETRIES
     ),
     ErrorCode.INELIGIBLE_REPLICA: Meaning(
-        "a replica cannot be counted as in sync, because its broker is down or shutting down", _BETWEEN_BROKERS
+        "a replica cannot join the ISR, because its broker is down or shutting down", _BETWEEN_BROKERS
     ),
     ErrorCode.NEW_LEADER_ELECTED: Meaning(
         "the change made another broker the leader of the partition", _BETWEEN_BROKERS
     ),
     ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE: Meaning(
-        "the records are not on the broker's disk any more, but in remote storage", _BETWEEN_BROKERS
+        "the records have moved from the broker's disk to tiered storage", _BETWEEN_BROKERS
     ),
     ErrorCode.FENCED_MEMBER_EPOCH: Meaning(
-        "the coordinator has taken the member's partitions away, so the member must give them up and join again",
-        "clients join again by themselves; if it stays, look for two members with the same id.",
+        "the coordinator fenced the member, which must give up its partitions and rejoin",
+        "clients rejoin automatically; if the error persists, check for two members with the same id.",
     ),
     ErrorCode.UNRELEASED_INSTANCE_ID: Meaning(
         "another member of the group uses this group.instance.id", _ONE_AT_A_TIME
     ),
     ErrorCode.UNSUPPORTED_ASSIGNOR: Meaning(
-        "the brokers do not have the assignor that the member wants",
+        "the brokers do not support the requested assignor",
         "set group.remote.assignor to one of the brokers' group.consumer.assignors.",
     ),
     ErrorCode.STALE_MEMBER_EPOCH: Meaning(
-        "the member has not heard yet that the group shares its partitions in another way", _IDLE_MEMBERS
+        "the member epoch is stale: the member has not yet received the group's new assignment", _IDLE_MEMBERS
     ),
     ErrorCode.MISMATCHED_ENDPOINT_TYPE: Meaning(
-        "the request is for controllers and reached a broker, or the other way round",
-        "use an address of `listeners` for clients, not one of controller.listener.names.",
+        "a request for a controller reached a broker, or vice versa",
+        "connect to a client listener in `listeners`, not to one in controller.listener.names.",
     ),
     ErrorCode.UNSUPPORTED_ENDPOINT_TYPE: Meaning(
-        "the node cannot list the kind of nodes that was asked for", "ask a broker instead of a controller."
+        "the node does not support the requested endpoint type", "send the request to a broker instead of a controller."
     ),
     ErrorCode.UNKNOWN_CONTROLLER_ID: Meaning("the cluster has no controller with this id", _VOTERS),
     ErrorCode.UNKNOWN_SUBSCRIPTION_ID: Meaning(
-        "the client sent its metrics by rules that have changed since", "clients ask for the new rules."
+        "the client pushed metrics for an outdated subscription", "clients fetch the new subscription automatically."
     ),
     ErrorCode.TELEMETRY_TOO_LARGE: Meaning(
-        "the client's metrics are larger than the broker takes",
+        "the client's metrics exceed the broker's size limit",
         "subscribe to fewer metrics, or raise telemetry.max.bytes on the brokers.",
     ),
     ErrorCode.INVALID_REGISTRATION: Meaning(
-        "the controller refuses a broker that wants to join the cluster",
-        "look at the logs of both: they say which setting or feature level does not fit.",
+        "the controller rejected a broker's registration",
+        "check the logs of both for the incompatible setting or feature level.",
     ),
     ErrorCode.TRANSACTION_ABORTABLE: Meaning(
-        "the transaction cannot be committed any more, but the producer can go on after aborting it",
-        "abort the transaction, and do it again from its beginning.",
+        "the transaction can no longer be committed, but the producer can continue after aborting it",
+        "abort the transaction, and retry it from the beginning.",
     ),
     ErrorCode.INVALID_RECORD_STATE: Meaning(
-        "a member of a share group acknowledged a record that it does not hold any more",
-        "acknowledge sooner, or raise share.record.lock.duration.ms of the group. The record is delivered again.",
+        "a share group member acknowledged a record whose lock it no longer holds",
+        "acknowledge sooner, or raise the group's share.record.lock.duration.ms. The record is redelivered.",
     ),
-    ErrorCode.SHARE_SESSION_NOT_FOUND: Meaning(
-        "the broker has forgotten what this member of a share group reads", _CLIENT_RETRIES
-    ),
+    ErrorCode.SHARE_SESSION_NOT_FOUND: Meaning("the broker has no share session for this member", _CLIENT_RETRIES),
     ErrorCode.INVALID_SHARE_SESSION_EPOCH: Meaning(
-        "a member of a share group and the broker disagree about which request comes next", _CLIENT_RETRIES
+        "the member's share session epoch does not match the broker's", _CLIENT_RETRIES
     ),
     ErrorCode.FENCED_STATE_EPOCH: Meaning(
-        "a broker that does not lead the partition any more tried to store the state of a share group",
+        "a former leader of the partition tried to write share group state",
         _BETWEEN_BROKERS,
     ),
     ErrorCode.INVALID_VOTER_KEY: Meaning(
-        "the id and directory of a controller do not fit to those of the node that answered", _VOTERS
+        "the voter's node id and directory id do not match the node that received the request", _VOTERS
     ),
-    ErrorCode.DUPLICATE_VOTER: Meaning("the controller votes already", _VOTERS),
-    ErrorCode.VOTER_NOT_FOUND: Meaning("no controller that votes has this id and directory", _VOTERS),
+    ErrorCode.DUPLICATE_VOTER: Meaning("the controller is already a voter", _VOTERS),
+    ErrorCode.VOTER_NOT_FOUND: Meaning("no voter has this node id and directory id", _VOTERS),
     ErrorCode.INVALID_REGULAR_EXPRESSION: Meaning(
-        "the pattern of topics cannot be read", "write it as RE2 does: no look-ahead and no back-references."
+        "the subscription pattern is not a valid regular expression",
+        "use RE2 syntax: no lookahead and no backreferences.",
     ),
     ErrorCode.REBOOTSTRAP_REQUIRED: Meaning(
-        "the client has to begin again with the addresses in bootstrap.servers, because all brokers it knows are gone",
-        "clients do that by themselves.",
+        "the client must reconnect through bootstrap.servers, because all brokers that it knows are gone",
+        "clients do this automatically.",
     ),
     ErrorCode.STREAMS_INVALID_TOPOLOGY: Meaning(
-        "the brokers refuse the topology of a Kafka Streams application",
-        "the message says why; all instances have to run the same program.",
+        "the brokers rejected the topology of a Kafka Streams application",
+        "see the error message for the reason; all instances must run the same topology.",
     ),
     ErrorCode.STREAMS_INVALID_TOPOLOGY_EPOCH: Meaning(
-        "an instance of a Kafka Streams application has a topology that is older or newer than the group's",
-        "run the same version of the program everywhere.",
+        "the topology epoch of a Kafka Streams instance does not match the group's",
+        "run the same version of the application on all instances.",
     ),
     ErrorCode.STREAMS_TOPOLOGY_FENCED: Meaning(
-        "an instance of a Kafka Streams application has an old topology, and the group has gone on to a newer one",
+        "a Kafka Streams instance was fenced, because the group has moved to a newer topology",
         "stop the instances of the old version.",
     ),
     ErrorCode.SHARE_SESSION_LIMIT_REACHED: Meaning(
-        "the broker serves as many members of share groups as it may",
+        "the broker has reached its maximum number of share sessions",
         "stop members, or raise group.share.max.share.sessions on the brokers.",
     ),
 }

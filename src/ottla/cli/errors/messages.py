@@ -17,11 +17,15 @@ FAILED: Final = 1
 WRONG_USE: Final = 2
 UNREACHABLE: Final = 3
 
-_LOOK: Final = "`ottla cluster brokers` lists the brokers, `ottla doctor` looks for what is wrong."
-_START_ONE: Final = "start a broker with `ottla start`, or name another with -b HOST:PORT or KAFKA_BOOTSTRAP_SERVERS."
-_OTHER_PROTOCOL: Final = "is it a broker, and does it want TLS or SASL? Then pass -X security.protocol=SASL_SSL, say."
-_NO_FILE: Final = "is it there, and may this user read and write it?"
-_DAMAGED: Final = "restore the file from a copy. Nothing has been cut or changed; the disk may be failing."
+_LOOK: Final = "`ottla cluster brokers` lists the brokers, `ottla doctor` diagnoses the cluster."
+_START_ONE: Final = (
+    "start a broker with `ottla start`, or set its address with -b HOST:PORT or KAFKA_BOOTSTRAP_SERVERS."
+)
+_OTHER_PROTOCOL: Final = (
+    "check that the address is a broker. If it requires TLS or SASL, pass for example -X security.protocol=SASL_SSL."
+)
+_NO_FILE: Final = "check that the path exists and that this user can read and write it."
+_DAMAGED: Final = "restore the file from a backup. Nothing was truncated or changed; the disk may be failing."
 _CLIENT_LIMIT: Final = "pass -X max.request.size=BYTES. The topic has a limit too: max.message.bytes."
 
 
@@ -65,14 +69,14 @@ def explain(error: Exception) -> tuple[str | None, int]:
         case ClientConfigError():
             return _text(str(error), "check -X, --command-config and the profile."), WRONG_USE
         case ConfigError():
-            return _text(str(error), "`ottla config table` shows every key with its values."), WRONG_USE
+            return _text(str(error), "`ottla config table` lists the keys and their valid values."), WRONG_USE
         case ConnectionError():
             return _text(str(error) or type(error).__name__, _LOOK), UNREACHABLE
         case OSError():
             name = f": {error.filename}" if error.filename else ""
             return _text(f"{error.strerror or error}{name}", _NO_FILE if name else None), FAILED
         case DecodeError():
-            return _text(f"the broker sent something malformed: {error}", _OTHER_PROTOCOL), FAILED
+            return _text(f"the broker sent a malformed response: {error}", _OTHER_PROTOCOL), FAILED
         case ExceptionGroup() if len(error.exceptions) == 1:
             return explain(error.exceptions[0])
         case _ if (fix := _fix_of_directory(error)) is not None:
@@ -85,11 +89,11 @@ def _fix_of_directory(error: Exception) -> str | None:
     match error:
         case LogDirectoryFailed() if not os.path.exists(error.path):
             return (
-                "the directory is gone: mount or restore it. A node of a cluster may also start with an empty one, and "
-                "copies its replicas from the others."
+                "the directory is missing: mount or restore it. A cluster node can also start with an empty "
+                "directory and replicate from the other brokers."
             )
         case LogDirectoryFailed():
-            return "look at the disk; what was acknowledged is found again at the next start."
+            return "check the disk; the next start recovers acknowledged records."
         case LogDirectoryError():
             return "stop the other process, or choose another directory with --data."
         case _ if type(error).__name__ == "FormatError":

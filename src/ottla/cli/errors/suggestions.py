@@ -9,24 +9,24 @@ import click
 _BOOTSTRAP: Final = ("connection", "pass the brokers' addresses with -b HOST:PORT.")
 _CONFIG: Final = ("connection", "pass the file with --command-config.")
 _OPTIONS: Final[dict[str, Sequence[tuple[str, str]]]] = {
-    "--from-beginning": [("offset", "leave it out: consume begins at the start unless -o says otherwise.")],
+    "--from-beginning": [("offset", "omit it: consume reads from the beginning unless -o is given.")],
     "--max-messages": [("count", "pass the number with -n.")],
     "--group-id": [("group_protocol", "pass the group with -g.")],
-    "--group": [("group", "the group is an argument without an option: `{path} GROUP`.")],
-    "--topic": [("topic", "the topic is an argument without an option: `{path} TOPIC`.")],
+    "--group": [("group", "the group is a positional argument: `{path} GROUP`.")],
+    "--topic": [("topic", "the topic is a positional argument: `{path} TOPIC`.")],
     "-J": [("form", "pass -f json."), ("output", "pass -o json.")],
     "--output": [("form", "pass the format with -f, `-f json` for example.")],
     "--bootstrap-server": [_BOOTSTRAP],
     "--bootstrap-servers": [_BOOTSTRAP],
     "--broker-list": [_BOOTSTRAP],
     "--brokers": [_BOOTSTRAP],
-    "--replication-factor": [("replica", "pass the number of replicas with -r.")],
+    "--replication-factor": [("replica", "pass the replication factor with -r.")],
     "--consumer.config": [_CONFIG],
     "--producer.config": [_CONFIG],
-    "--property": [("form", "pass a client's setting with -X KEY=VALUE; -f says how records look.")],
+    "--property": [("form", "pass client settings with -X KEY=VALUE, and the record format with -f.")],
     "-C": [("root", "`ottla consume TOPIC` reads a topic.")],
     "-P": [("root", "`ottla produce TOPIC` writes to a topic.")],
-    "-L": [("root", "`ottla cluster info` and `ottla topic list` show what there is.")],
+    "-L": [("root", "`ottla cluster info` and `ottla topic list` show the cluster's metadata.")],
 }
 """Hints for options that do not exist: the option that the command has instead."""
 _SAME: Final = {"-t": "--topic"}
@@ -38,20 +38,20 @@ _NO_COMMAND: Final = re.compile(r"No such command '([^']+)'")
 def hint(error: click.UsageError, arguments: Sequence[str]) -> str | None:
     """Return the text to type instead, if the mistake is a known habit."""
     if isinstance(error, click.BadParameter) and error.param is not None and error.param.name == "files":
-        return "a FILE holds records; to send a text itself, `echo TEXT | ottla produce TOPIC`."
+        return "FILE is a file of records; to send literal text, use `echo TEXT | ottla produce TOPIC`."
     if isinstance(error, click.NoSuchOption):
         return None if error.ctx is None else _option(error.ctx, error.option_name)
     match = _NO_COMMAND.match(error.message)
     if match is None or error.ctx is None or match[1] not in arguments:
         return None
     better = _command(error.ctx, match[1], arguments[arguments.index(match[1]) + 1 :])
-    return None if better is None else f"`{better}` does that."
+    return None if better is None else f"use `{better}`."
 
 
 def _option(context: click.Context, name: str) -> str | None:
     command, path = context.command, context.command_path
     if isinstance(command, click.Group) and name.removeprefix("--") in command.commands:
-        return f"`{path} {name.removeprefix('--')}` does that."
+        return f"use `{path} {name.removeprefix('--')}`."
     has = {str(one.name).removesuffix("s") for one in command.params}
     if "command_config" in has:
         has.add("connection")

@@ -69,9 +69,9 @@ def chosen_services(text: str | None, *, usual_port: bool) -> dict[str, int]:
     for part in ",".join(SERVICES).split(",") if text.strip().lower() == "all" else text.split(","):
         name, _, port = part.strip().lower().partition(":")
         if name not in SERVICES:
-            raise ValueError(f"there is no service {name!r}; there are {', '.join(SERVICES)}, and all and none")
+            raise ValueError(f"unknown service {name!r}; choose from {', '.join(SERVICES)}, all or none")
         if port and not (port.isdecimal() and int(port) < 65536):
-            raise ValueError(f"{port!r} is no port for {name}")
+            raise ValueError(f"{port!r} is not a valid port for {name}")
         chosen[name] = int(port) if port else SERVICES[name].port if usual_port else 0
     return chosen
 
@@ -84,7 +84,7 @@ def open_sockets(services: Mapping[str, int], host: str) -> "dict[str, socket.so
             sockets[name] = open_socket(host, port)
         except OSError as error:
             address = f"port {port}" if error.errno == errno.EADDRINUSE else f"{host}, port {port}"
-            say(f"{name} is not served: it cannot listen on {address}: {listen_failure(error)}")
+            say(f"{name} is disabled: cannot listen on {address}: {listen_failure(error)}")
     return sockets
 
 

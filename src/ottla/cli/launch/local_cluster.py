@@ -124,11 +124,11 @@ class NodeProcess:
             if self._stopping.is_set():
                 break
             if not self._was_ready:
-                say(f"error: broker {self.plan.node_id} could not start and ended with status {status}")
+                say(f"error: broker {self.plan.node_id} failed to start and exited with status {status}")
                 stop_cluster.set()
                 return False
             wait = restart_seconds(wait, loop.time() - started)
-            say(f"broker {self.plan.node_id} ended with status {status} and starts again in {wait:g} s")
+            say(f"broker {self.plan.node_id} exited with status {status}; restarting in {wait:g} s")
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._stopping.wait(), wait)
         return True

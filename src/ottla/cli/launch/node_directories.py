@@ -36,8 +36,8 @@ def check_starts_alone(data: Path) -> None:
     voters = len(_read_voters(data))
     if voters > 1:
         raise WrongBrokers(
-            f"{data} belongs to one of {voters} nodes that elect a controller together. Start them all with "
-            f"`ottla start --brokers {max(voters, used_directories(data))}`, or name them in controller.quorum.voters"
+            f"{data} belongs to one of {voters} voters of a controller quorum. Start them all with `ottla start "
+            f"--brokers {max(voters, used_directories(data))}`, or list them in controller.quorum.voters"
         )
 
 
@@ -98,8 +98,8 @@ def prepare_directories(data: Path, count: int) -> int:
     used = used_directories(data)
     if used > count:
         raise WrongBrokers(
-            f"{node_directory(data, used)} belongs to this cluster, too: start it with `--brokers {used}`, or move the "
-            "partitions of that broker and remove its directory"
+            f"{node_directory(data, used)} also belongs to this cluster: start with `--brokers {used}`, or "
+            "reassign that broker's partitions and remove its directory"
         )
     if count < VOTERS:
         check_starts_alone(data)
@@ -108,8 +108,8 @@ def prepare_directories(data: Path, count: int) -> int:
     check_voter_survives(data, VOTERS)
     if _has_changeable_voters(data):
         raise WrongBrokers(
-            f"{data} belongs to a cluster whose voters are in its metadata. Start each node with its own `ottla start` "
-            "and controller.quorum.bootstrap.servers"
+            f"{data} belongs to a cluster with a dynamic quorum. Start each node with its own `ottla start` and "
+            "controller.quorum.bootstrap.servers"
         )
     if len(_read_voters(data)) == 1:
         _add_voters(data, [node_directory(data, number) for number in range(2, VOTERS + 1)])
@@ -143,7 +143,7 @@ def _add_voters(first: Path, others: Sequence[Path]) -> None:
             try:
                 locks.callback(disk.close, disk.lock(str(directory / LOCK)))
             except BlockingIOError:
-                raise WrongBrokers(f"{directory} is in use by another process: stop that one first") from None
+                raise WrongBrokers(f"{directory} is in use by another process: stop that process first") from None
         for other in others:
             copy = other / str(CLUSTER_METADATA)
             shutil.rmtree(copy, ignore_errors=True)

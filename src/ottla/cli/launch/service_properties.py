@@ -31,7 +31,7 @@ def listener_of(name: str, listeners: str) -> tuple[str, int]:
         return DEFAULT_HOST, SERVICES[name].port
     parts = urlsplit(listeners.strip())
     if parts.scheme.lower() != "http" or "," in listeners or parts.port is None:
-        raise ValueError(f"listeners={listeners}: there is one listener, http://HOST:PORT")
+        raise ValueError(f"listeners={listeners}: expected a single listener of the form http://HOST:PORT")
     return parts.hostname or "0.0.0.0", parts.port  # noqa: S104 - as in Java's file, where an empty host is everywhere
 
 

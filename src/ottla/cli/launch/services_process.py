@@ -74,7 +74,7 @@ def open_socket(host: str, port: int) -> "socket.socket":
 
 def listen_failure(error: OSError) -> str:
     """Return the reason why ``open_socket`` has failed."""
-    return "another process has it" if error.errno == errno.EADDRINUSE else str(error.strerror)
+    return "the port is in use by another process" if error.errno == errno.EADDRINUSE else str(error.strerror)
 
 
 def url_of(listening: "socket.socket") -> str:

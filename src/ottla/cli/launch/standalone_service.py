@@ -81,7 +81,7 @@ def run_standalone(name: str, config: Mapping[str, str], host: str, port: int) -
     except OSError as error:
         raise Failure(
             f"{name} cannot listen on {host}, port {port}: {listen_failure(error)}",
-            "choose another port with --port, 0 for a free one, or an address of this machine with --host.",
+            "choose another port with --port (0 for a free one), or a local address with --host.",
         ) from None
     if name == "connect" and sockets[name].getsockname()[0] in EVERYWHERE:
         config = {ADVERTISED_HOST[name]: own_name(), **config}

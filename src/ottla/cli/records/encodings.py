@@ -24,7 +24,7 @@ _MARKS: Final = {
 _FALLBACK: Final = "windows-1252"
 _OTHER_SCRIPT: Final = re.compile(rb"[\x80-\xff]{4}")
 """Western European text has no such runs; Cyrillic, Greek and East Asian text has."""
-_FIX: Final = "name its encoding, as in --encoding windows-1251, or save it as UTF-8."
+_FIX: Final = "specify its encoding, as in --encoding windows-1251, or save it as UTF-8."
 
 encoding_option: Final = click.option(
     "--encoding",

@@ -38,7 +38,7 @@ def _pattern(text: str) -> Callable[[bytes | None], bool]:
             return lambda data: data is not None and search(data) is not None
         match = re.compile(fnmatch.translate(text).encode(), re.DOTALL).match
     except re.error as error:
-        raise ValueError(f"{text!r} is not a regular expression: {error}") from None
+        raise ValueError(f"{text!r} is not a valid regular expression: {error}") from None
     return lambda data: data is not None and match(data) is not None
 
 

@@ -57,6 +57,6 @@ def _elements(chunks: list[Chunk]) -> Chunk:
     except (msgspec.DecodeError, RecursionError) as error:
         raise Failure(
             f"{source}the input begins with [, but is not one valid JSON array: {error}",
-            "the input is either one JSON value a line, or one array of such values.",
+            "the input must be one JSON value per line, or one array of such values.",
         ) from None
     return Chunk(list(map(bytes, elements)), sum(chunk.size for chunk in chunks), source, 0, "array element")

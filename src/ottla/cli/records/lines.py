@@ -95,7 +95,7 @@ class Input:
                 if sum(map(len, begun)) > LINE_BYTES_MAX:
                     raise Failure(
                         f"{source}line {number + 1} is longer than {LINE_BYTES_MAX:,} bytes",
-                        "a record is one line: is this text?",
+                        "each line is one record: check that the input is text.",
                     )
                 continue
             lines = self._split(b"".join(begun))
@@ -197,8 +197,8 @@ def is_unmarked_utf16(start: bytes) -> bool:
 def _warn_of_old_line_ends(text: bytes, source: str) -> None:
     if b"\r" in text[:-1]:
         say(
-            f"note: {_name(source)} has CR, but no LF: it is sent as one record. If CR ends its lines, convert it with "
-            "`tr '\\r' '\\n'`; if not, --raw leaves this note out."
+            f"note: {_name(source)} has CR, but no LF: it is sent as one record. If CR is its line ending, "
+            "convert it with `tr '\\r' '\\n'`; otherwise --raw suppresses this note."
         )
 
 

@@ -72,7 +72,7 @@ class InputRecord(NamedTuple):
 
 _encoder = msgspec.json.Encoder()
 _decoder = msgspec.json.Decoder(_Line)
-_WHOLE_LINES = "each line must be a whole object, as `jq -c` prints them"
+_WHOLE_LINES = "each line must be a complete object, as `jq -c` prints them"
 
 
 def encode_line(record: "ConsumerRecord") -> bytes:
@@ -110,7 +110,7 @@ def decode_line(line: bytes) -> InputRecord:
         hint = next((f"; {text}" for word, text in hints.items() if word in str(error)), "")
         raise ValueError(f"{error}{hint}") from None
     except Base64Error as error:
-        raise ValueError(f"not base64: {error}") from None
+        raise ValueError(f"not valid base64: {error}") from None
 
 
 def to_text(data: bytes | None) -> Text:
@@ -130,20 +130,20 @@ def _content(data: bytes | None) -> Text | msgspec.Raw:
 def _decode_foreign(document: Any, error: msgspec.ValidationError) -> InputRecord:
     """Decode a line of kcat. Raises ``NotARecord`` for any other line."""
     if not isinstance(document, dict):
-        raise NotARecord(f"this is no object; {_WHOLE_LINES}")
+        raise NotARecord(f"not a JSON object; {_WHOLE_LINES}")
     if "payload" in document and "value" not in document:
         try:
             read = msgspec.convert(document, _KcatLine)
         except msgspec.ValidationError as wrong:
-            raise NotARecord(f"not what `kcat -J` prints: {wrong}") from None
+            raise NotARecord(f"not the output of `kcat -J`: {wrong}") from None
         names, values = read.headers[::2], read.headers[1::2]
         headers = tuple((name or "", _to_bytes(value)) for name, value in zip(names, values, strict=False))
         return InputRecord(read.partition, read.ts, _to_bytes(read.key), _to_bytes(read.payload), headers)
     unknown = [name for name in document if name not in _Line.__struct_fields__]
     if "value" not in document:
-        raise NotARecord(f"an object without the field `value` is no record; it has {_named(document)}")
+        raise NotARecord(f"a record needs the field `value`; this object has {_named(document)}")
     if unknown:
-        raise NotARecord(f"no record has the field {_named(unknown)}")
+        raise NotARecord(f"unknown record field {_named(unknown)}")
     raise NotARecord(f'{error}; a key or value is a string, null or {{"base64": ...}}')
 
 

@@ -13,7 +13,7 @@ from ottla.cli.records.lines import Chunk
 from ottla.cli.records.ndjson import Header, NotARecord, decode_line
 
 FIX_LINE: Final = "correct the input and rerun, without any acknowledged records; see `ottla produce --help`."
-PLAIN_JSON: Final = "this is for the output of `consume -f json`; to send JSON lines as they are, leave out -f."
+PLAIN_JSON: Final = "-f json reads the output of `consume -f json`; to send JSON lines unchanged, omit -f."
 
 
 class ProduceOptions(Struct, frozen=True, kw_only=True):
@@ -111,7 +111,7 @@ def _parse_template(form: str, options: ProduceOptions) -> Parse:
     from ottla.cli.records.templates import compile_reader
 
     if options.separator is not None:
-        raise click.UsageError("a template says itself what separates key and value")
+        raise click.UsageError("-K cannot be combined with a template, which defines its own separators")
     try:
         read = compile_reader(form)
     except ValueError as error:

@@ -244,7 +244,7 @@ def encode_text(part: str, write: Encode, text: bytes | None) -> bytes | None:
         raise ValueError(f"the {part} has a number out of range: {error}") from None
     except (msgspec.DecodeError, RecursionError) as error:
         hint = (
-            "each line is a whole value, as `jq -c` prints them"
+            "each line must be a complete value, as `jq -c` prints them"
             if text.lstrip()[:1] in b"[{"
             else "for CSV, pass -f csv"
         )

@@ -91,9 +91,12 @@ def compile_reader(template: str) -> Callable[[bytes], ReadFields]:
             continue
         name, _, modifier = piece[1:].partition("{")
         if name not in _READABLE or not name or modifier.removesuffix("}") not in ("", "hex", "base64"):
-            raise ValueError(f"{piece!r} cannot be read; there are %k %v %p %T %h, with {{hex}} or {{base64}}")
+            raise ValueError(
+                f"{piece!r} is not valid in an input template; use %k %v %p %T %h, optionally with {{hex}} or "
+                f"{{base64}}"
+            )
         if pattern.endswith(b")"):
-            raise ValueError(f"there must be text before {piece!r}: nothing else tells where the field before ends")
+            raise ValueError(f"{piece!r} needs a separator before it, to mark the end of the previous field")
         fields.append((name, modifier.removesuffix("}")))
         pattern += b"(.*?)"
     compiled = re.compile(pattern, re.DOTALL)
@@ -110,7 +113,7 @@ def compile_reader(template: str) -> Callable[[bytes], ReadFields]:
 def _check_fields(template: str) -> None:
     """Refuse a template without fields, which is probably a misspelt format: all records would have the same text."""
     if template and "%" not in template and "\\" not in template:
-        raise ValueError(f"{template!r} names no field of a record, as %k and %v do; did you mean json?")
+        raise ValueError(f"{template!r} contains no record field such as %k or %v; did you mean json?")
 
 
 def _read_fields(fields: list[tuple[str, str]], texts: tuple[bytes, ...]) -> ReadFields:

@@ -53,7 +53,7 @@ class SqlClient:
                     if line.strip():
                         yield self._row(line)
             except TransportError as error:
-                raise StatementRefused(f"the server ended the query: {error}") from None
+                raise StatementRefused(f"the server terminated the query: {error}") from None
 
     def _row(self, line: bytes) -> Any:
         found = msgspec.json.decode(line)
@@ -72,10 +72,10 @@ class SqlClient:
                 yield response
         except TransportError as error:
             if error.sent:
-                raise Failure(f"{self.address} does not answer as an SQL server: {error}") from None
+                raise Failure(f"{self.address} did not respond like an SQL server: {error}") from None
             raise NoServer(
-                f"there is no SQL server at {self.address}: {error}",
-                "start one with `ottla sql start`, or name another with --server URL.",
+                f"cannot reach an SQL server at {self.address}: {error}",
+                "start one with `ottla sql start`, or pass --server URL.",
             ) from None
 
     def _rejection(self, response: Response) -> StatementRefused:

@@ -28,7 +28,7 @@ def show_entities(entities: Sequence[dict[str, Any]], output: str) -> None:
 def show_rows(answer: Iterator[Any], output: str, *, live: bool, endless: bool) -> None:
     """Show the rows of a query. ``live``: the next one may come late; ``endless``: there is no last one."""
     if endless and output in ("json", "yaml"):
-        raise click.UsageError(f"{output} needs an end: add LIMIT to the query, or use -o ndjson")
+        raise click.UsageError(f"{output} output needs a finite result: add LIMIT to the query, or use -o ndjson")
     header = next(answer)
     names = header["columnNames"]
     if output in ("json", "yaml"):

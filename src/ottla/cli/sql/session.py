@@ -21,16 +21,16 @@ SETTING: Final = re.compile(
 )
 RUN_SCRIPT: Final = re.compile(r"(?is)RUN\s+SCRIPT\s*'((?:[^']|'')*)'\s*;\s*")
 HELP: Final = """\
-A statement ends with a semicolon and may take several lines. Ctrl-C ends a query, `exit` this prompt.
+A statement ends with a semicolon and may span several lines. Ctrl-C stops a query; `exit` quits.
 
   SHOW STREAMS | TABLES | QUERIES | TOPICS;       DESCRIBE name;
   CREATE STREAM | TABLE name (column TYPE [KEY | PRIMARY KEY], ...)
     WITH (KAFKA_TOPIC='topic', VALUE_FORMAT='JSON', PARTITIONS=1);
   CREATE STREAM | TABLE name AS SELECT ...;       INSERT INTO name VALUES (...);
-  SELECT ... FROM table WHERE key = ...;          rows as they are now
-  SELECT ... FROM name EMIT CHANGES [LIMIT n];    rows as they come
-  SET 'auto.offset.reset'='earliest';             queries begin with the oldest record
-  RUN SCRIPT 'file';                              the statements of a file
+  SELECT ... FROM table WHERE key = ...;          pull query: the current rows
+  SELECT ... FROM name EMIT CHANGES [LIMIT n];    push query: rows as they arrive
+  SET 'auto.offset.reset'='earliest';             start queries at the oldest record
+  RUN SCRIPT 'file';                              run the statements in a file
   TERMINATE query;                                DROP STREAM | TABLE name [DELETE TOPIC];
 """
 
@@ -97,7 +97,7 @@ class Session:
 def run_prompt(session: Session, client: SqlClient) -> None:
     """Ask for statements until `exit` or the end of input."""
     info = client.info()
-    say(f"{client.address}, version {info.get('version')}. `help` shows what can be said, `exit` ends.")
+    say(f"{client.address}, version {info.get('version')}. Type `help` for the syntax, `exit` to quit.")
     with _History():
         pending = ""
         while True:
@@ -162,7 +162,7 @@ class _History:
             self._readline.write_history_file(self._path)
             self._path.chmod(0o600)
         except OSError as error:
-            say(f"the history is not kept: {error}")
+            say(f"cannot save the history: {error}")
 
 
 def interactive() -> bool:

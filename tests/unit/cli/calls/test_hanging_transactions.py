@@ -129,7 +129,7 @@ def test_without_all_coordinators_nothing_is_said(cluster: Cluster, find: Callab
     rows, said = find("--topic", CLIENT, code=1)
     assert rows == []
     assert "COORDINATOR_NOT_AVAILABLE" in said
-    assert "nobody leads __transaction_state-1, __transaction_state-3: it may know more" in said
+    assert "no leader for __transaction_state-1, __transaction_state-3: the result may be incomplete" in said
 
     assert run(["txn", "abort", CLIENT, "0", "--start-offset", "5", "--yes"]) == 1
 
@@ -197,9 +197,9 @@ def test_partitions_without_a_leader_are_counted_and_left_out(cluster: Cluster, 
     places = [TopicPartition(CLIENT, 0), TopicPartition(CLIENT, 3)]
     rows, said = find("--topic", CLIENT)
     assert (rows, cluster.asked[0]) == ([(0, 7, 5)], places)
-    assert said == "warning: 2 partitions have no leader to ask: `ottla doctor` names them\n"
+    assert said == "warning: 2 partitions have no leader and were not checked: `ottla doctor` lists them\n"
 
     cluster.asked.clear()
     rows, said = find()
     assert (rows, cluster.asked[0]) == ([(0, 7, 5)], [*places, TopicPartition(COORDINATOR, 0)])
-    assert said.startswith("warning: 3 partitions have no leader to ask")
+    assert said.startswith("warning: 3 partitions have no leader and were not checked")

@@ -69,5 +69,5 @@ def test_a_plan_is_read_as_it_is_written() -> None:
     }
     with pytest.raises(ValueError, match="t-0 is in the file twice"):
         read_plan(b'[{"topic":"t","partition":0,"replicas":[1]},{"topic":"t","partition":0,"replicas":[2]}]')
-    with pytest.raises(ValueError, match="not a list of partitions"):
+    with pytest.raises(ValueError, match="not a valid reassignment plan"):
         read_plan(b"{}")

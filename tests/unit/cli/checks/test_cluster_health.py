@@ -162,8 +162,8 @@ def test_brokers_and_controller() -> None:
     cluster.brokers[2] = replace(cluster.brokers[2], fenced=True)
     check, text = found(cluster)
     assert check == "error brokers"
-    assert text.startswith("fenced: 2 | start it, or look at its log: it does not reach the controller. ")
-    assert text.endswith("gone for good: `ottla partition move --from 2`, then `ottla cluster unregister 2`.")
+    assert text.startswith("fenced: 2 | start it, or check its log: it cannot reach the controller. ")
+    assert text.endswith("permanently gone: `ottla partition move --from 2`, then `ottla cluster unregister 2`.")
     cluster = Cluster()
     cluster.controller = -1
     assert found(cluster)[0] == "error controller"
@@ -171,7 +171,7 @@ def test_brokers_and_controller() -> None:
     cluster.directories = {**cluster.directories, 3: KafkaError(ErrorCode.NETWORK_EXCEPTION, "refused")}
     assert found(cluster) == (
         "error brokers",
-        "3 does not answer: refused | see whether that broker runs and is reachable.",
+        "3 does not respond: refused | check that the broker is running and reachable.",
     )
 
 
@@ -186,7 +186,7 @@ def test_no_majority_of_the_controllers(monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.setattr(cluster, "describe_quorum", wait)
     check, text = found(cluster)
     assert check == "error controller"
-    assert text.startswith("none answers | a majority of the voters has to run")
+    assert text.startswith("no controller responds | a majority of the voters must be running")
     assert [row.severity for row in judged(cluster) if row.check == "controller"] == ["error"]
 
 
@@ -197,7 +197,7 @@ def test_no_majority_of_the_controllers(monkeypatch: pytest.MonkeyPatch) -> None
         (9, None, 9, ["node 9"]),
         (3, ErrorCode.UNSUPPORTED_VERSION, 1, ["broker 1"]),
         (3, ErrorCode.CLUSTER_AUTHORIZATION_FAILED, -1, []),
-        (3, ErrorCode.REQUEST_TIMED_OUT, -1, ["none answers"]),
+        (3, ErrorCode.REQUEST_TIMED_OUT, -1, ["no controller responds"]),
     ],
 )
 def test_the_controller_is_the_leader_of_the_quorum(
@@ -232,9 +232,9 @@ def test_a_silent_observer_counts_only_while_its_broker_is_awaited() -> None:
 
     assert finding(silent) == "ok: leader 1, 3 voters, 0 observers"
     # A controller that is not yet a voter is no broker either.
-    assert finding(replace(silent, last_fetch_at=now_ms)) == "error: behind for more than 10 s: observer 4"
+    assert finding(replace(silent, last_fetch_at=now_ms)) == "error: lagging for more than 10 s: observer 4"
     cluster.brokers[4] = replace(cluster.brokers[3], node_id=4)
-    assert finding(silent) == "error: behind for more than 10 s: observer 4"
+    assert finding(silent) == "error: lagging for more than 10 s: observer 4"
     with_new_disk = replace(replica(4, now_ms), directory_id=Uuid(b"another-disk-001"))
     assert finding(silent, with_new_disk) == "ok: leader 1, 3 voters, 1 observer"
 
@@ -247,7 +247,9 @@ def test_racks() -> None:
     cluster.topics = [topic("orders", partition(0, 1, (1, 2), (1, 2)), partition(1, 3, (3, 2), (3, 2)))]
     check, text = found(cluster)
     assert check == "warning racks"
-    assert text.startswith("1 have all replicas in one rack, and stop with it: orders-0 | `ottla partition balance`")
+    assert text.startswith(
+        "1 have all replicas in one rack and go offline if it fails: orders-0 | `ottla partition balance`"
+    )
 
 
 def test_partitions() -> None:
@@ -256,12 +258,12 @@ def test_partitions() -> None:
     rows = {row.check: row.finding for row in judged(cluster) if row.severity == "error"}
     assert rows == {
         "partitions": "1 without a leader: orders-0",
-        "writing": "1 refuse acks=all, too few in sync: orders-0",
+        "writing": "1 are under min ISR and reject acks=all: orders-0",
     }
     cluster.topics = [topic("orders", partition(0, 1, (1, 2, 3), (1, 3)))]
     check, text = found(cluster)
     assert check == "error partitions"
-    assert "1 under-replicated: orders-0 | these brokers are down, slow, or have a directory offline: 2;" in text
+    assert "1 under-replicated: orders-0 | these brokers are down, slow, or have an offline log directory: 2;" in text
     cluster.topics = [topic("orders", partition(0, 1, (1,), (1,)))]
     cluster.min_isr = 1
     assert found(cluster)[0] == "warning replication"
@@ -274,7 +276,7 @@ def test_quorum_and_clock() -> None:
         cluster.quorum, voters=(replica(1, now_ms), replica(2, now_ms - 60_000), replica(3, now_ms))
     )
     check, text = found(cluster)
-    assert (check, "behind for more than 10 s: voter 2" in text) == ("error quorum", True)
+    assert (check, "lagging for more than 10 s: voter 2" in text) == ("error quorum", True)
     cluster.quorum = replace(cluster.quorum, voters=(replica(1, now_ms), replica(2, now_ms)))
     assert found(cluster)[0] == "warning quorum"
     cluster.quorum = replace(cluster.quorum, leader=-1)
@@ -295,7 +297,7 @@ def test_disks_and_versions() -> None:
     assert "/gone of broker 3 is offline" in found(cluster)[1]
     cluster = Cluster()
     cluster.features["metadata.version"] = FeatureDescription(level=25, lowest=7, highest=30)
-    assert "held at metadata.version 25 of 30" in found(cluster)[1]
+    assert "below the supported level: metadata.version 25 of 30" in found(cluster)[1]
 
 
 def test_leaders_and_groups() -> None:
@@ -308,7 +310,7 @@ def test_leaders_and_groups() -> None:
     cluster.topics = [
         topic("orders", *(partition(one, led, ring(led - 1), (1, 2, 3)) for one, led in enumerate(leaders)))
     ]
-    assert "unevenly spread: 28 on one broker, 1 on another" in found(cluster)[1]
+    assert "unbalanced: 28 on one broker, 1 on another" in found(cluster)[1]
     cluster = Cluster()
     cluster.groups = [GroupListing(group_id="g", type="consumer", protocol_type="consumer", state="Reconciling")]
     assert "1 of 1 are rebalancing: g" in found(cluster)[1]
@@ -317,12 +319,15 @@ def test_leaders_and_groups() -> None:
 def test_moves() -> None:
     cluster = Cluster()
     cluster.throttled = True
-    assert "a throttle still slows down replication | `ottla partition wait`" in found(cluster)[1]
+    assert "replication is still throttled | `ottla partition wait`" in found(cluster)[1]
     place = TopicPartition("orders", 0)
     cluster.moves = {place: Reassignment(replicas=(1, 2, 3), adding=(3,), removing=(2,))}
     assert {row.severity for row in judged(cluster)} == {"ok"}
     cluster.moves = {place: Reassignment(replicas=(1, 2, 3), adding=(3,), removing=(3,))}
-    assert "never end: orders-0 | `ottla partition cancel`" in found(cluster)[1]
+    assert (
+        "cannot complete, because they wait for replicas that they also remove: orders-0 | `ottla partition cancel`"
+        in found(cluster)[1]
+    )
 
 
 @pytest.mark.parametrize(

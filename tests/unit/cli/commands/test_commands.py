@@ -87,8 +87,8 @@ def test_json_that_is_no_record_is_refused_before_anything_is_sent(ottla: Run, k
     said = ottla("produce", topic, "-f", "json", stdin=b'{"value":"x"}\n{"id":1,"name":"ann"}\n', code=1).stderr
     assert said.splitlines() == [
         b"nothing was sent",
-        b"error: line 2: an object without the field `value` is no record; it has `id`, `name`",
-        b"fix: this is for the output of `consume -f json`; to send JSON lines as they are, leave out -f.",
+        b"error: line 2: a record needs the field `value`; this object has `id`, `name`",
+        b"fix: -f json reads the output of `consume -f json`; to send JSON lines unchanged, omit -f.",
     ]
     assert ottla("consume", topic, "-e").stdout == b""
 
@@ -196,7 +196,7 @@ def test_a_person_who_types_records_is_told_how_to_end_and_not_interrupted_by_co
     with subprocess.Popen(command, stdin=terminal, stderr=subprocess.PIPE) as process:
         os.close(terminal)
         assert process.stderr is not None
-        assert process.stderr.readline() == b"type a record a line; Ctrl-D ends\n"
+        assert process.stderr.readline() == b"enter one record per line; press Ctrl-D to finish\n"
         os.write(controller, b"hello\n")
         assert ottla("consume", topic, "-n", "1").stdout == b"hello\n"
         os.write(controller, b"\x04")
@@ -214,7 +214,7 @@ def test_start_serves_and_stops(tmp_path: Path) -> None:
         port = int(line.rpartition(":")[2])
         taken = subprocess.run([*OTTLA, "start", "--port", str(port), "--ephemeral"], capture_output=True, check=False)
         assert taken.returncode == 1
-        assert f"127.0.0.1:{port} is taken".encode() in taken.stderr
+        assert f"127.0.0.1:{port} is in use".encode() in taken.stderr
         assert b"fix: " in taken.stderr
         again = subprocess.run([*command], capture_output=True, check=False, timeout=30)
         assert again.returncode == 1

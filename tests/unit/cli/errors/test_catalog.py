@@ -41,5 +41,5 @@ def test_a_deleted_log_directory_is_not_promised_to_return(tmp_path: Path) -> No
     deleted, _ = explain(LogDirectoryFailed(str(tmp_path / "deleted"), "failed"))
     assert failed is not None
     assert deleted is not None
-    assert "found again at the next start" in failed
-    assert "fix: the directory is gone" in deleted
+    assert "the next start recovers acknowledged records" in failed
+    assert "fix: the directory is missing" in deleted

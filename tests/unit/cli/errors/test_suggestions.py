@@ -17,7 +17,7 @@ from ottla.cli.main import run
         ("topic consume t -n 1", "`ottla consume t -n 1`"),
         ("topic ls", "`ottla topic list`"),
         ("group rm g", "`ottla group delete g`"),
-        ("consume t --from-beginning", "leave it out"),
+        ("consume t --from-beginning", "omit it"),
         ("consume -t t", "`ottla consume TOPIC`"),
         ("consume t -J", "-f json"),
         ("topic --list", "`ottla topic list`"),

@@ -68,14 +68,14 @@ def test_a_wrong_line_is_named_with_its_file_and_number() -> None:
 @pytest.mark.parametrize(
     ("line", "cause"),
     [
-        ({"id": 1, "name": "ann"}, "without the field `value` is no record; it has `id`, `name`"),
-        ({"key": "a", "vaule": "b"}, "it has `key`, `vaule`"),
-        ({"key": "a"}, "it has `key`"),
-        ({}, "it has none"),
-        ({"value": "x", "id": 1}, "no record has the field `id`"),
+        ({"id": 1, "name": "ann"}, "a record needs the field `value`; this object has `id`, `name`"),
+        ({"key": "a", "vaule": "b"}, "this object has `key`, `vaule`"),
+        ({"key": "a"}, "this object has `key`"),
+        ({}, "this object has none"),
+        ({"value": "x", "id": 1}, "unknown record field `id`"),
         ({"value": {"a": 1}}, "a key or value is a string, null or"),
-        ([{"value": "x"}], "one object a line|no object"),
-        (3, "no object"),
+        ([{"value": "x"}], "not a JSON object"),
+        (3, "not a JSON object"),
         ({"payload": 3}, "kcat"),
     ],
 )

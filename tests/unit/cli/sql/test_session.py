@@ -193,7 +193,7 @@ def test_a_server_that_is_not_there_is_named() -> None:
     command = [*ottla_command(), "sql", "--server", f"127.0.0.1:{port}", "-e", "SHOW STREAMS;"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 3
-    assert done.stderr.startswith(f"error: there is no SQL server at http://127.0.0.1:{port}")
+    assert done.stderr.startswith(f"error: cannot reach an SQL server at http://127.0.0.1:{port}")
 
 
 def test_the_prompt_takes_lines_and_outlives_its_queries(server: Server, tmp_path: Path) -> None:

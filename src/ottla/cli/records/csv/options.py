@@ -65,5 +65,5 @@ def _delimiter(_context: click.Context, _parameter: click.Parameter, text: str |
         return None
     delimiter = read_separator(text).decode(errors="replace")
     if len(delimiter) != 1 or delimiter in '"\r\n':
-        raise click.BadParameter("must be one character, and neither a quote nor a line end")
+        raise click.BadParameter("must be one character other than a quote or a line break")
     return delimiter

@@ -12,7 +12,7 @@ from ottla.cli.records.csv.options import CsvOptions
 from ottla.cli.records.lines import LINE_BYTES_MAX
 
 _QUOTING: Final = (
-    'a cell with a quote, a delimiter or a line end is quoted, and a quote within it is doubled: "a ""b""".'
+    'quote cells that contain a quote, a delimiter or a line break, and double the quotes inside: "a ""b""".'
 )
 
 
@@ -66,7 +66,7 @@ class RowReader:
         try:
             layout = detect_layout(self._lines, self._options, self._expected, final=final)
         except ValueError as error:
-            raise Failure(f"{self._name}: {error}", "name it with --delimiter.") from None
+            raise Failure(f"{self._name}: {error}", "specify it with --delimiter.") from None
         if layout is not None:
             if layout.has_titles:
                 say(f"note: {self._name}: the header is line {layout.start + 1}; the lines above it are skipped")
