@@ -200,7 +200,7 @@ def test_csv_and_a_json_array_are_written_with_a_schema(schema: Ottla, tmp_path:
     refused = schema(
         "produce", topic, "--schema", "latest", stdin=b'[{"id": 3, "price": 1}, {"id": 4, "price": 0.125}]', code=1
     )
-    assert b"array element 2: the value does not fit its schema: /price: 0.125 has more than 2" in refused.stderr
+    assert b"array element 2: the value does not match its schema: /price: 0.125 has more than 2" in refused.stderr
 
 
 def test_csv_options_are_never_ignored_and_k_warns_of_csv(ottla: Ottla) -> None:
@@ -215,8 +215,8 @@ def test_faults_of_values_name_the_line_and_the_place(schema: Ottla, tmp_path: P
     topic, file = topic_of(schema), tmp_path / "order.avsc"
     file.write_bytes(text({"name": "what", "type": {"type": "array", "items": "string"}}))
     for line, fault in {
-        b'{"id": 1, "what": ["a", 2]}': b"line 2: the value does not fit its schema: /what/1: 2 is not a valid string",
-        b'{"id": 1}': b"line 2: the value does not fit its schema: /: Order needs field 'what'",
+        b'{"id": 1, "what": ["a", 2]}': b"line 2: the value does not match its schema: /what/1: 2 is not a valid string",
+        b'{"id": 1}': b"line 2: the value does not match its schema: /: Order needs field 'what'",
         b'{"id": 1, "what": [], "x": 1}': b"Order has no field 'x'; it has id, what",
         b"tea": b"line 2: the value is not valid JSON",
     }.items():
@@ -239,7 +239,7 @@ def test_without_a_registry_values_stay_bytes(ottla: Ottla) -> None:
         said = ottla("consume", topic, "-e", "-X", f"schema.registry.url={url}")
         assert said.stdout == b"\0\0\0\0\1\2\ntea\n"
         assert said.stderr.count(b"are printed as bytes") == 1
-        assert b"cannot be asked" in ottla("consume", topic, "-e", "--registry", url, code=3).stderr
+        assert b"cannot be queried" in ottla("consume", topic, "-e", "--registry", url, code=3).stderr
     assert b"--schema needs a registry" in ottla("consume", topic, "-e", "--schema", code=2).stderr
 
 
