@@ -109,7 +109,7 @@ def consume(*, topic: str | None, keep: bool, connection: Connection, output: st
 @connection_options
 @output_option(BenchResult)
 def latency(*, keep: bool, connection: Connection, output: str, **options: Any) -> None:
-    """Measure end-to-end latency from producer to consumer at a fixed rate."""
+    """Measure end-to-end latency at a fixed record rate."""
 
     async def measure(name: str) -> BenchResult:
         return await _latency(connection, name, options)

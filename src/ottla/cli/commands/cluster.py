@@ -104,7 +104,7 @@ def info(*, connection: Connection, output: str) -> None:
 @connection_options
 @output_option(list[BrokerRow])
 def brokers(*, connection: Connection, output: str) -> None:
-    """List brokers, including fenced ones if the cluster reports them."""
+    """List brokers. Includes fenced ones if the cluster reports them."""
     from ottla.cli.calls import cluster as calls
 
     show_all(output, run_client(_with(connection, calls.cluster_info)).brokers, BROKERS)
@@ -129,7 +129,7 @@ def health(*, connection: Connection, output: str) -> int:
 @connection_options
 @output_option(Quorum)
 def quorum(*, connection: Connection, output: str) -> None:
-    """Show the voters and observers of the metadata quorum, with their lag."""
+    """Show the quorum's voters and observers with their lag."""
     from ottla.cli.calls import cluster as calls
 
     description: Quorum = run_client(_with(connection, calls.describe_quorum))
@@ -152,7 +152,7 @@ def quorum(*, connection: Connection, output: str) -> None:
 @connection_options
 @output_option(list[LogDirRow])
 def logdirs(node_ids: tuple[int, ...], *, connection: Connection, output: str) -> int:
-    """Show the state, size and free disk space of each log directory."""
+    """Show each log directory's state, size and free space."""
     from ottla.cli.calls import cluster as calls
     from ottla.cli.errors.messages import say_outcomes
 
@@ -177,7 +177,7 @@ def features(*, connection: Connection, output: str) -> None:
 @connection_options
 @output_option(list[ApiRow])
 def apis(*, connection: Connection, output: str) -> None:
-    """List the API versions that a broker supports and the version this client uses."""
+    """List a broker's API versions and those this client uses."""
     from ottla.cli.calls import cluster as calls
 
     async def ask() -> list[ApiRow]:
@@ -192,9 +192,9 @@ def apis(*, connection: Connection, output: str) -> None:
 @yes_option
 @connection_options
 def unregister(node_id: int, *, yes: bool, connection: Connection) -> None:
-    """Unregister the permanently stopped broker ID, after confirmation.
+    """Unregister the permanently stopped broker ID.
 
-    Reassign its replicas first: `ottla partition move --from ID`.
+    Asks for confirmation. Reassign its replicas first: `ottla partition move --from ID`.
     """
     from ottla.cli.calls import cluster as calls
 

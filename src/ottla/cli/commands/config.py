@@ -112,7 +112,7 @@ def unset(kind: str, name: str, keys: tuple[str, ...], *, dry_run: bool, connect
 @connection_options
 @output_option(list[ResourceRow])
 def list_resources(kinds: tuple[str, ...], *, connection: Connection, output: str) -> None:
-    """List the resources that can be described or have a configuration."""
+    """List configurable and configured resources."""
     show_all(output, run_client(_list(connection, kinds or RESOURCES)), NAMED)
 
 
@@ -123,9 +123,9 @@ def list_resources(kinds: tuple[str, ...], *, connection: Connection, output: st
 )
 @output_option(list[KeyRow], formats=(*FORMATS, "markdown"))
 def table(pattern: str, scope: str, output: str) -> None:
-    """List all configuration keys, or those whose name contains PATTERN.
+    """List the configuration keys.
 
-    `-o markdown` prints the complete reference page.
+    PATTERN selects the keys whose name contains it. `-o markdown` prints the complete reference page.
     """
     from ottla.config.definitions import broker_keys, group_keys, topic_keys
     from ottla.config.reference import markdown

@@ -111,7 +111,7 @@ def list_groups(
     connection: Connection,
     output: str,
 ) -> None:
-    """List all groups, or those that match PATTERN (wildcards * and ?)."""
+    """List groups. PATTERN filters them by name (wildcards * and ?)."""
     from fnmatch import fnmatchcase
 
     async def look(admin: "Admin") -> None:
@@ -178,11 +178,11 @@ def seek(
     connection: Connection,
     output: str,
 ) -> None:
-    """Reset the committed offsets of the group NAME, after a preview and confirmation.
+    """Reset the committed offsets of the group NAME.
 
-    The group must have no active members. Without --topic, all partitions with a committed offset are reset (with
-    --to-group and --to-file: all partitions of that source). A reset drops the offset's metadata; --to-group NAME
-    clears the metadata and keeps the offsets.
+    Shows a preview and asks for confirmation. The group must have no active members. Without --topic, all partitions
+    with a committed offset are reset (with --to-group and --to-file: all partitions of that source). A reset drops the
+    offset's metadata; --to-group NAME clears the metadata and keeps the offsets.
     """
     if sum(one is not None for one in (target, to_group, to_file)) != 1:
         raise click.UsageError("pass one of --to, --to-group and --to-file")
@@ -236,7 +236,10 @@ def delete(names: tuple[str, ...], *, yes: bool, connection: Connection) -> int:
 @yes_option
 @connection_options
 def delete_offsets(name: str, topics: tuple[str, ...], *, yes: bool, connection: Connection) -> None:
-    """Delete the committed offsets of the group NAME for topics it no longer subscribes to."""
+    """Delete committed offsets of the group NAME.
+
+    The group must no longer subscribe to the topics.
+    """
     from ottla.cli.calls import groups, offset_reset
     from ottla.cli.errors.messages import raise_first
 

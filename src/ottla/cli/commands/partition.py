@@ -167,7 +167,7 @@ def move(
     file: Any,
     **options: Any,
 ) -> int:
-    """Reassign partitions to other brokers, after a preview and confirmation.
+    """Reassign partitions to other brokers. Shows the plan and asks for confirmation.
 
     --to 2,3 alone assigns the partitions of --topic to exactly these brokers. The first is the preferred leader; with
     several partitions the order rotates. --from 4 drains a broker, and -r 3 changes the replication factor; with
@@ -244,10 +244,10 @@ def elect(
     connection: Connection,
     output: str,
 ) -> int:
-    """Run a preferred leader election: the first replica in REPLICAS becomes the leader.
+    """Run a preferred leader election.
 
-    With --unclean, partitions without a leader elect an out-of-sync replica, after confirmation. Records that exist
-    only on other replicas are lost.
+    The first replica in REPLICAS becomes the leader. With --unclean, partitions without a leader elect an out-of-sync
+    replica, after confirmation. Records that exist only on other replicas are lost.
     """
     from ottla.cli.errors.messages import say_outcomes
 
@@ -274,7 +274,7 @@ def elect(
 @command.command()
 @connection_options
 def wait(*, connection: Connection) -> None:
-    """Wait for ongoing reassignments to complete, then remove their throttle."""
+    """Wait for ongoing reassignments, then remove their throttle."""
     run_client(_with(connection, _follow))
 
 
@@ -284,7 +284,7 @@ def wait(*, connection: Connection) -> None:
 @yes_option
 @connection_options
 def cancel(*, topics: tuple[str, ...], numbers: tuple[int, ...], yes: bool, connection: Connection) -> int:
-    """Cancel ongoing reassignments and keep the original replicas, after confirmation."""
+    """Cancel ongoing reassignments. Keeps the original replicas, and asks for confirmation."""
     from ottla.cli.calls import reassignment
     from ottla.cli.calls.partitions import moves_in_progress
 

@@ -103,7 +103,7 @@ def command() -> None:
 @registry_option
 @output_option(list[SchemaRow])
 def list_schemas(patterns: tuple[str, ...], *, every: bool, deleted: bool, registry: "Registry", output: str) -> None:
-    """List all subjects with their latest schemas, or those that match PATTERN (wildcards * and ?)."""
+    """List subjects with their latest schemas. PATTERN filters them by name (wildcards * and ?)."""
     from fnmatch import fnmatchcase
 
     rows = registry.schemas(latest_only=not every, deleted=deleted)
@@ -218,7 +218,7 @@ def delete(subject: str, *, version: str | None, permanent: bool, yes: bool, reg
 @registry_option
 @output_option(SchemaSetting)
 def config(subject: str | None, *, value: str | None, unset: bool, registry: "Registry", output: str) -> None:
-    """Show or set the compatibility level of SUBJECT, or the global default."""
+    """Show or set the compatibility level. Without SUBJECT, this is the global default."""
     _setting("config", subject, (value, unset), registry, output)
 
 

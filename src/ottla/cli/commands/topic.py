@@ -118,7 +118,7 @@ def create(
 @connection_options
 @output_option(list[TopicRow])
 def list_topics(patterns: tuple[str, ...], *, internal: bool, connection: Connection, output: str) -> None:
-    """List all topics, or those that match PATTERN (wildcards * and ?)."""
+    """List topics. PATTERN filters them by name (wildcards * and ?)."""
     from fnmatch import fnmatchcase
 
     topics = run_client(_list(connection, internal=internal))
@@ -132,7 +132,7 @@ def list_topics(patterns: tuple[str, ...], *, internal: bool, connection: Connec
 @connection_options
 @output_option(list[TopicDescription])
 def describe(names: tuple[str, ...], *, all_configs: bool, connection: Connection, output: str) -> None:
-    """Describe topics: partitions, leaders, offsets, configurations."""
+    """Show partitions, leaders, offsets and settings."""
     shown = [_description(*one, all_configs=all_configs) for one in run_client(_describe(connection, names))]
     if output not in ("table", "wide"):
         print_data(output, _builtins(shown))
@@ -189,7 +189,7 @@ def add_partitions(name: str, num: int | None, total: int | None, *, dry_run: bo
 def trim(
     name: str, offset: str, partitions: tuple[int, ...], *, yes: bool, dry_run: bool, connection: Connection
 ) -> None:
-    """Delete the records of NAME before an offset, after a preview and confirmation."""
+    """Delete the records of NAME before an offset. Shows a preview and asks for confirmation."""
     from ottla.cli.positions import parse_position
 
     try:
@@ -211,9 +211,10 @@ def trim(
 @yes_option
 @connection_options
 def delete(names: Sequence[str], *, yes: bool, connection: Connection) -> int:
-    """Delete topics and all their records, after a preview and confirmation.
+    """Delete topics and all their records.
 
-    A PATTERN (wildcards * and ?) skips the state topics of the schema registry, Connect and SQL.
+    Shows a preview and asks for confirmation. A PATTERN (wildcards * and ?) skips the state topics of the schema
+    registry, Connect and SQL.
     """
     from ottla.cli.errors.messages import say_outcomes
 

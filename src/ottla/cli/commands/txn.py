@@ -99,7 +99,7 @@ def describe(name: str, *, connection: Connection, output: str) -> None:
 @connection_options
 @output_option(list[ProducerRow])
 def producers(topic: str, *, connection: Connection, output: str) -> None:
-    """List the active producers and open transactions of each partition of TOPIC."""
+    """List the active producers of TOPIC. Shows each partition's open transactions too."""
     from ottla.cli.calls import transactions as calls
 
     async def look(admin: "Admin") -> list[ProducerRow]:
@@ -120,7 +120,7 @@ def producers(topic: str, *, connection: Connection, output: str) -> None:
 @connection_options
 @output_option(list[ProducerRow])
 def find_hanging(topic: str | None, older_than: str, *, connection: Connection, output: str) -> None:
-    """Find hanging transactions, which no coordinator will complete. They block read_committed consumers."""
+    """Find hanging transactions. No coordinator will complete them, and they block read_committed consumers."""
     rows = run_client(_with(connection, lambda admin: _hanging(admin, topic, _duration(older_than))))
     show_all(output, rows, PRODUCERS)
 
@@ -135,7 +135,7 @@ def find_hanging(topic: str | None, older_than: str, *, connection: Connection, 
 @yes_option
 @connection_options
 def abort(topic: str, partition: int, *, start_offset: int, force: bool, yes: bool, connection: Connection) -> None:
-    """Abort the hanging transaction that starts at --start-offset in PARTITION of TOPIC."""
+    """Abort a hanging transaction. It is the one that starts at --start-offset in PARTITION of TOPIC."""
     from ottla.cli.calls import transactions as calls
     from ottla.model import TopicPartition
 
