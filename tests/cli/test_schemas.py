@@ -215,7 +215,9 @@ def test_faults_of_values_name_the_line_and_the_place(schema: Ottla, tmp_path: P
     topic, file = topic_of(schema), tmp_path / "order.avsc"
     file.write_bytes(text({"name": "what", "type": {"type": "array", "items": "string"}}))
     for line, fault in {
-        b'{"id": 1, "what": ["a", 2]}': b"line 2: the value does not match its schema: /what/1: 2 is not a valid string",
+        b'{"id": 1, "what": ["a", 2]}': (
+            b"line 2: the value does not match its schema: /what/1: 2 is not a valid string"
+        ),
         b'{"id": 1}': b"line 2: the value does not match its schema: /: Order needs field 'what'",
         b'{"id": 1, "what": [], "x": 1}': b"Order has no field 'x'; it has id, what",
         b"tea": b"line 2: the value is not valid JSON",

@@ -107,7 +107,7 @@ class SchemaTexts:
 
     def text(self, topic: str, part: Part, data: bytes, headers: Sequence[Header] = ()) -> bytes | None:
         """Return a key or a value as JSON. Return None if its schema is not here. Raises an exception of any kind if it
-        does not fit its schema."""
+        does not match its schema."""
         key = schema_named(topic, part, data, headers)
         if key is None or not self.knows(key):
             return None

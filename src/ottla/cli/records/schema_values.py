@@ -252,8 +252,8 @@ def encode_text(part: str, write: Encode, text: bytes | None) -> bytes | None:
     try:
         return write(value)
     except (ValueError, TypeError) as error:
-        reason = str(error).removeprefix("the value does not fit its schema: ")
-        raise ValueError(f"the {part} does not fit its schema: {reason}") from None
+        reason = str(error).removeprefix("the value does not match its schema: ")
+        raise ValueError(f"the {part} does not match its schema: {reason}") from None
 
 
 def _failure(error: Exception) -> Failure:
