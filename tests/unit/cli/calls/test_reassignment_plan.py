@@ -51,7 +51,7 @@ def test_balance_uses_all_racks() -> None:
     assert numbered(layout((1, 2), (4, 3), (3, 1), racks=racks).balanced()) == {0: (1, 4), 1: (4, 2)}
 
 
-@given(st.lists(st.permutations((1, 2, 3, 4)).flatmap(lambda each: st.integers(1, 3).map(lambda n: tuple(each[:n])))))
+@given(st.lists(st.lists(st.integers(1, 4), min_size=1, max_size=3, unique=True).map(tuple)))
 def test_balance_is_even_and_keeps_the_number_of_replicas(replicas: list[Replicas]) -> None:
     before = dict(enumerate(replicas))
     after = before | numbered(layout(*replicas, racks=dict.fromkeys((1, 2, 3, 4))).balanced())
