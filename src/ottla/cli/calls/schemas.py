@@ -91,7 +91,7 @@ class Registry:
         return SchemaCheck(compatible=answer["is_compatible"], messages=answer.get("messages") or [])
 
     def delete(self, subject: str, rows: Sequence[SchemaRow] | None, *, permanent: bool) -> None:
-        """Delete a subject, or some of its versions. What is deleted for good has to be deleted first."""
+        """Delete a subject, or some of its versions. A hard delete needs a soft delete first."""
         path = f"/subjects/{_part(subject)}"
         if rows is not None:
             for row in rows:

@@ -217,7 +217,7 @@ def _partition_read(directory: Path) -> HealthRow:
     if not flaws:
         return ok("logs", f"{directory.name}: {count_text(len(segments), 'segment')}, all batches intact")
     text = f"{directory.name}: {'; '.join(flaw for flaw, _ in flaws[:NAMES_SHOWN])}"
-    if all(mended for _, mended in flaws):
+    if all(is_recoverable for _, is_recoverable in flaws):
         return warning("logs", text, ANEW)
     return problem(
         "logs", text, f"restore the file from a backup or a replica; `ottla dump {directory}` shows the position."

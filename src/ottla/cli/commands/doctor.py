@@ -1,4 +1,4 @@
-"""`ottla doctor`: find the faults of a cluster or a directory, and explain how to mend them."""
+"""`ottla doctor`: find the faults of a cluster or a directory, and explain how to fix them."""
 
 import os
 import sys

@@ -201,7 +201,7 @@ def delete(subject: str, *, version: str | None, permanent: bool, yes: bool, reg
     """Delete SUBJECT or one version. Without --permanent, schemas remain available by id."""
     rows = registry.versions(subject, version, deleted=permanent)
     confirm(
-        f"Delete {subject}{' for good' if permanent else ''}?",
+        f"Delete {subject}{' permanently' if permanent else ''}?",
         [f"{subject} version {row.version}: id {row.id}{', deleted before' if row.deleted else ''}" for row in rows],
         yes=yes,
     )
