@@ -106,7 +106,7 @@ class Portal:
     def check_caller(self) -> None:
         """Raise ``RuntimeError`` in the loop's own thread, which would wait for itself, and after a fork."""
         if self._forked():
-            raise RuntimeError(f"this {self._name} belongs to another process: make one after the fork")
+            raise RuntimeError(f"this {self._name} belongs to another process: create one after the fork")
         if threading.current_thread() is self._thread:
             raise RuntimeError("a blocking client cannot be called from what it calls back")
 
