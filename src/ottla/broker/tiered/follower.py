@@ -15,9 +15,9 @@ from ottla.broker.tiered.parts import FAILURES, TieredParts, id_of, reason_of
 from ottla.runtime.logging import get_logger
 from ottla.storage.errors import storage_error
 from ottla.storage.remote_history import RemoteHistory
-from ottla.tiering.layout import segment_keys
+from ottla.tiering.layout import Indexes, segment_keys
 from ottla.tiering.lineage import RemoteSegment
-from ottla.transactions.producer_state import CorruptSnapshot, decode_snapshot
+from ottla.transactions.producer_state import CorruptSnapshot, ProducerSnapshotEntry, decode_snapshot
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.list_offsets_request import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic
@@ -69,9 +69,7 @@ class TieredFollowers:
         keys = segment_keys(id_of(partition), segment)
         manifest = await self._downloads.manifest(keys)
         # The producer ids of another cluster could be those of other producers here.
-        producers = (
-            [] if segment.restored else decode_snapshot((await self._downloads.indexes(keys, manifest)).producers)
-        )
+        producers = [] if segment.restored else _producers(await self._downloads.indexes(keys, manifest))
         start, end = await self._offset(follower, EARLIEST), segment.next_offset
         own = partition.log
         if not follower.is_current or own.log_end_offset >= local_start or start >= end:
@@ -120,3 +118,12 @@ class TieredFollowers:
         if result.error_code:
             raise KafkaError(ErrorCode.of(result.error_code))
         return result
+
+
+def _producers(indexes: Indexes) -> list[ProducerSnapshotEntry]:
+    """Return the producers at the end of a segment, without their open transactions.
+
+    A segment is uploaded after its transactions have ended, and lists the aborted ones itself. Their markers may have
+    been lost with the only replica, and then the last stable offset would never advance.
+    """
+    return [producer._replace(transaction_first_offset=-1) for producer in decode_snapshot(indexes.producers)]

@@ -5,7 +5,9 @@ from pathlib import Path
 import pytest
 
 from harness.tiering import FIRST_MS, PARTITION, TOPIC, Tiered, eventually, tiered, value_of
+from ottla.broker.coordinators.machine_driver import ProducerMarker
 from ottla.records.builder import build_batch
+from ottla.records.control import EndTransaction
 
 pytestmark = pytest.mark.slow
 
@@ -73,11 +75,18 @@ async def test_a_wiped_replica_recovers_and_the_topic_is_deleted_from_the_bucket
 
 
 async def test_a_follower_copies_from_a_wiped_replica_that_has_resumed(tmp_path: Path) -> None:
-    async with tiered(tmp_path, count=3) as cluster:
+    records = [(FIRST_MS, None, value_of(19))]
+    transactional = build_batch(records, producer_id=9, producer_epoch=0, base_sequence=0, transactional=True)
+    commit = EndTransaction(committed=True, coordinator_epoch=0)
+    async with tiered(tmp_path, {"transaction.partition.verification.enable": "false"}, count=3) as cluster:
         await cluster.create(replicas=1)
         await lead(cluster, 2)
         await lead(cluster, 3)
-        await cluster.fill(0, 23)
+        await cluster.fill(0, 19)
+        await cluster.produce(transactional)
+        await cluster.fill(20, 23)
+        marker = ProducerMarker(producer_id=9, producer_epoch=0, end=commit, transaction_version=0)
+        cluster.replica(3).append_marker(marker, FIRST_MS)
         await eventually(lambda: cluster.replica(3).log.local_start_offset == 20)
         await cluster.stop(3)
         cluster.remove_replica(3)
@@ -85,6 +94,7 @@ async def test_a_follower_copies_from_a_wiped_replica_that_has_resumed(tmp_path:
         await eventually(cluster.leader_id)
         await cluster.fill(20, 22)
         await lead(cluster, 1, 3)
+        assert cluster.replica(1).last_stable_offset == 22, "the transaction has ended, although its marker is lost"
         await cluster.assert_readable(0, 22)
 
 
