@@ -57,7 +57,8 @@ ssize_t rd_kafka_consume_batch_queue(rd_kafka_queue_t *, int, rd_kafka_message_t
 int rd_kafka_consume_stop(rd_kafka_topic_t *, int32_t);
 void rd_kafka_message_destroy(rd_kafka_message_t *);
 
-enum { PRODUCER = 0, CONSUMER = 1, COPY = 2, QUEUE_FULL = -184, PARTITION_EOF = -191, FROM_START = -2, FROM_END = -1 };
+/* Not OFFSET_BEGINNING: librdkafka delays its lookup by 500 ms when it does not know the leader yet. */
+enum { PRODUCER = 0, CONSUMER = 1, COPY = 2, QUEUE_FULL = -184, PARTITION_EOF = -191, FIRST_OFFSET = 0, FROM_END = -1 };
 
 static int64_t delivered, failed;
 static int first_error;
@@ -160,7 +161,7 @@ static int consume(int argc, char **argv) {
     rd_kafka_topic_t *topic = rd_kafka_topic_new(rk, argv[3], NULL);
     rd_kafka_queue_t *queue = rd_kafka_queue_new(rk);
     double start = now(), begin = 0, used = 0, deadline = start + 120;
-    for (int p = 0; p < partitions; p++) rd_kafka_consume_start_queue(topic, p, FROM_START, queue);
+    for (int p = 0; p < partitions; p++) rd_kafka_consume_start_queue(topic, p, FIRST_OFFSET, queue);
     while (got < count && now() < deadline) {
         ssize_t n = rd_kafka_consume_batch_queue(queue, 100, messages, 10000);
         for (ssize_t i = 0; i < n; i++) {
@@ -221,7 +222,7 @@ static int latency(int argc, char **argv) {
     char *payload = calloc(1, size);
     for (int i = 0; i < 20; i++) send_one(producer, topic, 0, payload, size); /* warm-up: time 0 is not counted */
     finish(producer);
-    rd_kafka_consume_start_queue(reading.topic, 0, FROM_START, reading.queue);
+    rd_kafka_consume_start_queue(reading.topic, 0, FIRST_OFFSET, reading.queue);
     pthread_t thread;
     pthread_create(&thread, NULL, read_back, &reading);
     struct timespec pause = {1, 0};

@@ -2,7 +2,7 @@
 
 `replay` fills a topic on SeaweedFS (see tests/harness/s3_server.py), restarts the broker and reads the topic with
 librdkafka. It compares that with downloading the same objects one after the other, and measures the latency of a
-producer with and without replays.
+producer: alone, during replays, and during such downloads. The last one loads the machine without involving the broker.
 
 `start` records so many remote segments in `__remote_log_metadata`, and measures the time to the ready line, the time
 until the broker has loaded them, and its memory.
@@ -87,16 +87,21 @@ def replay(scratch: Path, options: argparse.Namespace) -> None:
         def consume() -> None:
             client.consume(node.bootstrap, TOPIC, partitions=1, count=count)
 
+        def download() -> None:
+            _download(server.store("bench"))
+
         rounds = []
         for _ in range(options.rounds):
-            download = mebibytes / _timed(lambda: _download(server.store("bench")))
+            download_rate = mebibytes / _timed(download)
             with _running(node):
                 before, rate, after = node.usage(), mebibytes / _timed(consume), node.usage()
                 cpu, memory = (after.cpu_seconds - before.cpu_seconds) * 1024 / mebibytes, after.resident_bytes / 1e6
                 alone = _produce_p99_ms(node, options.seconds)
                 with _repeated(consume):
-                    beside = _produce_p99_ms(node, options.seconds)
-            rounds.append((download, rate, rate / download, cpu, memory, alone, beside, beside / alone))
+                    replaying = _produce_p99_ms(node, options.seconds)
+                with _repeated(download):
+                    downloading = _produce_p99_ms(node, options.seconds)
+            rounds.append((download_rate, rate, rate / download_rate, cpu, memory, alone, replaying, downloading))
     headings = (
         "download MiB/s",
         "cold replay MiB/s",
@@ -104,8 +109,8 @@ def replay(scratch: Path, options: argparse.Namespace) -> None:
         "broker CPU s/GiB",
         "broker MB",
         "produce p99 ms",
-        "during replay",
-        "ratio",
+        "during a replay",
+        "during a download",
     )
     _print(headings, [[statistics.median(column) for column in zip(*rounds, strict=True)]])
 
