@@ -44,16 +44,31 @@ class Authority:
     def file(self, name: str) -> str:
         return str(self.directory / name)
 
-    def issue(self, name: str, subject: str = "", names: str = LOCAL_NAMES) -> str:
+    def issue(self, name: str, subject: str = "", names: str = LOCAL_NAMES, usage: str = "") -> str:
         """Write NAME.key, NAME.pem and NAME.store.pem, Java's PEM key store. Return the path of the store."""
         key, request, signed, extensions, store = (
             self.directory / f"{name}.{kind}" for kind in ("key", "csr", "pem", "ext", "store.pem")
         )
-        extensions.write_text(f"subjectAltName={names}\n")
+        extensions.write_text(f"subjectAltName={names}\n" + (f"extendedKeyUsage={usage}\n" if usage else ""))
         openssl("req", *_NEW_KEY, "-keyout", key, "-out", request, "-utf8", "-subj", subject or f"/CN={name}")
         openssl(
             *("x509", "-req", "-in", request, "-CA", self.file("ca.pem"), "-CAkey", self.file("ca.key")),
             *("-CAcreateserial", "-out", signed, "-days", 2, "-extfile", extensions),
+        )
+        store.write_text(key.read_text() + signed.read_text())
+        return str(store)
+
+    def issue_for_period(self, name: str, subject: str, start: str, end: str) -> str:
+        """Like ``issue``, with a validity period in the form YYYYMMDDHHMMSSZ. Only ``openssl ca`` takes one."""
+        store, index, config = Path(self.issue(name, subject)), self.file(f"{name}.index"), self.file(f"{name}.cnf")
+        Path(index).touch()
+        Path(config).write_text(f"[own]\ndatabase={index}\nserial={index}.serial\npolicy=any\n[any]\nCN=supplied\n")
+        key, signed = self.directory / f"{name}.key", self.directory / f"{name}.pem"
+        openssl(
+            *("ca", "-batch", "-notext", "-config", config, "-name", "own", "-md", "sha256", "-create_serial"),
+            *("-cert", self.file("ca.pem"), "-keyfile", self.file("ca.key"), "-in", self.file(f"{name}.csr")),
+            *("-extfile", self.file(f"{name}.ext"), "-startdate", start, "-enddate", end),
+            *("-outdir", self.directory, "-out", signed),
         )
         store.write_text(key.read_text() + signed.read_text())
         return str(store)

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.config.definitions import require_broker_key
 from ottla.config.key import ConfigError
@@ -138,6 +139,9 @@ def read_authentication(config: "BrokerConfig") -> AuthenticationConfig:
         for name in dict.fromkeys((*served, *dialed))
         if protocols[name] != "PLAINTEXT"
     }
+    for name in dialed.keys() & served & listeners.keys() if config.is_clustered else ():
+        if (tls := listeners[name].tls) is not None:
+            listeners[name] = replace(listeners[name], tls=replace(tls, is_between_nodes=True))
     logins = {}
     for name, key in dialed.items():
         if config.is_clustered and protocols[name].startswith("SASL"):
@@ -194,6 +198,11 @@ def _tls(settings: ListenerSettings, protocol: str, warnings: list[str], *, is_s
         tls = ServerTlsSettings.read(lambda key: None if key == client_auth and is_inherited else settings.text(key))
     except SettingError as error:
         raise settings.error(error.key, error.reason) from None
+    if is_served and tls.client_auth != "none" and tls.truststore is None:
+        warnings.append(
+            f"{settings.given_key(client_auth)} without a trust store accepts the client certificates of all the "
+            "system's authorities; set ssl.truststore.location"
+        )
     if is_served and tls.keystore is None:
         raise ConfigError(
             "listeners",

@@ -46,7 +46,7 @@ class NodeAuthentication:
                 listener = self.listeners[name] = SecuredListener(settings, users.find)
                 self.logins[name] = SecuredLogin(listener.tls, login)
         self._check_own_certificate(config)
-        for warning in (*authentication.warnings, *self._uncovered_hosts(config)):
+        for warning in (*authentication.warnings, *self._unusable_certificates(), *self._uncovered_hosts(config)):
             log.warning("security setting", reason=warning)
 
     def _check_own_certificate(self, config: BrokerConfig) -> None:
@@ -57,6 +57,10 @@ class NodeAuthentication:
                 check_node_is_super_user(config, lambda: tls.own_identity().principal)
             except AuthenticationFailed as error:
                 raise ConfigError("ssl.principal.mapping.rules", f"this node's certificate: {error}") from None
+
+    def _unusable_certificates(self) -> Iterator[str]:
+        for name, listener in self.listeners.items():
+            yield from (f"listener {name}: {reason}" for reason in (listener.tls.warnings() if listener.tls else ()))
 
     def _uncovered_hosts(self, config: BrokerConfig) -> Iterator[str]:
         """Yield a warning for each advertised host that clients will reject, without learning the valid ones."""

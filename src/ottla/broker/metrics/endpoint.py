@@ -189,9 +189,12 @@ def _server_tls(properties: Mapping[str, str]) -> "ServerTls":
         settings = ServerTlsSettings.read(lambda key: None if key == "ssl.client.auth" else properties.get(key))
         if settings.keystore is None:
             raise SettingError("ssl.keystore.location", "ottla.metrics.tls.enable needs a certificate")
-        return ServerTls(settings)
+        tls = ServerTls(settings)
     except SettingError as error:
         raise ConfigError(error.key, f"{error.key}: {error.reason}") from None
+    for warning in tls.warnings():
+        log.warning("security setting", reason=f"metrics listener: {warning}")
+    return tls
 
 
 def _response(status: str, text: str, content_type: str = "text/plain; charset=utf-8") -> bytes:

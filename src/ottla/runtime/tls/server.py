@@ -1,12 +1,15 @@
 """The TLS contexts of a server, and the users of its clients' certificates. Serves brokers and HTTP services.
 
 The stores are read again when their files change (KIP-226 needs an AlterConfigs request for that). Stores that cannot
-be used never replace working ones. Open connections keep the certificate with which they began.
+be used never replace working ones, nor does a certificate that is outside its validity period, or that the other nodes
+would reject. Open connections keep the certificate with which they began.
 """
 
 import os
 import re
 import ssl
+from datetime import UTC, datetime
+from math import inf
 from time import monotonic
 from typing import Final, NamedTuple
 
@@ -14,7 +17,7 @@ from ottla.runtime.logging import get_logger
 from ottla.runtime.tls.client import load_pem, relax_verification
 from ottla.security.identity import ANONYMOUS, AuthenticationFailed, Identity
 from ottla.security.tls import key_stores
-from ottla.security.tls.certificates import alternative_names_of, first_certificate, hosts_of, subject_of
+from ottla.security.tls.certificates import alternative_names_of, first_certificate, hosts_of, subject_of, why_not_valid
 from ottla.security.tls.principal_mapping import PrincipalMapping
 from ottla.security.tls.settings import TLS_1_2, TLS_1_3, ServerTlsSettings, Store
 from ottla.settings.errors import SettingError
@@ -23,6 +26,9 @@ log = get_logger(__name__)
 
 CHECK_SECONDS: Final = 1.0
 """The shortest time between two checks of the files."""
+RETRY_SECONDS: Final = 30.0
+"""The time after which refused files are tried again, because a certificate may have become valid."""
+_HANDSHAKE_ROUNDS: Final = 4
 _VERSIONS: Final = {TLS_1_2: ssl.TLSVersion.TLSv1_2, TLS_1_3: ssl.TLSVersion.TLSv1_3}
 _VERIFY_MODES: Final = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
 _JKS_MAGICS: Final = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
@@ -33,6 +39,8 @@ class _Loaded(NamedTuple):
     server: ssl.SSLContext
     client: ssl.SSLContext
     certificate: bytes | None
+    rejection: str | None = None
+    """Why other nodes with these stores cannot connect to this one."""
 
 
 class ServerTls:
@@ -45,6 +53,12 @@ class ServerTls:
         self._stamps = _stamps(settings)
         self._loaded = _load(settings)
         self._checked_at = monotonic()
+        self._retry_at = inf
+
+    def warnings(self) -> list[str]:
+        """Return the reason why clients will reject the certificate, if there is one. It does not stop a start."""
+        keystore, reason = self._settings.keystore, _not_valid(self._loaded) or self._loaded.rejection
+        return [] if keystore is None or reason is None else [str(_unusable(keystore, reason))]
 
     def server_context(self) -> ssl.SSLContext:
         """Return the context for a connection that is accepted now."""
@@ -82,12 +96,13 @@ class ServerTls:
             stamps = _stamps(settings)
             self._loaded = self._load_replacement(settings)
             self._settings, self._stamps, self._mapping = settings, stamps, PrincipalMapping(settings.mapping_rules)
+            self._retry_at = inf
 
     def _current(self) -> _Loaded:
         if monotonic() - self._checked_at >= CHECK_SECONDS:
             self._checked_at = monotonic()
             stamps = _stamps(self._settings)
-            if stamps != self._stamps:
+            if stamps != self._stamps or self._checked_at >= self._retry_at:
                 self._stamps = stamps
                 self._reload()
         return self._loaded
@@ -96,16 +111,23 @@ class ServerTls:
         try:
             self._loaded = self._load_replacement(self._settings)
         except SettingError as error:
+            self._retry_at = monotonic() + RETRY_SECONDS
             log.error("TLS stores changed but cannot be used; the previous ones stay in use", reason=error)
         else:
+            self._retry_at = inf
             log.info("TLS stores reloaded", keystore=self._settings.keystore, truststore=self._settings.truststore)
 
     def _load_replacement(self, settings: ServerTlsSettings) -> _Loaded:
-        """Load stores whose certificate keeps the names on which ACLs and clients depend."""
+        """Load stores whose certificate is valid, and keeps the names on which ACLs and clients depend."""
         loaded, old = _load(settings), self._loaded.certificate
         if old is None or loaded.certificate is None or settings.keystore is None:
             return loaded
         key, new = settings.keystore.key, loaded.certificate
+        if new != old and (reason := _not_valid(loaded)) is not None:
+            raise _unusable(settings.keystore, reason)
+        # The trust store of a node may have only the certificates of the others. Then nothing can be concluded.
+        if loaded.rejection is not None and self._loaded.rejection is None:
+            raise _unusable(settings.keystore, loaded.rejection)
         if subject_of(new) != subject_of(old) and not settings.allow_dn_changes:
             raise SettingError(
                 key,
@@ -145,7 +167,31 @@ def _load(settings: ServerTlsSettings) -> _Loaded:
     _trust(settings.truststore, server, client)
     if settings.keystore is None:
         return _Loaded(server, client, None)
-    return _Loaded(server, client, _present(settings.keystore, settings.key_password, server, client))
+    certificate = _present(settings.keystore, settings.key_password, server, client)
+    return _Loaded(server, client, certificate, _rejection(server, client) if settings.is_between_nodes else None)
+
+
+def _not_valid(loaded: _Loaded) -> str | None:
+    return None if loaded.certificate is None else why_not_valid(loaded.certificate, datetime.now(UTC))
+
+
+def _rejection(server: ssl.SSLContext, client: ssl.SSLContext) -> str | None:
+    """Perform a handshake in memory, as Apache Kafka does for its inter-broker listener. Return why it has failed."""
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    sides = {
+        "server": client.wrap_bio(to_client, to_server),
+        "client": server.wrap_bio(to_server, to_client, server_side=True),
+    }
+    for _ in range(_HANDSHAKE_ROUNDS):
+        for verified, side in sides.items():
+            try:
+                side.do_handshake()
+            except ssl.SSLWantReadError:
+                continue
+            except ssl.SSLError as error:
+                reason = getattr(error, "verify_message", None) or error.reason
+                return f"nodes with this listener's trust store reject it as a {verified} certificate: {reason}"
+    return None
 
 
 def _set_cipher_suites(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
@@ -196,7 +242,7 @@ def _present(store: Store, key_password: str | None, *contexts: ssl.SSLContext) 
         for context in contexts:
             load_pem(context, pem, password)
         # OpenSSL accepts names that this module cannot read. Find that out now, not when a certificate is replaced.
-        subject_of(certificate), alternative_names_of(certificate)
+        subject_of(certificate), alternative_names_of(certificate), why_not_valid(certificate, datetime.now(UTC))
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
             raise _unusable(store, "the private key does not belong to the first certificate") from None

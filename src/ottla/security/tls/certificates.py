@@ -8,6 +8,7 @@ after OpenSSL has parsed them.
 import base64
 import re
 from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
 from ipaddress import ip_address
 from typing import Final, NamedTuple
 
@@ -28,6 +29,8 @@ _VERSION_TAG: Final = 0xA0
 _EXTENSIONS_TAG: Final = 0xA3
 _DNS_NAME_TAG: Final = 0x82
 _IP_ADDRESS_TAG: Final = 0x87
+_UTC_TIME_TAG: Final = 0x17
+_VALIDITY_INDEX: Final = 3
 _SUBJECT_INDEX: Final = 4
 _SUBJECT_ALT_NAME: Final = "2.5.29.17"
 _PEM_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
@@ -56,6 +59,14 @@ def subject_of(certificate: bytes) -> str:
         for name in _elements(_fields(certificate)[_SUBJECT_INDEX].content)
     ]
     return ",".join(reversed(names))
+
+
+def why_not_valid(certificate: bytes, now: datetime) -> str | None:
+    """Return the reason if ``now`` is outside the validity period of a certificate. Raises ``ValueError``."""
+    start, end = map(_time, _elements(_fields(certificate)[_VALIDITY_INDEX].content))
+    if now > end:
+        return f"the certificate expired at {end:%Y-%m-%d %H:%M:%S} UTC"
+    return f"the certificate is not valid before {start:%Y-%m-%d %H:%M:%S} UTC" if now < start else None
 
 
 def alternative_names_of(certificate: bytes) -> frozenset[bytes]:
@@ -93,6 +104,14 @@ def _fields(certificate: bytes) -> list[_Element]:
     if len(fields) <= _SUBJECT_INDEX:
         raise ValueError("the certificate has no subject")
     return fields
+
+
+def _time(element: _Element) -> datetime:
+    text = element.content.decode("ascii")
+    if element.tag == _UTC_TIME_TAG:
+        text = ("19" if text >= "50" else "20") + text
+    # Certificates older than RFC 5280 may omit the seconds.
+    return datetime.strptime(re.split(r"\D", text)[0].ljust(14, "0"), "%Y%m%d%H%M%S").replace(tzinfo=UTC)
 
 
 def _attribute(content: bytes) -> str:

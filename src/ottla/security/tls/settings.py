@@ -45,6 +45,8 @@ class ServerTlsSettings(Struct, frozen=True, kw_only=True):
     """For connections to other servers."""
     allow_dn_changes: bool = False
     allow_san_changes: bool = False
+    is_between_nodes: bool = False
+    """Whether the server also connects to servers with the same settings, and so has to accept its own certificate."""
 
     def __repr__(self) -> str:
         return f"ServerTlsSettings({self.keystore}, {self.truststore}, client_auth={self.client_auth})"
