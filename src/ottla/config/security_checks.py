@@ -1,5 +1,6 @@
 """The rules that keep a node from starting with less security than its configuration asks for."""
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from ottla.config.key import ConfigError
@@ -11,8 +12,12 @@ if TYPE_CHECKING:
 _RESTRICTIONS: Final = (
     *("ssl.client.auth", "ssl.enabled.protocols", "ssl.cipher.suites", "ssl.principal.mapping.rules"),
     *("ssl.truststore.location", "ssl.truststore.certificates", "connections.max.reauth.ms"),
+    *("authorizer.class.name", "ottla.services.authentication"),
 )
 """The keys without which a listener works, but accepts more than it should."""
+_PLACEHOLDER: Final = r"\$\{[\w.-]+:[^}]*\}"
+_CREDENTIAL_KEY: Final = r"(?!connect\.).*(\bssl\.|\bsasl\.|password|secret|credentials|\.auth\.)"
+"""A Connect worker has config providers of its own."""
 
 
 def refuse_misspelt_restriction(unknown_key: str, origin: str) -> None:
@@ -20,7 +25,8 @@ def refuse_misspelt_restriction(unknown_key: str, origin: str) -> None:
     from difflib import get_close_matches  # noqa: PLC0415 - only for a key that is unknown
 
     name = unknown_key.split(".", 3)[-1] if unknown_key.startswith("listener.name.") else unknown_key
-    for intended in get_close_matches(name, _RESTRICTIONS, n=1, cutoff=0.9):
+    shortened = [key for key in _RESTRICTIONS if key.rpartition(".")[0] == name]
+    for intended in get_close_matches(name, _RESTRICTIONS, n=1, cutoff=0.9) or shortened:
         suggestion = f"Did you mean {unknown_key.removesuffix(name)}{intended}?"
         raise ConfigError(unknown_key, f"Unknown configuration: {unknown_key}", origin=origin, suggestion=suggestion)
 
@@ -28,6 +34,7 @@ def refuse_misspelt_restriction(unknown_key: str, origin: str) -> None:
 def check_security(config: "BrokerConfig") -> None:
     """Check the settings of TLS and SASL, without opening a file. Raises ``ConfigError``."""
     _check_client_auth(config)
+    _check_placeholders(config)
     if config.is_secured:
         from ottla.config.authentication import read_authentication  # noqa: PLC0415 - only with TLS or SASL
 
@@ -41,6 +48,18 @@ def check_protocols_kept(before: "BrokerConfig", after: "BrokerConfig") -> None:
         if after.security_protocols.get(listener.name, listener.protocol) != listener.protocol:
             message = f"Security protocol cannot be updated for existing listener {listener.name}"
             raise ConfigError("listener.security.protocol.map", message)
+
+
+def _check_placeholders(config: "BrokerConfig") -> None:
+    """Refuse the placeholder of a config provider in a credential, where its text would be the secret."""
+    for key, value in config.properties.items():
+        is_used = config.is_secured or key.startswith("ottla.")
+        if is_used and "${" in value and re.match(_CREDENTIAL_KEY, key) and re.search(_PLACEHOLDER, value):
+            raise ConfigError(
+                key,
+                f"{key} has a placeholder of the form ${{PROVIDER:...}}, but config providers are not supported",
+                suggestion="Write the value itself, in a file that only the node's user can read",
+            )
 
 
 def _check_client_auth(config: "BrokerConfig") -> None:
