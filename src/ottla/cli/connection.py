@@ -1,8 +1,9 @@
 """The connection of a command to a cluster: settings under Kafka's names, and the clients that use them.
 
 Settings are combined from these sources; later ones override earlier ones: the current profile,
-``KAFKA_BOOTSTRAP_SERVERS``, a profile named with ``--profile`` (or ``OTTLA_PROFILE``), ``--command-config``, ``-X``,
-``-b``.
+``KAFKA_BOOTSTRAP_SERVERS``, a profile named with ``--profile`` (or ``OTTLA_PROFILE``), ``--command-config``, a
+service's ``--config``, ``-X``, ``-b``, a service's ``-c``. A current profile with ``OWN_ADDRESSES_ONLY`` is left out if
+the other sources name other brokers.
 """
 
 import os
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
 
 DEFAULT_BOOTSTRAP: Final = "127.0.0.1:9092"
 CLIENT_ID: Final = "ottla-cli"
+OWN_ADDRESSES_ONLY: Final = "ottla.own.addresses.only"
+"""In a profile. In a ``Connection`` it remains only while the credentials are those of such a current profile."""
 T = TypeVar("T")
 
 Kind = Literal["producer", "consumer", "admin"]
@@ -37,12 +40,17 @@ class Connection(Struct, frozen=True, kw_only=True):
         return Connection(config={**self.config, "bootstrap.servers": address})
 
     def check(self) -> None:
-        """Raise ``ValueError`` for settings that a client would refuse."""
+        """Raise ``ValueError`` for settings that a client would refuse. Warn of credentials that it would ignore."""
         from ottla.client import parse_bootstrap
 
         parse_bootstrap(self.bootstrap)
         if len(self.config) > 1:
+            from ottla.cli.output.printing import say
+            from ottla.client._config.security import without_effect
+
             self._options("admin")
+            for name, reason in without_effect(self.config).items():
+                say(f"warning: {name} has no effect: {reason}")
 
     def cluster(self) -> "Cluster":
         """Return the part of a client that has connections and metadata only."""
@@ -73,40 +81,98 @@ class Connection(Struct, frozen=True, kw_only=True):
         if len(self.config) == 1:
             # Without further settings, the module with their names does not have to be imported.
             return {"bootstrap_servers": self.bootstrap, "client_id": CLIENT_ID}
+        from ottla.client._config.security import without_effect
         from ottla.client._config.translation import applicable, client_options
 
+        ignored = without_effect(self.config)  # `check` has warned of them, and a command may make several clients.
+        config = {name: value for name, value in self.config.items() if name not in ignored}
         # Use the defaults of Kafka's own tools, so that both send a key to the same partition.
-        return {"client_id": CLIENT_ID} | client_options(kind, applicable(self.config, kind), "java")
+        return {"client_id": CLIENT_ID} | client_options(kind, applicable(config, kind), "java")
 
 
 def connect(
     bootstrap: str | None, profile: str | None, settings: Sequence[str], command_config: str | None
 ) -> Connection:
     """Combine the options, the environment and the profiles. Raises ``click.UsageError`` for an invalid setting."""
-    from ottla.cli.profiles import ProfileError, load
-
-    config = {"bootstrap.servers": DEFAULT_BOOTSTRAP}
     try:
-        profiles = load()
-        if profiles.current is not None and profile is None:
-            config |= profiles.named(profiles.current)
-        if environment := os.environ.get("KAFKA_BOOTSTRAP_SERVERS"):
-            config["bootstrap.servers"] = environment
-        if profile is not None:
-            config |= profiles.named(profile)
-    except ProfileError as error:
-        raise click.UsageError(str(error)) from None
-    if command_config is not None:
-        config |= _read_properties(command_config)
-    config |= key_values(None, None, settings)
-    if bootstrap is not None:
-        config["bootstrap.servers"] = bootstrap
-    connection = Connection(config=config)
-    try:
+        connection = Connection(config=_combined(bootstrap, profile, settings, command_config, ({}, {})))
         connection.check()
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     return connection
+
+
+def service_settings(path: str | None, assignments: Mapping[str, str]) -> dict[str, str]:
+    """Return the settings of the running command, with a service's file and ``-c``. Raises ``ValueError``."""
+    given = click.get_current_context().params
+    own = ({} if path is None else _read_properties(path), assignments)
+    config = _combined(given["bootstrap"], given["profile"], given["settings"], given["command_config"], own)
+    return {key: value for key, value in config.items() if key != OWN_ADDRESSES_ONLY}
+
+
+def _combined(
+    bootstrap: str | None,
+    profile: str | None,
+    settings: Sequence[str],
+    command_config: str | None,
+    of_service: tuple[Mapping[str, str], Mapping[str, str]],
+) -> dict[str, str]:
+    current, named = _profiles(profile)
+    sources = [
+        _servers(os.environ.get("KAFKA_BOOTSTRAP_SERVERS") or None),
+        named,
+        {} if command_config is None else _read_properties(command_config),
+        of_service[0],
+        key_values(None, None, settings),
+        _servers(bootstrap),
+        of_service[1],
+    ]
+    plain = _servers(DEFAULT_BOOTSTRAP) | current | {key: value for source in sources for key, value in source.items()}
+    if len(plain) == 1:
+        return plain
+    from ottla.client._config.overrides import names_user, overridden
+
+    is_bound = _is_bound(current)
+    if is_bound and not _addresses(plain) <= _addresses(current):
+        current, is_bound = {}, False
+    config = overridden(_servers(DEFAULT_BOOTSTRAP), current, *sources)
+    if not is_bound or any(map(names_user, sources)):
+        config.pop(OWN_ADDRESSES_ONLY, None)
+    return config
+
+
+def _profiles(name: str | None) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the current profile and the named one. A named one replaces the current one."""
+    from ottla.cli.profiles import ProfileError, load
+
+    try:
+        profiles = load()
+        if name is not None:
+            return {}, profiles.named(name)
+        return {} if profiles.current is None else profiles.named(profiles.current), {}
+    except ProfileError as error:
+        raise click.UsageError(str(error)) from None
+
+
+def _servers(bootstrap: str | None) -> dict[str, str]:
+    return {} if bootstrap is None else {"bootstrap.servers": bootstrap}
+
+
+def _is_bound(profile: Mapping[str, str]) -> bool:
+    from ottla.settings.values import parse_boolean
+
+    try:
+        return parse_boolean(profile.get(OWN_ADDRESSES_ONLY, False))
+    except ValueError as error:
+        raise ValueError(f"{OWN_ADDRESSES_ONLY}: {error}") from None
+
+
+def _addresses(config: Mapping[str, str]) -> set[tuple[str, int]]:
+    from ottla.client import parse_bootstrap
+    from ottla.model.hosts import canonical_host
+
+    servers = (config.get("bootstrap.servers", DEFAULT_BOOTSTRAP), config.get("kafkastore.bootstrap.servers", ""))
+    return {(canonical_host(host), port) for host, port in parse_bootstrap(",".join(servers))}
 
 
 def key_values(_ctx: click.Context | None, _parameter: click.Parameter | None, values: Sequence[str]) -> dict[str, str]:

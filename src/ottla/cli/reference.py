@@ -25,7 +25,9 @@ Commands that connect to a cluster take these options. Later rows override earli
 {connection}
 Without them, `KAFKA_BOOTSTRAP_SERVERS` sets the brokers, and the current profile supplies everything else
 (`ottla profile use`). Settings use the Java client's or librdkafka's names: `security.protocol`, `sasl.mechanism`,
-`sasl.username`, `ssl.ca.location` and so on.
+`sasl.username`, `ssl.ca.location` and so on. A user, a trust store or a client certificate replaces that of an earlier
+source under either name. A current profile with `ottla.own.addresses.only=true`, such as that of
+`ottla start --secure`, is not used for other brokers or service URLs than its own.
 
 ## Output
 

@@ -1,7 +1,8 @@
 """The URL of an HTTP service, and the credentials and CA certificates that the client's settings have for it.
 
 Kafka's credentials go only to the cluster's own services: to a URL in the settings, or on the host of a bootstrap
-server. They never cross the network without TLS. Credentials in the URL take precedence.
+server unless the profile is limited to its own addresses. They never cross the network without TLS.
+Credentials in the URL take precedence.
 """
 
 from collections.abc import Callable, Mapping
@@ -10,7 +11,8 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from ottla.model.hosts import is_loopback
+from ottla.cli.connection import OWN_ADDRESSES_ONLY
+from ottla.model.hosts import canonical_url, is_loopback
 from ottla.runtime.http_client import Endpoint, HttpClient, parse_endpoint
 
 if TYPE_CHECKING:
@@ -57,8 +59,9 @@ def service_login(url: str, config: Mapping[str, Any]) -> ServiceLogin:
 
     host = urlsplit(url).hostname or ""
     brokers = [broker.lower() for broker, _ in parse_bootstrap(config["bootstrap.servers"])]
-    configured = [item.strip().rstrip("/") for key in _URL_KEYS for item in config.get(key, "").split(",")]
-    is_own = url.rstrip("/") in configured or host in brokers or (is_loopback(host) and any(map(is_loopback, brokers)))
+    configured = [canonical_url(item) for key in _URL_KEYS for item in config.get(key, "").split(",")]
+    is_near = host in brokers or (is_loopback(host) and any(map(is_loopback, brokers)))
+    is_own = canonical_url(url) in configured or (is_near and OWN_ADDRESSES_ONLY not in config)
     if not is_own or not (url.startswith("https:") or is_loopback(host)):
         return ServiceLogin()
     options = security_options(config)

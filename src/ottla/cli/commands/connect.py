@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 import click
 import msgspec
 
-from ottla.cli.connection import Connection, key_values
+from ottla.cli.connection import Connection, key_values, service_settings
 from ottla.cli.launch.standalone_service import start_command
 from ottla.cli.options import (
     HELP_NAMES,
@@ -223,7 +223,6 @@ def run(
     """
     from ottla.cli.connect import foreground
     from ottla.cli.connect.files import read_connector
-    from ottla.cli.launch.service_properties import with_file
     from ottla.connect.config.worker_settings import worker_settings
     from ottla.connect.connectors.mirror.dedicated import deployments
     from ottla.runtime import loop
@@ -238,7 +237,7 @@ def run(
             runs = deployments(config)
         else:
             config.setdefault("name", "dry-run" if dry_run else "")
-            worker_config = connection.config if properties is None else with_file(properties, connection)
+            worker_config = service_settings(properties, {})
             runs = [foreground.standalone(config | {"name": _name_of(config)}, worker_config)]
         workers = [worker_settings(deployment.worker) for deployment in runs]
     except ValueError as error:

@@ -17,6 +17,7 @@ import click
 from msgspec.structs import replace
 
 from ottla.cli import profiles
+from ottla.cli.connection import OWN_ADDRESSES_ONLY
 from ottla.cli.launch.embedded_services import SERVICES_HOST
 from ottla.cli.launch.node_directories import node_directory
 from ottla.cli.launch.services_process import REGISTRY_URL
@@ -91,7 +92,8 @@ class SecureCluster:
             known = profiles.read(path)
             name = self._profile_name(known)
             urls = {key: service_urls[service] for service, key in _URL_KEYS.items() if service in service_urls}
-            profile = {"bootstrap.servers": bootstrap, **urls, **client_settings(ADMIN, self._password, self._ca_file)}
+            login = client_settings(ADMIN, self._password, self._ca_file)
+            profile = {"bootstrap.servers": bootstrap, **urls, **login, OWN_ADDRESSES_ONLY: "true"}
             profiles.write(
                 path, replace(known, current=known.current or name, profiles=known.profiles | {name: profile})
             )

@@ -1,29 +1,13 @@
 """The properties files of Java's services: `connect-distributed.properties`, `schema-registry.properties`."""
 
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-import click
-
-from ottla.cli.connection import Connection, key_values
 from ottla.cli.launch.services_process import DEFAULT_HOST, SERVICES
 
 HTTPS_PREFIX: Final = "listeners.https."
 _CLIENT_AUTH: Final = {"true": "required", "false": "none"}
-
-
-def with_file(path: str, connection: Connection) -> dict[str, str]:
-    """Return the settings in a file. What the command line says wins over them, they over everything else."""
-    from ottla.client._config.properties_file import read_properties
-
-    settings = read_properties(Path(path))
-    given: Mapping[str, str | tuple[str, ...] | None] = click.get_current_context().params
-    said = key_values(None, None, given.get("settings") or ())
-    if given.get("bootstrap"):
-        said["bootstrap.servers"] = connection.bootstrap
-    return {**connection.config, **settings, **said}
 
 
 def listener_of(name: str, listeners: str) -> tuple[str, int]:
@@ -66,6 +50,27 @@ def with_https_settings(config: Mapping[str, str]) -> dict[str, str]:
     if "ssl.client.auth" in https:
         https["ssl.client.auth"] = _CLIENT_AUTH.get(https["ssl.client.auth"].strip().lower(), https["ssl.client.auth"])
     return {NAMESPACE + key: value for key, value in https.items()} | settings
+
+
+def check_security_spelling(config: Mapping[str, str]) -> None:
+    """Raise ``ValueError`` for a setting that is meant to restrict access but would not, with the one that does.
+
+    ``config`` is the result of ``with_https_settings``.
+    """
+    from difflib import get_close_matches
+
+    from ottla.services.security.settings import AUTHENTICATION, MECHANISMS, NAMESPACE, TLS_KEYS, is_security_setting
+
+    client_auth = ("ssl.client.auth", "ssl.client.authentication")
+    intended = (AUTHENTICATION, MECHANISMS, *client_auth, *(NAMESPACE + key for key in TLS_KEYS))
+    for key, value in config.items():
+        if key in client_auth:
+            if value.strip().lower() not in ("", "none", "false"):
+                raise ValueError(
+                    f"{key}={value} needs listeners=https://HOST:PORT, and the prefix of that listener's other settings"
+                )
+        elif not is_security_setting(key) and (near := get_close_matches(key, intended, n=1, cutoff=0.9)):
+            raise ValueError(f"{key}: unknown setting; did you mean {near[0]}?")
 
 
 def _clients_share_stores(config: Mapping[str, str]) -> bool:

@@ -6,8 +6,8 @@ from urllib.parse import urlsplit
 
 import click
 
-from ottla.cli.connection import Connection, key_values
-from ottla.cli.launch.service_properties import listener_of, own_name, with_file, with_https_settings
+from ottla.cli.connection import Connection, key_values, service_settings
+from ottla.cli.launch.service_properties import check_security_spelling, listener_of, own_name, with_https_settings
 from ottla.cli.launch.services_process import (
     DEFAULT_HOST,
     EVERYWHERE,
@@ -58,8 +58,7 @@ def start_command(
         properties: str | None = None,
     ) -> None:
         try:
-            config = {**(connection.config if properties is None else with_file(properties, connection)), **assignments}
-            config = with_https_settings(config)
+            config = with_https_settings(service_settings(properties, assignments))
             _check_settings(name, config)
             listener_host, listener_port = listener_of(name, config.get("listeners", ""))
         except ValueError as error:
@@ -90,13 +89,13 @@ def _check_settings(name: str, config: Mapping[str, str]) -> None:
     from ottla.services.pool.settings import POOL_SETTINGS
 
     _check_pool_settings(name, config)
+    check_security_spelling(config)
     clients = {key: value for key, value in config.items() if key not in (*access.SETTINGS, *POOL_SETTINGS)}
     if name in SETTINGS_PARSERS:
         settings = resolve_name(SETTINGS_PARSERS[name])(clients)
         clients = settings.clients
         settings.security.check_clients(clients)
-        settings.security.check_stores()
-        for warning in settings.warnings:
+        for warning in (*settings.security.check_stores(), *settings.warnings):
             say(f"warning: {warning}")
     Connection(config=clients).check()
 

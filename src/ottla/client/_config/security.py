@@ -69,6 +69,8 @@ _UNUSED: Final = (
 )
 _UNUSED_FAMILIES: Final = ("sasl.kerberos.", "sasl.login.", "sasl.oauthbearer.")
 _NAMES: Final = frozenset((*_USED, *_UNUSED, *_TLS_LIMITS, *_SASL_LIMITS))
+_STRONGER: Final = {"ssl.ca.location": "ssl.truststore.location", "ssl.certificate.location": "ssl.keystore.location"}
+"""Settings of librdkafka that take precedence over one of Java."""
 SUGGESTED: Final = tuple(sorted(_NAMES))
 
 _JAAS_OPTION: Final = re.compile(
@@ -97,12 +99,20 @@ def security_options(config: Mapping[str, Any]) -> dict[str, Any]:
     return options
 
 
-def without_effect(config: Mapping[str, Any]) -> list[str]:
-    """Return the credentials that are given but not used, because ``security.protocol`` needs none."""
+def without_effect(config: Mapping[str, Any]) -> dict[str, str]:
+    """Return the credentials and stores that are given but not used, each with the reason."""
     protocol = str(config.get("security.protocol", "PLAINTEXT")).strip().upper()
     sasl = ("sasl.username", "sasl.jaas.config", "oauth_cb") if not protocol.startswith("SASL") else ()
     tls = ("ssl.ca.location", "ssl.truststore.location") if not protocol.endswith("SSL") else ()
-    return [name for name in (*sasl, *tls) if name in config]
+    outranked = {
+        java: f"{name} overrides it"
+        for name, java in _STRONGER.items()
+        if config.get(name) and config.get(java, config[name]) != config[name]
+    }
+    user = config.get("sasl.username")
+    if user and "sasl.password" in config and _jaas(config).get("username", user) != user:
+        outranked["sasl.jaas.config"] = "sasl.username overrides it"
+    return outranked | {name: f"security.protocol is {protocol}" for name in (*sasl, *tls) if name in config}
 
 
 def _check(config: Mapping[str, Any], limits: Mapping[str, Read]) -> None:

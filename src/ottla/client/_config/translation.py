@@ -154,7 +154,7 @@ def _dialect(config: Mapping[str, Any], dialect: Dialect | None) -> Dialect:
 def _options(config: Mapping[str, Any], kind: Kind) -> dict[str, Any]:
     table = _TABLES[kind]
     options: dict[str, Any] = {}
-    left_out = without_effect(config)
+    left_out = list(without_effect(config))
     for name, value in sorted(config.items(), key=lambda item: item[0] in _STRONGER):
         key = table.get(name)
         if key is None:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from ottla.client._config.overrides import overridden
 from ottla.client._config.translation import Kind, applicable, client_options
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import AllowedDirectories
@@ -65,7 +66,7 @@ class ConnectorClients(Struct, frozen=True, kw_only=True):
 
     def overridden(self, config: Values) -> "ConnectorClients":
         """Return the settings with a connector's overrides."""
-        return ConnectorClients(**{kind: {**getattr(self, kind), **_overrides(config, kind)} for kind in KINDS})
+        return ConnectorClients(**{kind: overridden(getattr(self, kind), _overrides(config, kind)) for kind in KINDS})
 
 
 def connector_clients(inherited: Mapping[str, Any], prefixed: Mapping[str, Any]) -> ConnectorClients:
@@ -121,7 +122,8 @@ def _restriction(key: str, value: object) -> str | None:
 def _settings(kind: Kind, inherited: Mapping[str, Any], prefixed: Mapping[str, Any]) -> dict[str, Any]:
     prefix = f"{kind}."
     own = {key.removeprefix(prefix): value for key, value in prefixed.items() if key.startswith(prefix)}
-    settings = {key: value for key, value in applicable(inherited, kind).items() if key not in NOT_INHERITED} | own
+    settings = {key: value for key, value in applicable(inherited, kind).items() if key not in NOT_INHERITED}
+    settings = overridden(settings, own)
     if own:
         try:
             client_options(kind, settings, "java")

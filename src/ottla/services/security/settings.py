@@ -27,6 +27,12 @@ SERVER_KEYS: Final = (
 )
 """Those that a client does not have."""
 TLS_KEYS: Final = (*TRUST_KEYS, *IDENTITY_KEYS, *SERVER_KEYS, HOST_NAME_CHECK, "ssl.enabled.protocols")
+_FOREIGN_AUTHENTICATION: Final = (
+    *("authentication.method", "rest.extension.classes", "rest.servlet.initializor.classes"),
+    *("resource.extension.class", "schema.registry.resource.extension.class"),
+    *("ksql.authentication.plugin.class", "ksql.security.extension.class"),
+)
+"""How Kafka Connect and Confluent's services turn authentication on. Merely removing one leaves a service open."""
 
 
 class NoServiceUser(ValueError):
@@ -57,12 +63,13 @@ class SecuritySettings(Struct, frozen=True, kw_only=True):
         if BASIC in self.methods and not self.password_mechanisms(clients):
             raise SettingError(MECHANISMS, f"{BASIC} needs one of {', '.join(PASSWORD_MECHANISMS)}")
 
-    def check_stores(self) -> None:
-        """Read the key store and the trust store. Raises ``SettingError``."""
-        if self.tls is not None:
-            from ottla.runtime.tls.server import ServerTls  # noqa: PLC0415 - only for https
+    def check_stores(self) -> list[str]:
+        """Read the key store and the trust store, and return warnings about them. Raises ``SettingError``."""
+        if self.tls is None:
+            return []
+        from ottla.runtime.tls.server import ServerTls  # noqa: PLC0415 - only for https
 
-            ServerTls(self.tls)
+        return ServerTls(self.tls).warnings()
 
     def password_mechanisms(self, clients: Mapping[str, Any]) -> tuple[str, ...]:
         """Return ``mechanisms``; by default that of the service's own login."""
@@ -72,6 +79,12 @@ class SecuritySettings(Struct, frozen=True, kw_only=True):
 
 def split_security(config: Mapping[str, Any]) -> tuple[SecuritySettings, dict[str, Any]]:
     """Return the security settings of a service, and its other settings. Raises ``SettingError``."""
+    if foreign := next((key for key in _FOREIGN_AUTHENTICATION if _is_enabled(config.get(key))), None):
+        raise SettingError(
+            foreign,
+            f"JAAS realms and Java plugins are not supported: set {AUTHENTICATION}={BASIC} instead, which "
+            "uses the users and ACLs of the Kafka cluster",
+        )
     own = {key: str(value) for key, value in config.items() if is_security_setting(key)}
     methods = _choices(own, AUTHENTICATION, ("none", BASIC, BEARER, CERTIFICATE))
     if "none" in methods and len(methods) > 1:
@@ -92,6 +105,10 @@ def split_security(config: Mapping[str, Any]) -> tuple[SecuritySettings, dict[st
 
 def is_security_setting(key: str) -> bool:
     return key in (AUTHENTICATION, MECHANISMS) or key.startswith(TLS_PREFIX)
+
+
+def _is_enabled(value: Any) -> bool:
+    return str(value).strip().upper() not in ("", "NONE")
 
 
 def _choices(config: Mapping[str, str], key: str, valid: tuple[str, ...]) -> tuple[str, ...]:

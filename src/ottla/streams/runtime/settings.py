@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from ottla.client import ConfigError
 from ottla.client._config.keys import COMMON, COMPANIONS
+from ottla.client._config.overrides import overridden
 from ottla.client._config.translation import Kind, applicable, client_arguments
 from ottla.runtime.logging import get_logger
 from ottla.settings.values import parse_integer
@@ -157,7 +158,7 @@ def settings_of(app: Program) -> Settings:
 
 def _arguments(kind: Kind, config: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
     # With Java's defaults, keys go to the partitions that Kafka Streams chooses.
-    return client_arguments(kind, {**applicable(config, kind), **overrides}, {}, "java")
+    return client_arguments(kind, overridden(applicable(config, kind), overrides), {}, "java")
 
 
 def _producer(app: Program, arguments: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -7,6 +7,7 @@ import click
 import pytest
 
 from ottla.cli import profiles
+from ottla.cli.connection import connect
 from ottla.cli.launch.start_settings import read_settings
 
 if TYPE_CHECKING:
@@ -36,6 +37,12 @@ def test_the_profile_is_current_while_the_cluster_runs(ephemeral: bool, remainin
     assert profiles.load().current == "secure"
     running.release_profile()
     assert (profiles.load().current, list(profiles.load().profiles)) == (None, remaining)
+
+
+def test_the_profile_is_not_used_for_another_cluster() -> None:
+    cluster("data").save_profile(BOOTSTRAP, {})
+    assert connect(BOOTSTRAP, None, (), None).config["sasl.username"] == "admin"
+    assert connect("127.0.0.1:2", None, (), None).config == {"bootstrap.servers": "127.0.0.1:2"}
 
 
 def test_other_profiles_are_kept(capsys: pytest.CaptureFixture[str]) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 import pytest
 
 from ottla.client import Admin, ErrorCode, KafkaError, NewTopic
+from ottla.client._config.security import security_options
 from ottla.connect.api import ConfigError
 from ottla.connect.config.client_settings import ConnectorClients
 from ottla.connect.config.connector_config import ConnectorConfig, Restrictions
@@ -41,6 +42,15 @@ def test_each_kind_of_client_inherits_the_workers_settings_and_overrides_its_own
     assert clients.producer == WORKER | {"sasl.jaas.config": login("source"), "acks": "all"}
     assert clients.consumer == WORKER | {"sasl.jaas.config": login("sink"), "max.poll.records": "10"}
     assert clients.consumer_admin == WORKER | {"sasl.jaas.config": login("sink")}
+
+
+def test_a_jaas_entry_replaces_the_workers_user_under_librdkafkas_names() -> None:
+    own = {key: value for key, value in WORKER.items() if "jaas" not in key}
+    own |= {"sasl.username": "worker", "sasl.password": "secret", "consumer.sasl.jaas.config": login("sinks")}
+    connector = ConnectorConfig({**SOURCE, "producer.override.sasl.jaas.config": login("source")})
+    clients = worker_settings(own).connector_clients.overridden(connector.values)
+    users = [security_options(of)["sasl"].username for of in (clients.admin, clients.consumer, clients.producer)]
+    assert users == ["worker", "sinks", "source"]
 
 
 def test_only_a_prefixed_setting_changes_which_records_a_sink_reads() -> None:

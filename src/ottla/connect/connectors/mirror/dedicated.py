@@ -6,6 +6,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.client._config.overrides import overridden
 from ottla.client._config.translation import CLIENT_SETTINGS
 from ottla.connect.api import ConfigError
 from ottla.connect.config.worker_settings import SETTINGS as WORKER_SETTINGS
@@ -53,8 +54,8 @@ def _deployment(properties: Mapping[str, str], shared: Mapping[str, str], source
     flow = {**shared, **_below(properties, f"{source}->{target}.")}
     clients = {key: value for key, value in shared.items() if key in CLIENT_SETTINGS}
     clusters = {
-        "source": clients | _below(properties, f"{source}."),
-        "target": clients | _below(properties, f"{target}."),
+        "source": overridden(clients, _below(properties, f"{source}.")),
+        "target": overridden(clients, _below(properties, f"{target}.")),
     }
     of_worker = {
         key: value
@@ -68,7 +69,7 @@ def _deployment(properties: Mapping[str, str], shared: Mapping[str, str], source
         config |= {f"{side}.{key}": value for key, value in settings.items() if key.startswith(_CLIENT_KINDS)}
     topics = {"config": "configs", "offset": "offsets", "status": "status"}
     worker = {f"{kind}.storage.topic": f"mm2-{name}.{source}.internal" for kind, name in topics.items()}
-    worker |= {"group.id": f"{source}-mm2"} | of_worker | clusters["target"]
+    worker |= {"group.id": f"{source}-mm2"} | overridden(of_worker, clusters["target"])
     kinds = ("Source", "Checkpoint", "Heartbeat") if _is_enabled(properties, source, target) else ("Heartbeat",)
     names = [f"Mirror{kind}Connector" for kind in kinds]
     classes = {name: f"org.apache.kafka.connect.mirror.{name}" for name in names}

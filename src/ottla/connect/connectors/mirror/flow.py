@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, ClassVar, Final, Literal
 
 from ottla.client import ErrorCode, KafkaError, NewTopic
+from ottla.client._config.overrides import overridden
 from ottla.client._config.translation import Kind, applicable, client_options
 from ottla.client.sync import Admin
 from ottla.connect.api import ConfigError, Definition, SourceConnector, Values
@@ -71,8 +72,8 @@ class Flow:
         """Return the settings of a client. The more specific prefix wins."""
         cluster: Mapping[str, Any] = self.config[f"{side}.cluster.*"]
         if side == "target" and "bootstrap.servers" not in cluster:
-            cluster = {**self._worker_cluster, **cluster}
-        return {**applicable(cluster, kind), **self.config[f"{kind}.*"], **self.config[f"{side}.{kind}.*"]}
+            cluster = overridden(self._worker_cluster, cluster)
+        return overridden(applicable(cluster, kind), self.config[f"{kind}.*"], self.config[f"{side}.{kind}.*"])
 
     def timer(self, name: str) -> "Timer":
         """Return the timer of the settings ``NAME.enabled`` and ``NAME.interval.seconds``."""
