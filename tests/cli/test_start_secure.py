@@ -75,6 +75,19 @@ def test_a_directory_is_secured_with_its_records_and_stays_secured(ottla: Ottla,
         assert b"orders" in elsewhere("topic", "list", "--command-config", str(data / "admin.properties")).stdout
 
 
+def read_avro_with_a_connector(ottla: Ottla, directory: Path, registry: str) -> None:
+    """The converter has only the registry's URL: the worker supplies the trust store and the credentials."""
+    topic, schema, copy = ottla.topic(), directory / "order.avsc", directory / "orders.txt"
+    schema.write_text('{"type": "record", "name": "Order", "fields": [{"name": "item", "type": "string"}]}')
+    ottla("produce", topic, "--schema", str(schema), stdin=b'{"item": "teapot"}\n')
+    connector = (
+        f"name=copy\nconnector.class=FileStreamSink\ntopics={topic}\nfile={copy}\n"
+        f"value.converter=AvroConverter\nvalue.converter.schema.registry.url={registry}\n"
+    )
+    ottla("connect", "create", "-", stdin=connector.encode())
+    wait_until(lambda: copy.exists() and "teapot" in copy.read_text(), seconds=90, what="the connector's output")
+
+
 def test_three_brokers_and_their_services(ottla: Ottla, tmp_path: Path) -> None:
     data = tmp_path / "data"
     with running(ottla, data, "--secure", "--brokers", "3", "--services", "all", services=4) as addresses:
@@ -84,6 +97,7 @@ def test_three_brokers_and_their_services(ottla: Ottla, tmp_path: Path) -> None:
         assert ottla("consume", topic, "-n", "1").stdout == b"replicated\n"
         assert ottla.json("schema", "list") == ottla.json("connect", "list") == []
         assert topic.encode() in ottla("sql", "-e", "SHOW TOPICS;").stdout
+        read_avro_with_a_connector(ottla, tmp_path, addresses["registry"])
         trusting = ssl.create_default_context(cafile=data / "ca.pem")
         for url in (f"{addresses['registry']}/subjects", f"{addresses['console']}/api/topics"):
             with pytest.raises(HTTPError, match="401") as refused:

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.config.authentication import JAAS, LOGIN_MODULES, ListenerSettings
 from ottla.config.definitions import SERVICES_CLIENT_PREFIX
+from ottla.runtime.logging import get_logger
 from ottla.security.sasl.jaas import parse_jaas
 from ottla.services.security.settings import (
     AUTHENTICATION,
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from ottla.config.broker import BrokerConfig
 
 TLS_ENABLE: Final = "ottla.services.tls.enable"
+_CONVERTER_REGISTRY: Final = "ottla.converter.registry."
+"""Connect's module for it takes too long to import at a start."""
 
 
 def secured_settings(config: "BrokerConfig") -> dict[str, str]:
@@ -58,7 +61,8 @@ def check_stores(settings: Mapping[str, str]) -> None:
     from ottla.client._config.translation import admin_options, applicable
 
     security, others = split_security(settings)
-    security.check_stores()
+    for warning in security.check_stores():
+        get_logger(__name__).warning("security setting", reason=f"services: {warning}")
     clients = {key: value for key, value in others.items() if not key.startswith("ottla.")}
     admin_options(applicable({"bootstrap.servers": "localhost:9092", **clients}, "admin"))
 
@@ -77,6 +81,14 @@ def registry_login(settings: Mapping[str, str]) -> dict[str, str]:
     if BASIC not in split_security(settings)[0].methods or not hasattr(sasl, "password"):
         return {}
     return {"schema.registry.basic.auth.user.info": f"{sasl.username}:{sasl.password}"}  # type: ignore[union-attr]
+
+
+def with_converter_registry(connect: Mapping[str, str], settings: Mapping[str, str], url: str) -> dict[str, str]:
+    """Return Connect's settings with those by which converters reach the registry of this process, at ``url``."""
+    if any(key.startswith(_CONVERTER_REGISTRY) for key in connect):
+        return dict(connect)
+    client = _without_prefix(registry_tls(settings) | registry_login(settings), "schema.registry.") | {"url": url}
+    return {_CONVERTER_REGISTRY + key: value for key, value in client.items()} | dict(connect)
 
 
 def _listener_tls(listener: ListenerSettings, protocol: str) -> dict[str, str]:

@@ -201,6 +201,10 @@ def start_services(
         own_settings["registry"] = {"host.name": host}
     if "registry" in sockets:
         config[REGISTRY_URL] = addresses["registry"]
+        if "connect" in sockets and "security.protocol" in config:
+            from ottla.cli.launch.embedded_security import with_converter_registry
+
+            own_settings["connect"] = with_converter_registry(own_settings["connect"], config, addresses["registry"])
     if "connect" in sockets:
         own_settings["sql"] = {SQL_CONNECT_URL: addresses["connect"], **own_settings.get("sql", {})}
     urls = {f"{CONSOLE_PREFIX}{name}.url": addresses[name] for name in ("connect", "sql") if name in sockets}

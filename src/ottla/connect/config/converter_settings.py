@@ -4,10 +4,15 @@ from collections.abc import Mapping
 from typing import Final
 
 from ottla.connect.converters.construction import ConverterConfig
+from ottla.formats.registry.config import registry_config
+from ottla.model.hosts import canonical_url
+from ottla.settings.errors import ConfigError, SettingError
 from ottla.settings.setting import Setting, Type
+from ottla.settings.values import parse_list
 
 _DEFAULTS: Final = {"key": "JsonConverter", "value": "JsonConverter", "header": "SimpleHeaderConverter"}
 CONVERTER_PREFIXES: Final = tuple(f"{part}.converter" for part in _DEFAULTS)
+CONVERTER_REGISTRY: Final = "ottla.converter.registry."
 CONVERTER_SETTINGS: Final = tuple(
     setting
     for part, default in _DEFAULTS.items()
@@ -16,6 +21,36 @@ CONVERTER_SETTINGS: Final = tuple(
         Setting(f"{part}.converter.*", Type.STRING, f"The settings of the {part} converter."),
     )
 )
+
+
+def registry_defaults(settings: Mapping[str, str]) -> Mapping[str, str]:
+    """Return the worker's settings below ``CONVERTER_REGISTRY``. Raises ``SettingError`` if they are invalid."""
+    if settings:
+        try:
+            registry_config(settings)
+        except ConfigError as error:
+            raise SettingError(f"{CONVERTER_REGISTRY}*", str(error)) from None
+    return settings
+
+
+def with_registry_defaults(config: dict[str, str], registry: Mapping[str, str]) -> dict[str, str]:
+    """Return a connector's configuration with the settings of ``registry`` for each converter that uses only it.
+
+    A converter with TLS settings of its own gets none, and likewise for credentials.
+    """
+    known = set(map(canonical_url, parse_list(registry.get("url", ""))))
+    added: dict[str, str] = {}
+    for prefix in (f"{name}." for name in CONVERTER_PREFIXES):
+        own = {key.removeprefix(prefix): value for key, value in config.items() if key.startswith(prefix)}
+        urls = set(map(canonical_url, parse_list(own.get("schema.registry.url", ""))))
+        if urls and urls <= known:
+            taken = [kind for kind in ("ssl.", "auth.") if any(kind in key for key in own)]
+            added |= {
+                f"{prefix}schema.registry.{key}": value
+                for key, value in registry.items()
+                if key not in own and not any(kind in key for kind in taken)
+            }
+    return added | config
 
 
 def converter_configs(config: Mapping[str, str], *, stored: bool = False) -> dict[str, ConverterConfig]:

@@ -9,7 +9,14 @@ from ottla.client._config.translation import CLIENT_SETTINGS
 from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
 from ottla.connect.config.client_settings import PREFIXES, ConnectorClients, connector_clients
 from ottla.connect.config.connector_config import Restrictions, default_converters
-from ottla.connect.config.converter_settings import CONVERTER_PREFIXES, CONVERTER_SETTINGS, converter_configs
+from ottla.connect.config.converter_settings import (
+    CONVERTER_PREFIXES,
+    CONVERTER_REGISTRY,
+    CONVERTER_SETTINGS,
+    converter_configs,
+    registry_defaults,
+    with_registry_defaults,
+)
 from ottla.connect.config.providers import ConfigProviders
 from ottla.services.security.settings import SecuritySettings, split_security
 from ottla.settings.definition import Definition, Values
@@ -66,6 +73,11 @@ SETTINGS: Final = Definition(
     *group(
         "Connectors",
         *CONVERTER_SETTINGS,
+        Setting(
+            f"{CONVERTER_REGISTRY}*",
+            Type.STRING,
+            "A schema registry's `url`, and the `ssl.*` and credentials of all converters that use it and have none.",
+        ),
         Setting("producer.*", Type.STRING, "Client settings for the producers of sources."),
         Setting("consumer.*", Type.STRING, "Client settings for the consumers of sinks."),
         Setting("admin.*", Type.STRING, "Client settings for topic creation and the offsets API."),
@@ -121,6 +133,8 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
     """The address under which others reach this worker."""
     converters: Mapping[str, str] = {}
     """Those of connectors that name none."""
+    converter_registry: Mapping[str, str] = {}
+    """The settings of one schema registry's client, without a prefix."""
     clients: Mapping[str, Any] = {}
     """For the worker's own clients: its group and its three topics."""
     security: SecuritySettings = SecuritySettings()
@@ -135,14 +149,12 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
     def with_converters(self, config: Mapping[str, str]) -> dict[str, str]:
         """Return the configuration of a connector with the worker's converters where it has none of its own."""
         config = {**default_converters(config), **config}
-        return {
-            **{
-                key: value
-                for key, value in self.converters.items()
-                if key.partition(".converter")[0] + ".converter" not in config
-            },
-            **config,
+        inherited = {
+            key: value
+            for key, value in self.converters.items()
+            if key.partition(".converter")[0] + ".converter" not in config
         }
+        return with_registry_defaults(inherited | config, self.converter_registry)
 
 
 def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
@@ -171,6 +183,7 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
         heartbeat_interval_ms=values["heartbeat.interval.ms"],
         worker_id=f"{values['rest.advertised.host.name'] or '127.0.0.1'}:{values['rest.advertised.port'] or PORT}",
         converters=converters,
+        converter_registry=registry_defaults(values[f"{CONVERTER_REGISTRY}*"]),
         clients=values.others,
         security=security,
         connector_clients=connector_clients(values.others, prefixed),

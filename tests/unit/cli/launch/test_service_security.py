@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from harness.credentials import Authority, jaas
-from ottla.cli.launch.embedded_security import check_stores, secured_settings
-from ottla.cli.launch.service_properties import with_https_settings
+from ottla.cli.launch.embedded_security import check_stores, secured_settings, with_converter_registry
+from ottla.cli.launch.service_properties import check_security_spelling, with_https_settings
 from ottla.cli.service_login import registry_login, service_login
 from ottla.config.broker import BrokerConfig
+from ottla.connect.config.worker_settings import worker_settings
 from ottla.console.settings import console_settings
 from ottla.console.users import as_user
 from ottla.services.security.settings import NoServiceUser, split_security
@@ -103,6 +104,46 @@ def test_https_has_its_prefixed_stores_or_shares_those_of_the_clients() -> None:
 def test_credentials_go_only_to_the_services_of_the_cluster(url: str, is_sent: bool) -> None:
     assert (service_login(url, PROFILE).authorization() is not None) == is_sent
     assert ("basic.auth.user.info" in registry_login(url, PROFILE)) == is_sent
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "advice"),
+    [
+        ("authentication.method", "BASIC", f"set {AUTHENTICATION}=basic"),
+        ("rest.extension.classes", "BasicAuthSecurityRestExtension", f"set {AUTHENTICATION}=basic"),
+        ("ottla.service.authentication", "basic", f"did you mean {AUTHENTICATION}"),
+        ("ssl.client.authentcation", "REQUIRED", "did you mean ssl.client.authentication"),
+        ("ssl.client.authentication", "REQUIRED", "needs listeners=https"),
+    ],
+)
+def test_the_advice_for_a_restriction_is_not_to_remove_it(key: str, value: str, advice: str) -> None:
+    def check(config: dict[str, str]) -> None:
+        check_security_spelling(config)
+        split_security(config)
+
+    check(PROFILE | {"ssl.keystore.location": "a.pem", "kafkastore.ssl.truststore.location": "ca.pem"})
+    with pytest.raises(ValueError, match=advice):
+        check(PROFILE | {key: value})
+
+
+@pytest.mark.parametrize(
+    ("own", "added"),
+    [
+        ({"schema.registry.url": "https://localhost:8081/"}, {"ssl.truststore.location", "basic.auth.user.info"}),
+        ({"schema.registry.url": "https://127.0.0.1:8081", "basic.auth.user.info": "a:b"}, {"ssl.truststore.location"}),
+        ({"schema.registry.url": "https://127.0.0.1:8082"}, set()),
+        ({"schema.registry.url": "https://127.0.0.1:8081,https://registry.example"}, set()),
+        ({}, set()),
+    ],
+)
+def test_converters_get_the_services_login_only_for_their_registry(own: dict[str, str], added: set[str]) -> None:
+    stores = {f"ottla.services.ssl.{name}.location": f"{name}.pem" for name in ("keystore", "truststore")}
+    connect = with_converter_registry({}, PROFILE | stores | {AUTHENTICATION: "basic"}, "https://127.0.0.1:8081")
+    connector = {"connector.class": "FileStreamSink", "value.converter": "AvroConverter"}
+    connector |= {f"value.converter.{key}": value for key, value in own.items()}
+    completed = worker_settings(connect).with_converters(connector)
+    assert completed.keys() - connector.keys() == {f"value.converter.schema.registry.{key}" for key in added}
+    assert completed.items() >= connector.items()
 
 
 def test_a_user_of_the_console_gets_none_of_its_credentials() -> None:
