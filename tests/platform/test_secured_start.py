@@ -261,7 +261,9 @@ def test_only_administrators_use_connectors(platform: Platform) -> None:
     connector = {"name": "copy", "config": {"connector.class": "FileStreamSink", "topics": "payroll"}}
     assert alice.ask(url, "/connectors", connector).status == 403
     assert alice.ask(url, "/admin/loggers/root", {"level": "DEBUG"}, method="PUT").status == 403
-    assert alice.ask(url, "/connectors").status == 403
+    refusal = alice.ask(url, "/connectors")
+    # Read on that topic would reveal the passwords of connectors.
+    assert (refusal.status, "needs DescribeConfigs on Topic:connect-configs" in refusal.text) == (403, True)
     assert platform.user("admin").ask(url, "/connectors").json == []
 
 

@@ -89,9 +89,12 @@ class ConnectApi:
         return [HttpRoute(method, path, rule, handler) for (method, path), (rule, handler) in table.items()]
 
     async def _reader(self, caller: Caller, _: Request) -> None:
-        """Require Read on the config topic, or an administrator. The trace of a failed task may quote a record."""
+        """Require DescribeConfigs on the config topic, or an administrator.
+
+        Read would reveal the passwords in that topic. Describe is too common: a failed task's trace may quote a record.
+        """
         if not await caller.is_administrator():
-            await caller.require(Operation.READ, topic(self._connect.settings.configs_topic))
+            await caller.require(Operation.DESCRIBE_CONFIGS, topic(self._connect.settings.configs_topic))
 
     # The worker
 
