@@ -4,6 +4,7 @@ import click
 from msgspec import Struct
 
 from ottla.cli.errors.messages import UNREACHABLE
+from ottla.cli.errors.tls import fix_of_tls
 from ottla.cli.options import Failure
 from ottla.runtime.http_client import Endpoint, TransportError, parse_endpoint
 
@@ -30,6 +31,8 @@ class ServiceAddress(Struct, frozen=True, kw_only=True):
 
     def failure(self, url: str, error: TransportError) -> Failure:
         """Return the error that the command reports."""
+        if (fix := fix_of_tls(str(error))) is not None:
+            return Failure(f"no TLS connection to {self.name} at {url}: {error}", fix)
         if error.sent:
             return Failure(f"{url} did not respond like {self.name}: {error}")
         return ServiceUnreachable(

@@ -178,7 +178,7 @@ MEANINGS: Final = {
     ),
     ErrorCode.INVALID_REQUEST: Explanation(
         "the request is inconsistent or incomplete",
-        "see the error message for the cause; `ottla cluster apis` lists the supported APIs.",
+        "see the error message for the cause.",
     ),
     ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT: Explanation(
         "the topic's message format is too old for this operation",
@@ -236,7 +236,8 @@ MEANINGS: Final = {
     ),
     ErrorCode.SASL_AUTHENTICATION_FAILED: Explanation(
         "authentication failed: the broker rejected the user name or password",
-        "check sasl.username, sasl.password and sasl.mechanism in the profile.",
+        "check sasl.username, sasl.password and sasl.mechanism. A user of `ottla user` needs SCRAM-SHA-512 or "
+        "SCRAM-SHA-256, not PLAIN.",
     ),
     ErrorCode.UNKNOWN_PRODUCER_ID: Explanation(
         "the broker has no state for this producer id: its records were deleted, or the id expired",

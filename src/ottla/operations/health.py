@@ -11,7 +11,7 @@ from ottla.model.counts import count_text
 from ottla.operations.rows import ClusterHealth, ClusterInfo, HealthRow, Quorum, QuorumReplica
 
 if TYPE_CHECKING:
-    from ottla.client import Admin, TopicMetadata
+    from ottla.client import Admin, KafkaError, TopicMetadata
     from ottla.model import TopicPartition
     from ottla.operations.cluster import Addresses
 
@@ -25,6 +25,7 @@ DISK_FREE_MIN: Final = 0.05
 TRANSACTION_AGE_MS: Final = 15 * 60_000
 NAMES_SHOWN: Final = 5
 REACH: Final = "check that the broker is running and reachable."
+PERMIT: Final = "run the check as a user with Describe and DescribeConfigs on the cluster and its topics."
 TOO_OLD: Final = "not supported by this broker version"
 SPREAD: Final = "`ottla partition balance` balances replicas and leaders."
 UPGRADED: Final = ("metadata.version", "group.version", "transaction.version")
@@ -120,12 +121,18 @@ async def _guarded(name: str, check: Callable[[], Awaitable[list[HealthRow]]]) -
     except KafkaError as error:
         if error.code is ErrorCode.UNSUPPORTED_VERSION:
             return [ok(name, TOO_OLD)]
+        if _is_denied(error):
+            return [warning(name, f"not checked: {error.message or error.code.name}", PERMIT)]
         if error.code is ErrorCode.NETWORK_EXCEPTION:
             return [problem(name, f"cannot be checked: {error.message}", REACH)]
         fix = fix_of(error) or f"`ottla explain {error.code.name}` explains this error."
         return [problem(name, f"cannot be checked: {error}", fix)]
     except ConnectionError as error:
         return [problem(name, f"cannot be checked: {error}", REACH)]
+
+
+def _is_denied(error: "KafkaError") -> bool:
+    return error.code.name.endswith("AUTHORIZATION_FAILED")
 
 
 def _cluster_id(cluster_ids: Mapping[str, str], info: ClusterInfo) -> HealthRow:
@@ -289,9 +296,12 @@ async def _directories(admin: "Admin", silent: set[int]) -> list[HealthRow]:
 
     size = 0
     directories, errors = await log_directories(admin)
-    silent.update(errors)
+    silent.update(node_id for node_id, error in errors.items() if not _is_denied(error))
+    if errors and not silent:
+        raise next(iter(errors.values()))
     rows = [
-        problem("brokers", f"{node_id} does not respond: {error.message}", REACH) for node_id, error in errors.items()
+        problem("brokers", f"{node_id} does not respond: {errors[node_id].message}", REACH)
+        for node_id in sorted(silent)
     ]
     for directory in directories:
         size += directory.size

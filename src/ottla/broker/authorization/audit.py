@@ -54,6 +54,10 @@ def acl_deleted(context: RequestContext, acl: AclBinding) -> None:
     log.info("ACL deleted", **_keys(context, acl=acl))
 
 
+def credential_changed(context: RequestContext, user: str, mechanism: str, *, is_deleted: bool) -> None:
+    log.info(f"credential {'deleted' if is_deleted else 'set'}", **_keys(context, user=user, mechanism=mechanism))
+
+
 def _keys(context: RequestContext, **details: object) -> dict[str, str]:
     keys = {
         "principal": context.principal,

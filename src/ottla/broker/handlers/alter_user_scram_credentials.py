@@ -10,11 +10,13 @@ from typing import Any
 
 from msgspec import Struct
 
+from ottla.broker.authorization import audit
 from ottla.broker.kraft.raft_driver import Command
 from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.state import Problem
 from ottla.metadata.security.scram_credentials import decide_alter_credentials
 from ottla.security.sasl.new_credentials import NewCredential
+from ottla.security.sasl.scram import ScramMechanism
 from ottla.wire.errors import KafkaError
 from ottla.wire.messages.alter_user_scram_credentials_request import AlterUserScramCredentialsRequest
 from ottla.wire.messages.alter_user_scram_credentials_response import (
@@ -42,6 +44,11 @@ class AlterUserScramCredentialsHandler(Struct, frozen=True, kw_only=True):
             )
         except KafkaError as error:
             problems = {change[0]: Problem.of(error) for change in (*deletions, *upsertions)}
+        for changes, is_deleted in ((request.deletions, True), (request.upsertions, False)):
+            for change in changes:
+                if problems[change.name] is None:
+                    mechanism = ScramMechanism(change.mechanism).sasl_name
+                    audit.credential_changed(context, change.name, mechanism, is_deleted=is_deleted)
         return AlterUserScramCredentialsResponse(results=[_result(user, problem) for user, problem in problems.items()])
 
 

@@ -1,10 +1,11 @@
 """The arguments of `ottla acl`: users, operations and resources. The parsers raise ``click.UsageError``."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 import click
 
+from ottla.cli.calls.user_names import parse_principal
 from ottla.security.acls.model import (
     CLUSTER_NAME,
     WILDCARD,
@@ -27,11 +28,6 @@ ROLES: Final[Mapping[str, Mapping[ResourceType, tuple[Operation, ...]]]] = {
 
 _OPERATIONS: Final = {operation.title.lower(): operation for operation in Operation if operation is not Operation.ANY}
 _TYPES: Final = {kind.title.lower(): kind for kind in ResourceType if kind is not ResourceType.ANY}
-
-
-def parse_principal(user: str) -> str:
-    """Return the principal of ``alice`` or ``User:alice``."""
-    return user if user.startswith("User:") else f"User:{user}"
 
 
 def parse_operation(text: str) -> Operation:
@@ -59,23 +55,35 @@ def parse_pattern(text: str) -> tuple[ResourceType, str, PatternType]:
 
 
 def parse_operations(text: str, kind: ResourceType) -> list[Operation]:
-    """Parse a list of operations and roles, separated by commas, for one type of resource."""
+    """Parse a list of operations and roles, separated by commas, for one type of resource. A role that does not fit
+    the type stands for no operation."""
     operations: list[Operation] = []
     for word in text.split(","):
         role = ROLES.get(_normalized(word))
-        if role is not None and kind not in role:
-            raise click.UsageError(f"{word} applies to a {' or a '.join(known.title for known in role)}")
-        operations += [parse_operation(word)] if role is None else role[kind]
+        operations += [parse_operation(word)] if role is None else role.get(kind, ())
     return list(dict.fromkeys(operations))
+
+
+def check_roles(text: str, kinds: Collection[ResourceType]) -> None:
+    """Refuse a role that fits none of the types of resources, and a type for which there is no operation."""
+    is_covered = all(parse_operations(text, kind) for kind in kinds)
+    for word in text.split(","):
+        role = ROLES.get(_normalized(word))
+        if role is not None and not (is_covered and role.keys() & kinds):
+            raise click.UsageError(f"{word} applies to a {' or a '.join(known.title for known in role)}")
 
 
 def parse_acls(
     permission: Permission, user: str, operations: str, resources: Sequence[str], hosts: Sequence[str]
 ) -> list[AclBinding]:
     """Return an ACL for each combination. An ACL that could match no request is refused."""
+    if "," in user and (",user:" in user.lower().replace(" ", "") or not ("=" in user or user.startswith("User:"))):
+        raise click.UsageError(f"{user!r}: name one user per command; if the comma is part of a name, write User:NAME")
+    patterns = list(map(parse_pattern, resources))
+    check_roles(operations, {kind for kind, _, _ in patterns})
     acls = [
         AclBinding(kind, name, parse_principal(user), operation, permission, host, pattern_type)
-        for kind, name, pattern_type in map(parse_pattern, resources)
+        for kind, name, pattern_type in patterns
         for operation in parse_operations(operations, kind)
         for host in hosts or (WILDCARD,)
     ]

@@ -9,7 +9,8 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.cli.calls.acl_arguments import parse_acls, parse_operation, parse_operations, parse_pattern, parse_principal
+from ottla.cli.calls.acl_arguments import check_roles, parse_acls, parse_operations, parse_pattern
+from ottla.cli.calls.user_names import parse_principal
 from ottla.cli.connection import Connection, run_client
 from ottla.cli.options import HELP_NAMES, Failure, confirm, connection_options, output_option, yes_option
 from ottla.cli.output.printing import Column, print_columns, print_data, put, say, show_all
@@ -175,19 +176,23 @@ def explain(
     connection: Connection,
     output: str,
 ) -> None:
-    """Show whether USER may perform OPERATION on RESOURCE, and the rule that decides it."""
+    """Show whether USER may perform OPERATION on RESOURCE, and the rule that decides it.
+
+    With several operations, or produce or consume, each of them must be allowed.
+    """
     from ottla.operations import acls as calls
 
-    principal, asked = parse_principal(user), parse_operation(operation)
     kind, name, pattern_type = parse_pattern(resource)
-    if pattern_type is PatternType.PREFIXED or asked is Operation.ALL:
-        raise click.UsageError("name one operation and one resource, as a request does")
+    check_roles(operation, {kind})
+    principal, asked = parse_principal(user), parse_operations(operation, kind)
+    if pattern_type is PatternType.PREFIXED or Operation.ALL in asked:
+        raise click.UsageError("name single operations and one resource, as a request does")
     cluster: ClusterAcls = _run(connection, calls.load_acls)
     if super_users:
         cluster = replace(cluster, super_users=tuple(map(parse_principal, super_users)))
     if allow_everyone:
         cluster = replace(cluster, allow_if_no_acl=True)
-    explanation = _explain(cluster, principal, host, asked, Resource(kind, name))
+    explanation = _combined({each: _explain(cluster, principal, host, each, Resource(kind, name)) for each in asked})
     if output not in ("table", "wide"):
         print_data(output, msgspec.to_builtins(explanation))
         return
@@ -196,6 +201,17 @@ def explain(
     if explanation.acls:
         put("\n")
         print_columns(explanation.acls, COLUMNS)
+
+
+def _combined(explanations: dict[Operation, Explanation]) -> Explanation:
+    """Return one explanation for several operations: that of the denied ones, if there are any."""
+    deciding = {operation: part for operation, part in explanations.items() if not part.allowed} or explanations
+    first = next(iter(deciding.values()))
+    if len(explanations) == 1:
+        return first
+    rule = "; ".join(f"{operation.title}: {part.rule}" for operation, part in deciding.items())
+    hints = dict.fromkeys(hint for part in deciding.values() for hint in part.hints)
+    return replace(first, rule=rule, hints=list(hints))
 
 
 def _explain(

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import click
 
+from ottla.cli.calls.user_names import parse_user
 from ottla.cli.connection import Connection, key_values, run_client
 from ottla.cli.options import HELP_NAMES, connection_options, output_option
 from ottla.cli.output.printing import Column, say, show_all
@@ -72,7 +73,7 @@ def explain(user: str, client_id: str, *, connection: Connection, output: str) -
     described = run_client(_describe(connection, {}))
     quotas = {QuotaEntity.of(dict(entity)): values for entity, values in described.items()}
     rows: dict[str, QuotaRow] = {}
-    for entity in matching_entities(user=user.removeprefix("User:"), client_id=client_id):
+    for entity in matching_entities(user=parse_user(user), client_id=client_id):
         for key, value in quotas.get(entity, {}).items():
             rows.setdefault(key, QuotaRow(entity=dict(entity.parts), key=key, value=value))
     show_all(output, [rows[key] for key in sorted(rows)], COLUMNS)
@@ -116,7 +117,7 @@ def _entity(options: Mapping[str, Any]) -> Entity:
         if name == "":
             raise click.UsageError(f"--{entity_type} is empty; --default-{entity_type} selects the default")
         if name is not None or is_default:
-            entity[entity_type] = name
+            entity[entity_type] = parse_user(name) if name and entity_type == USER else name
     if IP in entity and len(entity) > 1:
         raise click.UsageError("an IP address cannot be combined with a user or a client id")
     return entity

@@ -344,6 +344,7 @@ async def _list(connection: Connection, *, internal: bool) -> "list[TopicMetadat
 async def _describe(
     connection: Connection, names: Sequence[str]
 ) -> "list[tuple[TopicMetadata, dict[int, tuple[int, int]], list[ConfigValue], list[TierRow]]]":
+    from ottla.client import ErrorCode, KafkaError
     from ottla.operations.tiering import tier_rows
 
     async with connection.admin() as admin:
@@ -352,7 +353,13 @@ async def _describe(
             # A partition without a leader cannot report its offsets, but the command still shows everything else.
             led = {number: metadata for number, metadata in topic.partitions.items() if metadata.leader >= 0}
             offsets = await admin.offsets(_with(topic, led))
-            configs = await admin.describe_config(topic.name)
+            try:
+                configs = await admin.describe_config(topic.name)
+            except KafkaError as error:
+                if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+                    raise
+                say(f"warning: the settings of {topic.name} are not shown: they need DescribeConfigs on the topic")
+                configs = []
             is_tiered = any((entry.name, entry.value) == ("remote.storage.enable", "true") for entry in configs)
             described.append((topic, offsets, configs, await tier_rows(admin, topic) if is_tiered else []))
         return described

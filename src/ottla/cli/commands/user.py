@@ -3,6 +3,8 @@
 Passwords are read from the terminal or from standard input, because arguments are visible in the process list.
 """
 
+import codecs
+import shlex
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -11,14 +13,18 @@ from typing import TYPE_CHECKING, Final, cast
 import click
 from msgspec import Struct
 
+from ottla.cli.calls.user_names import parse_user
 from ottla.cli.connection import Connection, run_client
 from ottla.cli.options import HELP_NAMES, Failure, confirm, connection_options, output_option, yes_option
 from ottla.cli.output.printing import Column, put, say, show_all
 
 if TYPE_CHECKING:
     from ottla.client._admin.security import ScramMechanism
+    from ottla.operations.acls import ClusterAcls
 
 MECHANISMS: Final = ("SCRAM-SHA-256", "SCRAM-SHA-512")
+_WITH_PASSWORD: Final = {"allow_extra_args": True}
+"""click would repeat a further argument, which is probably the password, in its error."""
 COLUMNS: Final = (
     Column("USER", lambda row: row.user),
     Column("MECHANISM", lambda row: row.mechanism),
@@ -32,6 +38,7 @@ class CredentialRow(Struct, frozen=True):
     iterations: int
 
 
+name_argument: Final = click.argument("name", callback=lambda _context, _parameter, text: parse_user(text))
 mechanism_option: Final = click.option(
     "--mechanism",
     "mechanisms",
@@ -57,8 +64,8 @@ def list_users(*, connection: Connection, output: str) -> None:
     show_all(output, run_client(_credentials(connection, None)), COLUMNS)
 
 
-@command.command()
-@click.argument("name")
+@command.command(context_settings=_WITH_PASSWORD)
+@name_argument
 @mechanism_option
 @iterations_option
 @connection_options
@@ -67,15 +74,18 @@ def create(name: str, mechanisms: tuple[str, ...], iterations: int, *, connectio
 
     The password is asked for on the terminal, or is the first line of standard input.
     """
+    _refuse_password_argument()
     mechanisms = mechanisms or MECHANISMS
     if any(row.mechanism in mechanisms for row in run_client(_credentials(connection, name))):
         raise Failure(f"user {name!r} already exists", "change its password with `ottla user set-password`.")
     run_client(_alter(connection, name, dict.fromkeys(mechanisms, _read_password()), iterations))
     say(f"created user {name} ({', '.join(mechanisms)})")
+    if f"User:{name}" in (run_client(_acls(connection)).super_users or ()):
+        say(f"warning: User:{name} is in super.users, so this password gives every permission")
 
 
-@command.command(name="set-password")
-@click.argument("name")
+@command.command(name="set-password", context_settings=_WITH_PASSWORD)
+@name_argument
 @mechanism_option
 @iterations_option
 @connection_options
@@ -84,13 +94,14 @@ def set_password(name: str, mechanisms: tuple[str, ...], iterations: int, *, con
 
     The password is asked for on the terminal, or is the first line of standard input.
     """
+    _refuse_password_argument()
     existing = _existing(connection, name, mechanisms)
     run_client(_alter(connection, name, dict.fromkeys(existing, _read_password()), iterations))
     say(f"changed the password of user {name} ({', '.join(existing)})")
 
 
 @command.command()
-@click.argument("name")
+@name_argument
 @mechanism_option
 @yes_option
 @connection_options
@@ -100,6 +111,9 @@ def delete(name: str, mechanisms: tuple[str, ...], *, yes: bool, connection: Con
     confirm(f"Delete the credentials of user {name} ({', '.join(existing)})?", (), yes=yes)
     run_client(_alter(connection, name, dict.fromkeys(existing)))
     say(f"deleted user {name} ({', '.join(existing)})")
+    if any(acl.principal == f"User:{name}" for acl in run_client(_acls(connection)).acls):
+        deletion = f"ottla acl delete {shlex.quote(name)}"
+        say(f"note: its ACLs remain, and apply to any user of this name; `{deletion}` deletes them")
 
 
 @command.command()
@@ -121,11 +135,21 @@ def principal(certificate: Path, rules: str) -> None:
         raise click.BadParameter(str(error), param_hint="--rules") from None
 
 
+def _refuse_password_argument() -> None:
+    if click.get_current_context().args:
+        raise click.UsageError("only NAME is an argument; the password is asked for, or read from standard input")
+
+
 def _read_password() -> str:
     if sys.stdin.isatty():
         return str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
+    from ottla.settings.properties import decode_marked
+
+    line = sys.stdin.buffer.readline()
+    if line.startswith(codecs.BOM_UTF16_LE) and line.endswith(b"\n"):
+        line += sys.stdin.buffer.read(1)  # The second byte of the line feed.
     try:
-        password = sys.stdin.buffer.readline().decode().removesuffix("\n").removesuffix("\r")
+        password = decode_marked(line).removesuffix("\n").removesuffix("\r")
     except UnicodeDecodeError:
         raise click.UsageError("the password on standard input is not valid UTF-8") from None
     if not password:
@@ -156,6 +180,18 @@ async def _credentials(connection: Connection, name: str | None) -> list[Credent
         elif credentials.code is not ErrorCode.RESOURCE_NOT_FOUND:
             raise credentials
     return rows
+
+
+async def _acls(connection: Connection) -> "ClusterAcls":
+    """Return the cluster's ACLs, or none if they cannot be read: they are only needed for notes."""
+    from ottla.client import KafkaError
+    from ottla.operations.acls import ClusterAcls, load_acls
+
+    try:
+        async with connection.admin() as admin:
+            return await load_acls(admin)
+    except (KafkaError, ConnectionError):
+        return ClusterAcls(acls=[], super_users=None, allow_if_no_acl=None)
 
 
 async def _alter(

@@ -5,6 +5,7 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
+from ottla.cli.errors.tls import fix_of_tls
 from ottla.cli.output.printing import say
 from ottla.client import ClusterUnreachable, KafkaError
 from ottla.client import ConfigError as ClientConfigError
@@ -46,7 +47,7 @@ def explain(error: Exception) -> tuple[str | None, int]:
     """Return the text for stderr and the exit code. A bug has no text, so that its traceback is printed."""
     match error:
         case ClusterUnreachable():
-            hint = _START_ONE if "cannot connect" in str(error) else _OTHER_PROTOCOL
+            hint = fix_of_tls(str(error)) or (_START_ONE if "cannot connect" in str(error) else _OTHER_PROTOCOL)
             return _text(f"the cluster is not reachable: {error}", hint, "`ottla profile --help`"), UNREACHABLE
         case CorruptLogError():
             return _text(error.message or str(error), _DAMAGED), FAILED

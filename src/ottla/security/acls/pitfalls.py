@@ -1,6 +1,8 @@
 """Valid ACLs that do not do what they appear to. Apache Kafka stores them without a word."""
 
+import re
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 from ottla.security.acls.authorizer import Authorizer
 from ottla.security.acls.hosts import network_of
@@ -13,6 +15,8 @@ from ottla.security.acls.model import (
     Resource,
     ResourceType,
 )
+
+_OPENSSL_NAME: Final = r"User:(/[A-Z]+=|[A-Z]+ = |[A-Z]+=.*[^\\], [A-Z]+ ?=)"
 
 
 def with_warnings(
@@ -42,6 +46,10 @@ def why_ineffective(acl: AclBinding) -> str | None:
         return f"{acl.operation.title} is not an operation on a {acl.resource_type.title}, which has {known}"
     if not acl.principal.startswith("User:"):
         return f"the principal of a client begins with User:, unlike {acl.principal}"
+    if re.match(_OPENSSL_NAME, acl.principal):
+        return "this is OpenSSL's form of a name; `ottla user principal CERTIFICATE` prints the principal"
+    if acl.resource_type is ResourceType.TOPIC and re.search(r"[,\s]", acl.resource_name):
+        return "the name of a topic has no comma or space; each topic needs an ACL of its own"
     is_wildcard = acl.resource_name == WILDCARD and acl.pattern_type is PatternType.LITERAL
     if acl.resource_type is ResourceType.TOPIC and WILDCARD in acl.resource_name and not is_wildcard:
         return f"{WILDCARD} is a wildcard only as a whole literal name; use a prefixed pattern without it"

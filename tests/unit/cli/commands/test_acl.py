@@ -79,6 +79,18 @@ def test_explain_names_the_deciding_rule(acl: Command) -> None:
     ]
 
 
+def test_each_role_applies_to_the_resources_that_it_fits(acl: Command) -> None:
+    acl("allow user:ann produce,consume topic:orders group:app")
+    acl(r"allow 'CN=bob,O=Acme\, Inc.' describe topic:orders")
+    assert listed(acl, "group:app") == {"User:ann Read app"}
+    assert acl("explain ann consume topic:orders").startswith(
+        "allowed: Read: Allow User:ann Read on Topic:orders; Desc"
+    )
+    denied = json.loads(acl(r"explain 'CN=bob,O=Acme\, Inc.' consume topic:orders -o json"))
+    assert (denied["allowed"], denied["rule"]) == (False, "Read: the resource has ACLs, and none of them allows this")
+    assert "deleted 3 ACLs" in acl("delete ann --operations produce --yes")
+
+
 def test_explain_says_which_settings_it_cannot_see(acl: Command) -> None:
     acl("allow ANONYMOUS describe cluster")
     assert "hide allow.everyone.if.no.acl.found" in acl("explain bob read topic:orders")
@@ -103,10 +115,19 @@ def test_the_first_acl_of_an_open_resource_is_warned_of(acl: Command, caplog: py
         ("allow alice publish topic:orders", "unknown operation 'publish'"),
         ("allow alice read orders", "'orders' is not a resource"),
         ("explain alice read topic:ord*", "one resource"),
+        ("explain alice produce group:app", "produce applies to a Topic or a TransactionalId"),
+        ("allow alice produce topic:orders group:app", "produce applies to a Topic or a TransactionalId"),
+        ("allow alice produce,read group:app", "produce applies to a Topic or a TransactionalId"),
+        ("allow ann,bob read topic:orders", "one user per command"),
+        ("allow User:ann,User:bob read topic:orders", "one user per command"),
+        ("allow ann read topic:a,b", "no comma or space"),
+        ("allow 'CN = ann' read topic:orders", "OpenSSL's form"),
+        ("allow 'User:O=Acme, CN=ann' read topic:orders", "OpenSSL's form"),
+        ("allow /CN=ann read topic:orders", "OpenSSL's form"),
     ],
 )
 def test_an_acl_that_cannot_work_is_refused(line: str, message: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["acl", *line.split()]) == 2
+    assert run(["acl", *shlex.split(line)]) == 2
     assert message in capsys.readouterr().err
 
 
