@@ -64,6 +64,9 @@ class SaslSession:
             if self._ends_ms is not None and not self._may_dispatch(frame, self._ends_ms):
                 return self._serve_sasl(connection, frame)
             return self._dispatch(connection, frame, self._identity or ANONYMOUS)
+        # The connection itself has this limit only until the first login.
+        if len(frame) > (size_max := self._mechanisms.config.frame_bytes_max):
+            raise CloseConnection(f"sent a frame of {len(frame)} bytes during a re-authentication (limit {size_max})")
         if self._state is _State.EXCHANGE_IN_BARE_FRAMES:
             return self._step(connection, None, bytes(frame))
         return None if self._state is _State.FAILED else self._serve_sasl(connection, frame)

@@ -233,6 +233,30 @@ def test_re_authentication(tmp_path: Path, clock: list[int], caplog: pytest.LogC
     assert "the SASL session has expired, and the client has not re-authenticated" in caplog.text
 
 
+@pytest.mark.parametrize("is_logged_in", [False, True], ids=["login", "re-authentication"])
+def test_the_size_of_a_credential_is_limited(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, is_logged_in: bool
+) -> None:
+    settings = SASL | {
+        "sasl.server.max.receive.size": "1000",
+        "connections.max.reauth.ms": "3600000",
+        "listener.name.sasl_plaintext.plain.sasl.jaas.config": jaas("PLAIN", user_a="x" * 900, user_b="x" * 1000),
+    }
+
+    async def scenario() -> None:
+        async with running(tmp_path, settings) as node:
+            async with connected(node, Plain("a", "x" * 900)) as peer:
+                names = [DescribeConfigsResource(resource_type=2, resource_name="t" * 200)] * 10
+                assert (await peer.request(ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest(resources=names))).results
+            async with connected(node, Plain("a", "x" * 900) if is_logged_in else None) as peer:
+                await handshake(peer, "PLAIN")
+                with pytest.raises(PeerLost):
+                    await authenticate(peer, b"\0b\0" + b"x" * 1000)
+
+    in_loop(scenario)
+    assert f"bytes {'during a re-authentication ' if is_logged_in else ''}(limit 1000)" in caplog.text
+
+
 def test_a_session_ends_with_its_token(tmp_path: Path, clock: list[int]) -> None:
     settings = SASL | UNSECURED_TOKENS | {"sasl.enabled.mechanisms": "OAUTHBEARER"}
     clock[0] = 1_000_000
