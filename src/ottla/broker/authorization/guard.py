@@ -7,14 +7,14 @@ The listeners for controllers open before the node has the metadata, because it 
 from collections.abc import Callable, Mapping
 from functools import partial
 from importlib import import_module
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.broker.authorization import audit
 from ottla.broker.authorization.access import Access
-from ottla.broker.authorization.responses import Handle
+from ottla.broker.authorization.responses import Rule
 from ottla.broker.kraft.metadata_loader import MetadataLoader
 from ottla.broker.server.dispatch import OPEN, Handler, Route
 from ottla.broker.server.request_context import RequestContext
@@ -25,8 +25,6 @@ from ottla.model import Uuid
 from ottla.security.acls.authorizer import Authorizer
 from ottla.security.acls.model import ResourceType
 from ottla.wire.errors import ErrorCode, KafkaError
-
-Rule: TypeAlias = Callable[[Access, Any, Handle], Any]
 
 
 class Guard:

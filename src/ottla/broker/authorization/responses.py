@@ -2,11 +2,11 @@
 
 import inspect
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeAlias, TypeVar
 
 from msgspec.structs import replace
 
-from ottla.broker.authorization.access import Denial
+from ottla.broker.authorization.access import Access, Denial
 from ottla.broker.server.dispatch import NO_RESPONSE
 from ottla.net.deferred import Deferred
 from ottla.wire.apis import API_SPECS
@@ -18,6 +18,9 @@ class Handle(Protocol):
     """Calls the handler. ``permits_topic`` becomes the field of ``RequestContext``."""
 
     def __call__(self, request: Any, /, permits_topic: Callable[[str], bool] | None = None) -> Any: ...
+
+
+Rule: TypeAlias = Callable[[Access, Any, Handle], Any]
 
 
 def response_to(request: Any, **fields: Any) -> Any:

@@ -1,10 +1,14 @@
-"""Rules for the APIs that need a permission on the cluster."""
+"""Rules for the APIs that need a permission on the cluster.
 
+Such a request is allowed or denied as a whole. A function under ``requires`` only builds the response to a denied one.
+"""
+
+from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from ottla.broker.authorization.access import Access, Denial
-from ottla.broker.authorization.responses import Handle, amend, refuse, response_to
+from ottla.broker.authorization.responses import Handle, Rule, amend, refuse, response_to
 from ottla.broker.server.authorization import NOT_ASKED
 from ottla.security.acls.model import CLUSTER, Operation
 from ottla.wire.errors import ErrorCode
@@ -31,17 +35,28 @@ from ottla.wire.messages.elect_leaders_request import ElectLeadersRequest
 from ottla.wire.messages.elect_leaders_response import PartitionResult, ReplicaElectionResult
 from ottla.wire.messages.envelope_request import EnvelopeRequest
 
-
-def _require(operation: Operation, access: Access, request: Any, handle: Handle) -> Any:
-    """Require ``operation`` on the cluster, for an API whose response has an error for the whole request."""
-    denial = access.check(operation, CLUSTER)
-    return handle(request) if denial is None else refuse(request, denial)
+Refusal: TypeAlias = Callable[[Access, Any, Denial], Any]
+"""Returns the response to a denied request."""
 
 
-action: Final = partial(_require, Operation.CLUSTER_ACTION)
-alter: Final = partial(_require, Operation.ALTER)
-describe: Final = partial(_require, Operation.DESCRIBE)
-describe_configs: Final = partial(_require, Operation.DESCRIBE_CONFIGS)
+def requires(operation: Operation) -> Callable[[Refusal], Rule]:
+    """Return a decorator that makes a rule of a ``Refusal``. The rule requires ``operation`` on the cluster."""
+
+    def rule(refusal: Refusal, access: Access, request: Any, handle: Handle) -> Any:
+        denial = access.check(operation, CLUSTER)
+        return handle(request) if denial is None else refusal(access, request, denial)
+
+    return lambda refusal: partial(rule, refusal)
+
+
+def _refuse_whole(_access: Access, request: Any, denial: Denial) -> Any:
+    return refuse(request, denial)
+
+
+action: Final = requires(Operation.CLUSTER_ACTION)(_refuse_whole)
+alter: Final = requires(Operation.ALTER)(_refuse_whole)
+describe: Final = requires(Operation.DESCRIBE)(_refuse_whole)
+describe_configs: Final = requires(Operation.DESCRIBE_CONFIGS)(_refuse_whole)
 
 
 def envelope(access: Access, request: EnvelopeRequest, handle: Handle) -> Any:
@@ -73,35 +88,25 @@ def cluster_operations(access: Access, possible: int) -> int:
     return access.authorized_operations(possible, CLUSTER)
 
 
-def create_acls(access: Access, request: CreateAclsRequest, handle: Handle) -> Any:
-    """Alter."""
-    denial = access.check(Operation.ALTER, CLUSTER)
-    if denial is None:
-        return handle(request)
+@requires(Operation.ALTER)
+def create_acls(_access: Access, request: CreateAclsRequest, denial: Denial) -> Any:
     result = AclCreationResult(error_code=denial.code, error_message=denial.message)
     return response_to(request, results=[result] * len(request.creations))
 
 
-def delete_acls(access: Access, request: DeleteAclsRequest, handle: Handle) -> Any:
-    """Alter."""
-    denial = access.check(Operation.ALTER, CLUSTER)
-    if denial is None:
-        return handle(request)
+@requires(Operation.ALTER)
+def delete_acls(_access: Access, request: DeleteAclsRequest, denial: Denial) -> Any:
     result = DeleteAclsFilterResult(error_code=denial.code, error_message=denial.message)
     return response_to(request, filter_results=[result] * len(request.filters))
 
 
-def describe_client_quotas(access: Access, request: DescribeClientQuotasRequest, handle: Handle) -> Any:
-    """DescribeConfigs."""
-    denial = access.check(Operation.DESCRIBE_CONFIGS, CLUSTER)
-    return handle(request) if denial is None else refuse(request, denial, entries=None)
+@requires(Operation.DESCRIBE_CONFIGS)
+def describe_client_quotas(_access: Access, request: DescribeClientQuotasRequest, denial: Denial) -> Any:
+    return refuse(request, denial, entries=None)
 
 
-def alter_client_quotas(access: Access, request: AlterClientQuotasRequest, handle: Handle) -> Any:
-    """AlterConfigs."""
-    denial = access.check(Operation.ALTER_CONFIGS, CLUSTER)
-    if denial is None:
-        return handle(request)
+@requires(Operation.ALTER_CONFIGS)
+def alter_client_quotas(_access: Access, request: AlterClientQuotasRequest, denial: Denial) -> Any:
     entries = [
         EntryData(
             error_code=denial.code,
@@ -113,11 +118,8 @@ def alter_client_quotas(access: Access, request: AlterClientQuotasRequest, handl
     return response_to(request, entries=entries)
 
 
-def elect_leaders(access: Access, request: ElectLeadersRequest, handle: Handle) -> Any:
-    """Alter."""
-    denial = access.check(Operation.ALTER, CLUSTER)
-    if denial is None:
-        return handle(request)
+@requires(Operation.ALTER)
+def elect_leaders(access: Access, request: ElectLeadersRequest, denial: Denial) -> Any:
     results = [
         ReplicaElectionResult(
             topic=wanted.topic,
@@ -132,11 +134,8 @@ def elect_leaders(access: Access, request: ElectLeadersRequest, handle: Handle) 
     return response_to(request, error_code=code, replica_election_results=results)
 
 
-def alter_reassignments(access: Access, request: AlterPartitionReassignmentsRequest, handle: Handle) -> Any:
-    """Alter."""
-    denial = access.check(Operation.ALTER, CLUSTER)
-    if denial is None:
-        return handle(request)
+@requires(Operation.ALTER)
+def alter_reassignments(_access: Access, request: AlterPartitionReassignmentsRequest, denial: Denial) -> Any:
     responses = [
         ReassignableTopicResponse(
             name=wanted.name,
@@ -152,11 +151,8 @@ def alter_reassignments(access: Access, request: AlterPartitionReassignmentsRequ
     return refuse(request, denial, responses=responses)
 
 
-def alter_replica_log_dirs(access: Access, request: AlterReplicaLogDirsRequest, handle: Handle) -> Any:
-    """Alter."""
-    denial = access.check(Operation.ALTER, CLUSTER)
-    if denial is None:
-        return handle(request)
+@requires(Operation.ALTER)
+def alter_replica_log_dirs(_access: Access, request: AlterReplicaLogDirsRequest, denial: Denial) -> Any:
     results = [
         AlterReplicaLogDirTopicResult(
             topic_name=wanted.name,

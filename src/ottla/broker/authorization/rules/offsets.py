@@ -43,38 +43,37 @@ FIRST_BATCHED_VERSION: Final = 8
 def commit(access: Access, request: OffsetCommitRequest, handle: Handle) -> Any:
     """Read on the group and on each topic."""
     whole = access.check(Operation.READ, group(request.group_id))
-    if whole is not None and not request.topics:
-        return response_to(request)
-
-    def refusal(wanted: OffsetCommitRequestTopic) -> OffsetCommitResponseTopic | None:
-        denial = whole or access.check_topic(Operation.READ, wanted.name, wanted.topic_id)
-        if denial is None:
-            return None
-        partitions = [
-            OffsetCommitResponsePartition(partition_index=partition.partition_index, error_code=denial.code)
-            for partition in wanted.partitions
-        ]
-        return OffsetCommitResponseTopic(name=wanted.name, topic_id=wanted.topic_id, partitions=partitions)
-
-    return refuse_items(request, handle, ("topics", "topics"), refusal)
+    return _commit(access, request, handle, whole, (OffsetCommitResponseTopic, OffsetCommitResponsePartition))
 
 
 def commit_in_transaction(access: Access, request: TxnOffsetCommitRequest, handle: Handle) -> Any:
     """Write on the transactional id, and Read on the group and on each topic."""
     whole = access.check(Operation.WRITE, transactional_id(request.transactional_id))
     whole = whole or access.check(Operation.READ, group(request.group_id))
+    return _commit(access, request, handle, whole, (TxnOffsetCommitResponseTopic, TxnOffsetCommitResponsePartition))
+
+
+def _commit(
+    access: Access,
+    request: OffsetCommitRequest | TxnOffsetCommitRequest,
+    handle: Handle,
+    whole: Denial | None,
+    result_classes: tuple[type[Any], type[Any]],
+) -> Any:
+    """Commit the offsets of the allowed topics. A denial of the ``whole`` request is given for each partition."""
     if whole is not None and not request.topics:
         return response_to(request)
+    topic_result, partition_result = result_classes
 
-    def refusal(wanted: TxnOffsetCommitRequestTopic) -> TxnOffsetCommitResponseTopic | None:
+    def refusal(wanted: OffsetCommitRequestTopic | TxnOffsetCommitRequestTopic) -> Any:
         denial = whole or access.check_topic(Operation.READ, wanted.name, wanted.topic_id)
         if denial is None:
             return None
         partitions = [
-            TxnOffsetCommitResponsePartition(partition_index=partition.partition_index, error_code=denial.code)
+            partition_result(partition_index=partition.partition_index, error_code=denial.code)
             for partition in wanted.partitions
         ]
-        return TxnOffsetCommitResponseTopic(name=wanted.name, topic_id=wanted.topic_id, partitions=partitions)
+        return topic_result(name=wanted.name, topic_id=wanted.topic_id, partitions=partitions)
 
     return refuse_items(request, handle, ("topics", "topics"), refusal)
 
