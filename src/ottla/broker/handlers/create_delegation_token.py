@@ -4,11 +4,11 @@ Behaviour:
 - The client must have authenticated, and not with a token.
 
 Versions:
-- v3: the owner may be another user than the requester (KIP-373).
+- v3: the owner may be another user than the requester, and the response names both (KIP-373).
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -18,6 +18,8 @@ from ottla.metadata.security.delegation_tokens import NewToken, TokenSettings, d
 from ottla.wire.errors import KafkaError
 from ottla.wire.messages.create_delegation_token_request import CreateDelegationTokenRequest
 from ottla.wire.messages.create_delegation_token_response import CreateDelegationTokenResponse
+
+FIRST_REQUESTER_VERSION: Final = 3
 
 
 class CreateDelegationTokenHandler(Struct, frozen=True, kw_only=True):
@@ -38,9 +40,10 @@ class CreateDelegationTokenHandler(Struct, frozen=True, kw_only=True):
         )
         response = CreateDelegationTokenResponse(issue_timestamp_ms=-1, expiry_timestamp_ms=-1, max_timestamp_ms=-1)
         response.principal_type, _, response.principal_name = wanted.owner.partition(":")
-        response.token_requester_principal_type, _, response.token_requester_principal_name = (
-            context.principal.partition(":")
-        )
+        if context.api_version >= FIRST_REQUESTER_VERSION:
+            response.token_requester_principal_type, _, response.token_requester_principal_name = (
+                context.principal.partition(":")
+            )
         try:
             self.settings.check_request(context.principal, token_authenticated=context.token_authenticated)
             token = await self.submit(

@@ -9,6 +9,7 @@ Versions:
 """
 
 from collections.abc import Callable
+from typing import Final
 
 from msgspec import Struct
 
@@ -23,6 +24,8 @@ from ottla.wire.messages.describe_delegation_token_response import (
     DescribeDelegationTokenResponse,
 )
 
+FIRST_REQUESTER_VERSION: Final = 3
+
 
 class DescribeDelegationTokenHandler(Struct, frozen=True, kw_only=True):
     settings: TokenSettings
@@ -35,15 +38,16 @@ class DescribeDelegationTokenHandler(Struct, frozen=True, kw_only=True):
         owners = {f"{owner.principal_type}:{owner.principal_name}" for owner in request.owners or ()}
         return DescribeDelegationTokenResponse(
             tokens=[
-                self._describe(token)
+                self._describe(token, context.api_version)
                 for token in self.image().delegation_tokens.values()
                 if request.owners is None or not owners.isdisjoint((token.owner, token.requester, *token.renewers))
             ]
         )
 
-    def _describe(self, token: DelegationTokenRecord) -> DescribedDelegationToken:
+    def _describe(self, token: DelegationTokenRecord, version: int) -> DescribedDelegationToken:
         owner_type, _, owner_name = token.owner.partition(":")
-        requester_type, _, requester_name = token.requester.partition(":")
+        requester = token.requester if version >= FIRST_REQUESTER_VERSION else ""
+        requester_type, _, requester_name = requester.partition(":")
         renewers = (renewer.partition(":") for renewer in token.renewers)
         return DescribedDelegationToken(
             principal_type=owner_type,

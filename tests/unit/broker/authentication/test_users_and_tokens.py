@@ -132,6 +132,25 @@ def test_the_life_of_a_token(tmp_path: Path, caplog: pytest.LogCaptureFixture) -
     assert "the delegation token has expired" in caplog.text
 
 
+@pytest.mark.parametrize("version", [1, 2])
+def test_old_versions_omit_the_requester_but_show_its_tokens(tmp_path: Path, version: int) -> None:
+    settings = SASL | {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:alice"}
+    for_alice = CreateDelegationTokenRequest(owner_principal_type="User", owner_principal_name="alice")
+
+    async def scenario() -> None:
+        async with running(tmp_path, settings) as node, connected(node, AS_BOB) as bob:
+            async with Admin(node.bootstrap, sasl=AS_ALICE) as admin:
+                await admin.create_acls([Acl("user", "User:alice", "User:bob", "create_tokens")])
+            own = await bob.request(ApiKey.CREATE_DELEGATION_TOKEN, CreateDelegationTokenRequest(), version)
+            assert (own.error_code, own.principal_name) == (ErrorCode.NONE, "bob")
+            requested = await ask(bob, for_alice)
+            everything = DescribeDelegationTokenRequest(owners=None)
+            described = await bob.request(ApiKey.DESCRIBE_DELEGATION_TOKEN, everything, version)
+            assert [token.token_id for token in described.tokens] == [own.token_id, requested.token_id]
+
+    in_loop(scenario)
+
+
 def test_tokens_are_described_removed_and_swept(tmp_path: Path) -> None:
     async def described(peer: Peer, *names: str) -> list[str]:
         owners = [DescribeDelegationTokenOwner(principal_type="User", principal_name=name) for name in names]

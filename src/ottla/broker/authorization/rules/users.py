@@ -5,9 +5,10 @@ Renewing and expiring a token need no ACL: the controller lets only its owner an
 
 from typing import Any
 
-from ottla.broker.authorization.access import Access
+from ottla.broker.authorization.access import Access, Denial
 from ottla.broker.authorization.responses import Handle, amend, refuse, response_to
-from ottla.security.acls.model import CLUSTER, Operation, Resource, ResourceType
+from ottla.broker.authorization.rules.cluster import requires
+from ottla.security.acls.model import Operation, Resource, ResourceType
 from ottla.wire.messages.alter_user_scram_credentials_request import AlterUserScramCredentialsRequest
 from ottla.wire.messages.alter_user_scram_credentials_response import AlterUserScramCredentialsResult
 from ottla.wire.messages.create_delegation_token_request import CreateDelegationTokenRequest
@@ -18,11 +19,8 @@ from ottla.wire.messages.describe_delegation_token_response import (
 )
 
 
-def alter_credentials(access: Access, request: AlterUserScramCredentialsRequest, handle: Handle) -> Any:
-    """Alter on the cluster."""
-    denial = access.check(Operation.ALTER, CLUSTER)
-    if denial is None:
-        return handle(request)
+@requires(Operation.ALTER)
+def alter_credentials(_access: Access, request: AlterUserScramCredentialsRequest, denial: Denial) -> Any:
     users = {deletion.name for deletion in request.deletions} | {upsertion.name for upsertion in request.upsertions}
     results = [
         AlterUserScramCredentialsResult(user=user, error_code=denial.code, error_message=denial.message)
@@ -39,8 +37,14 @@ def create_token(access: Access, request: CreateDelegationTokenRequest, handle: 
     denial = access.check(Operation.CREATE_TOKENS, Resource(ResourceType.USER, owner))
     if denial is None:
         return handle(request)
+    requester_type, _, requester_name = access.context.principal.partition(":")
     return refuse(
-        request, denial, principal_type=request.owner_principal_type or "", principal_name=request.owner_principal_name
+        request,
+        denial,
+        principal_type=request.owner_principal_type or "",
+        principal_name=request.owner_principal_name,
+        token_requester_principal_type=requester_type,
+        token_requester_principal_name=requester_name,
     )
 
 
@@ -48,14 +52,13 @@ def describe_tokens(access: Access, request: DescribeDelegationTokenRequest, han
     """A token is left out unless the client is its owner, requester or renewer, or has Describe on the token or
     DescribeTokens on its owner."""
 
-    def is_visible(token: DescribedDelegationToken) -> bool:
-        owner = f"{token.principal_type}:{token.principal_name}"
-        requester = f"{token.token_requester_principal_type}:{token.token_requester_principal_name}"
-        renewers = (f"{renewer.principal_type}:{renewer.principal_name}" for renewer in token.renewers)
-        return (
-            access.context.principal in (owner, requester, *renewers)
+    def is_visible(described: DescribedDelegationToken) -> bool:
+        # Old versions of the response have no requester.
+        token = access.image().delegation_tokens.get(described.token_id)
+        return token is not None and (
+            access.context.principal in (token.owner, token.requester, *token.renewers)
             or access.allows(Operation.DESCRIBE, Resource(ResourceType.DELEGATION_TOKEN, token.token_id))
-            or access.allows(Operation.DESCRIBE_TOKENS, Resource(ResourceType.USER, owner))
+            or access.allows(Operation.DESCRIBE_TOKENS, Resource(ResourceType.USER, token.owner))
         )
 
     def change(response: DescribeDelegationTokenResponse) -> None:
