@@ -2,7 +2,7 @@
 
 The first request for an API imports its module and builds the handler, so that a start does not pay for unused APIs. An
 API that is not listed is neither advertised nor answered. Each row also names the API's authorization rule
-(``Route.rule``).
+(``Route.rule``). The rows that a controller has too are in ``shared_table``.
 """
 
 import asyncio
@@ -20,6 +20,7 @@ from ottla.broker.coordinators.transaction.markers import LocalMarkers
 from ottla.broker.coordinators.transaction.produce_verification import ProduceVerification
 from ottla.broker.coordinators.transaction.producer_ids import ProducerIds
 from ottla.broker.coordinators.transaction.verification import TransactionVerification
+from ottla.broker.handlers.shared_table import SHARED_ROWS
 from ottla.broker.kraft.raft_driver import RaftDriver
 from ottla.broker.logs.housekeeping import Housekeeping
 from ottla.broker.logs.log_dir_moves import ReplicaMoves
@@ -331,24 +332,6 @@ def _describe_cluster(parts: Parts) -> Handler:
     return DescribeClusterHandler(node_id=parts.config.node_id, cluster_id=parts.cluster_id, image=parts.image)
 
 
-def _create_topics(parts: Parts) -> Handler:
-    from ottla.broker.handlers.create_topics import CreateTopicsHandler
-
-    return CreateTopicsHandler(submit=parts.driver.submit)
-
-
-def _delete_topics(parts: Parts) -> Handler:
-    from ottla.broker.handlers.delete_topics import DeleteTopicsHandler
-
-    return DeleteTopicsHandler(submit=parts.driver.submit, enabled=parts.config.topics.delete_enable)
-
-
-def _create_partitions(parts: Parts) -> Handler:
-    from ottla.broker.handlers.create_partitions import CreatePartitionsHandler
-
-    return CreatePartitionsHandler(submit=parts.driver.submit)
-
-
 def _describe_configs(parts: Parts) -> Handler:
     from ottla.broker.handlers.describe_configs import DescribeConfigsHandler
 
@@ -361,12 +344,6 @@ def _describe_client_quotas(parts: Parts) -> Handler:
     from ottla.broker.handlers.describe_client_quotas import DescribeClientQuotasHandler
 
     return DescribeClientQuotasHandler(image=parts.image)
-
-
-def _alter_client_quotas(parts: Parts) -> Handler:
-    from ottla.broker.handlers.alter_client_quotas import AlterClientQuotasHandler
-
-    return AlterClientQuotasHandler(submit=parts.driver.submit)
 
 
 def _alter_configs(parts: Parts) -> Handler:
@@ -408,30 +385,6 @@ def _describe_quorum(parts: Parts) -> Handler:
     return DescribeQuorumHandler(raft=parts.driver.raft, image=parts.image)
 
 
-def _update_features(parts: Parts) -> Handler:
-    from ottla.broker.handlers.update_features import UpdateFeaturesHandler
-
-    return UpdateFeaturesHandler(driver=parts.driver)
-
-
-def _elect_leaders(parts: Parts) -> Handler:
-    from ottla.broker.handlers.elect_leaders import ElectLeadersHandler
-
-    return ElectLeadersHandler(submit=parts.driver.submit)
-
-
-def _alter_partition_reassignments(parts: Parts) -> Handler:
-    from ottla.broker.handlers.alter_partition_reassignments import AlterPartitionReassignmentsHandler
-
-    return AlterPartitionReassignmentsHandler(submit=parts.driver.submit)
-
-
-def _list_partition_reassignments(parts: Parts) -> Handler:
-    from ottla.broker.handlers.list_partition_reassignments import ListPartitionReassignmentsHandler
-
-    return ListPartitionReassignmentsHandler(image=parts.image)
-
-
 def _add_raft_voter(parts: Parts) -> Handler:
     from ottla.broker.handlers.add_raft_voter import AddRaftVoterHandler
 
@@ -442,79 +395,6 @@ def _remove_raft_voter(parts: Parts) -> Handler:
     from ottla.broker.handlers.remove_raft_voter import RemoveRaftVoterHandler
 
     return RemoveRaftVoterHandler(driver=parts.driver, cluster_id=parts.cluster_id)
-
-
-def _unregister_broker(parts: Parts) -> Handler:
-    from ottla.broker.handlers.unregister_broker import UnregisterBrokerHandler
-
-    return UnregisterBrokerHandler(submit=parts.driver.submit)
-
-
-def _unregister_controller(parts: Parts) -> Handler:
-    from ottla.broker.handlers.unregister_controller import UnregisterControllerHandler
-
-    return UnregisterControllerHandler(submit=parts.driver.submit)
-
-
-def _describe_acls(parts: Parts) -> Handler:
-    from ottla.broker.handlers.describe_acls import DescribeAclsHandler
-
-    return DescribeAclsHandler(config=parts.config.authorization, image=parts.image)
-
-
-def _create_acls(parts: Parts) -> Handler:
-    from ottla.broker.handlers.create_acls import CreateAclsHandler
-
-    return CreateAclsHandler(config=parts.config.authorization, image=parts.image, submit=parts.driver.submit)
-
-
-def _delete_acls(parts: Parts) -> Handler:
-    from ottla.broker.handlers.delete_acls import DeleteAclsHandler
-
-    return DeleteAclsHandler(config=parts.config.authorization, submit=parts.driver.submit)
-
-
-def _sasl_handshake(_parts: Parts) -> Handler:
-    from ottla.broker.handlers.sasl_handshake import SaslHandshakeHandler
-
-    return SaslHandshakeHandler()
-
-
-def _sasl_authenticate(_parts: Parts) -> Handler:
-    from ottla.broker.handlers.sasl_authenticate import SaslAuthenticateHandler
-
-    return SaslAuthenticateHandler()
-
-
-def _alter_user_scram_credentials(parts: Parts) -> Handler:
-    from ottla.broker.handlers.alter_user_scram_credentials import AlterUserScramCredentialsHandler
-
-    return AlterUserScramCredentialsHandler(submit=parts.driver.submit)
-
-
-def _create_delegation_token(parts: Parts) -> Handler:
-    from ottla.broker.handlers.create_delegation_token import CreateDelegationTokenHandler
-    from ottla.metadata.security.delegation_tokens import TokenSettings
-
-    return CreateDelegationTokenHandler(
-        settings=TokenSettings.read(parts.config.properties), submit=parts.driver.submit
-    )
-
-
-def _renew_delegation_token(parts: Parts) -> Handler:
-    from ottla.broker.handlers.renew_delegation_token import RenewDelegationTokenHandler
-    from ottla.metadata.security.delegation_tokens import TokenSettings
-
-    return RenewDelegationTokenHandler(settings=TokenSettings.read(parts.config.properties), submit=parts.driver.submit)
-
-
-def _expire_delegation_token(parts: Parts) -> Handler:
-    from ottla.broker.handlers.expire_delegation_token import ExpireDelegationTokenHandler
-    from ottla.metadata.security.delegation_tokens import TokenSettings
-
-    return ExpireDelegationTokenHandler(
-        settings=TokenSettings.read(parts.config.properties), submit=parts.driver.submit
-    )
 
 
 def _describe_user_scram_credentials(parts: Parts) -> Handler:
@@ -531,6 +411,7 @@ def _describe_delegation_token(parts: Parts) -> Handler:
 
 
 ROWS: Mapping[ApiKey, tuple[Build, str]] = {
+    **SHARED_ROWS,
     ApiKey.PRODUCE: (_produce, "records.produce"),
     ApiKey.FETCH: (_fetch, "records.fetch"),
     ApiKey.LIST_OFFSETS: (_list_offsets, "records.list_offsets"),
@@ -546,8 +427,6 @@ ROWS: Mapping[ApiKey, tuple[Build, str]] = {
     ApiKey.SYNC_GROUP: (_sync_group, "groups.read"),
     ApiKey.DESCRIBE_GROUPS: (_describe_groups, "groups.describe"),
     ApiKey.LIST_GROUPS: (_list_groups, "groups.list_all"),
-    ApiKey.CREATE_TOPICS: (_create_topics, "topics.create"),
-    ApiKey.DELETE_TOPICS: (_delete_topics, "topics.delete"),
     ApiKey.DELETE_RECORDS: (_delete_records, "records.delete"),
     ApiKey.INIT_PRODUCER_ID: (_init_producer_id, "transactions.init_producer_id"),
     ApiKey.ADD_PARTITIONS_TO_TXN: (_add_partitions_to_txn, "transactions.add_partitions"),
@@ -559,34 +438,17 @@ ROWS: Mapping[ApiKey, tuple[Build, str]] = {
     ApiKey.LIST_TRANSACTIONS: (_list_transactions, "transactions.list_all"),
     ApiKey.OFFSET_FOR_LEADER_EPOCH: (_offset_for_leader_epoch, "records.offset_for_leader_epoch"),
     ApiKey.DESCRIBE_CONFIGS: (_describe_configs, "configs.describe"),
-    ApiKey.DESCRIBE_ACLS: (_describe_acls, "cluster.describe"),
-    ApiKey.ALTER_USER_SCRAM_CREDENTIALS: (_alter_user_scram_credentials, "users.alter_credentials"),
-    ApiKey.CREATE_DELEGATION_TOKEN: (_create_delegation_token, "users.create_token"),
-    ApiKey.RENEW_DELEGATION_TOKEN: (_renew_delegation_token, OPEN),
-    ApiKey.EXPIRE_DELEGATION_TOKEN: (_expire_delegation_token, OPEN),
     ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS: (_describe_user_scram_credentials, "cluster.describe"),
     ApiKey.DESCRIBE_DELEGATION_TOKEN: (_describe_delegation_token, "users.describe_tokens"),
-    ApiKey.SASL_HANDSHAKE: (_sasl_handshake, OPEN),
-    ApiKey.SASL_AUTHENTICATE: (_sasl_authenticate, OPEN),
-    ApiKey.CREATE_ACLS: (_create_acls, "cluster.create_acls"),
-    ApiKey.DELETE_ACLS: (_delete_acls, "cluster.delete_acls"),
     ApiKey.DESCRIBE_CLIENT_QUOTAS: (_describe_client_quotas, "cluster.describe_client_quotas"),
-    ApiKey.ALTER_CLIENT_QUOTAS: (_alter_client_quotas, "cluster.alter_client_quotas"),
     ApiKey.ALTER_CONFIGS: (_alter_configs, "configs.alter"),
     ApiKey.DESCRIBE_LOG_DIRS: (_describe_log_dirs, "cluster.describe"),
     ApiKey.ALTER_REPLICA_LOG_DIRS: (_alter_replica_log_dirs, "cluster.alter_replica_log_dirs"),
-    ApiKey.CREATE_PARTITIONS: (_create_partitions, "topics.create_partitions"),
     ApiKey.DELETE_GROUPS: (_delete_groups, "groups.delete"),
-    ApiKey.ELECT_LEADERS: (_elect_leaders, "cluster.elect_leaders"),
     ApiKey.INCREMENTAL_ALTER_CONFIGS: (_incremental_alter_configs, "configs.alter"),
-    ApiKey.ALTER_PARTITION_REASSIGNMENTS: (_alter_partition_reassignments, "cluster.alter_reassignments"),
-    ApiKey.LIST_PARTITION_REASSIGNMENTS: (_list_partition_reassignments, "cluster.describe"),
     ApiKey.OFFSET_DELETE: (_offset_delete, "offsets.delete"),
     ApiKey.DESCRIBE_QUORUM: (_describe_quorum, "cluster.describe"),
-    ApiKey.UPDATE_FEATURES: (_update_features, "cluster.alter"),
     ApiKey.DESCRIBE_CLUSTER: (_describe_cluster, "cluster.describe_brokers"),
-    ApiKey.UNREGISTER_BROKER: (_unregister_broker, "cluster.alter"),
-    ApiKey.UNREGISTER_CONTROLLER: (_unregister_controller, "cluster.alter"),
     ApiKey.ADD_RAFT_VOTER: (_add_raft_voter, "cluster.alter"),
     ApiKey.REMOVE_RAFT_VOTER: (_remove_raft_voter, "cluster.alter"),
     ApiKey.DESCRIBE_PRODUCERS: (_describe_producers, "records.describe_producers"),

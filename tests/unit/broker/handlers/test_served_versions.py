@@ -32,7 +32,9 @@ CONTROLLER_ROUTES = controller_routes(
         quorum_handlers=quorum_handlers(cast(Any, None), ""),
     )
 )
-MODULES = sorted({module.name for module in pkgutil.iter_modules(handlers.__path__)} - {"table", "controller_table"})
+MODULES = sorted(
+    {module.name for module in pkgutil.iter_modules(handlers.__path__)} - {"table", "controller_table", "shared_table"}
+)
 
 
 def served_by_note(module: str) -> tuple[int, int, int]:
