@@ -1,8 +1,10 @@
 """Certificates, and the settings of nodes and clients with TLS and SASL."""
 
 import base64
+import contextlib
 import json
 import shutil
+import ssl
 import subprocess
 import time
 from pathlib import Path
@@ -81,6 +83,14 @@ class Authority:
             "ssl.truststore.type": "PEM",
             "ssl.truststore.location": self.file("ca.pem"),
         }
+
+
+def client_hello(context: ssl.SSLContext) -> bytes:
+    """Return the first bytes of a TLS client."""
+    outgoing = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname="localhost").do_handshake()
+    return outgoing.read()
 
 
 def jaas(mechanism: str, **options: str) -> str:

@@ -6,13 +6,12 @@ import contextlib
 import os
 import resource
 import socket
-import ssl
 from pathlib import Path
 
 import pytest
 
 from harness.clusters import OttlaNode
-from harness.credentials import Authority, jaas
+from harness.credentials import Authority, client_hello, jaas
 from harness.listening import frame
 from harness.processes import free_port, peak_bytes, reset_peak
 from ottla.client import Plain, Tls
@@ -24,13 +23,6 @@ CONNECTIONS = 2000
 GROWTH_BYTES_MAX = 64 << 20
 
 pytestmark = pytest.mark.skipif(not os.path.exists("/proc/self/clear_refs"), reason="memory peaks need Linux's /proc")
-
-
-def client_hello(context: ssl.SSLContext) -> bytes:
-    outgoing = ssl.MemoryBIO()
-    with contextlib.suppress(ssl.SSLWantReadError):
-        context.wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname="localhost").do_handshake()
-    return outgoing.read()
 
 
 @pytest.mark.parametrize("stalls_in", ["handshake", pytest.param("login", marks=pytest.mark.soak)])

@@ -1,7 +1,10 @@
 """Signatures of bearer tokens, with the keys of an identity provider on this machine."""
 
 import asyncio
+import base64
+import json
 import sys
+from itertools import product
 from typing import Any
 
 import pytest
@@ -54,6 +57,20 @@ def test_only_signatures_of_published_keys_are_accepted() -> None:
         "other audience": jwt.encode(CLAIMS | {"aud": "mail"}, OLD, "RS256"),
     }
     assert [name for name, token in forged.items() if accepts(verifier, token)] == []
+
+
+def test_a_field_of_any_type_is_rejected_cleanly() -> None:
+    """The header is read before the signature is verified, so any client chooses its content."""
+    values = [None, True, -1, 1e308, 10**400, "", "none", "\ud800", "x" * 9000, [], [[]], ["b64"], {}, {"a": {}}]
+    with http_stub(Reply(200, {"keys": [OLD_JWK, NEW_JWK]})) as provider:
+        verifier = verifier_of(provider.url)
+    _, claims, signature = jwt.encode(CLAIMS, NEW, "ES256").split(".")
+    for name, value in product(("alg", "kid", "typ", "crit", "b64", "jwk"), values):
+        header = base64.urlsafe_b64encode(json.dumps({"alg": "ES256", name: value}).encode()).rstrip(b"=").decode()
+        assert not accepts(verifier, f"{header}.{claims}.{signature}"), (name, value)
+    for name, value in product(("iss", "aud", "exp"), values):
+        token = jwt.PyJWS().encode(json.dumps(CLAIMS | {name: value}).encode(), NEW, "ES256")
+        assert not accepts(verifier, token), (name, value)
 
 
 def test_an_unknown_key_is_fetched_once() -> None:

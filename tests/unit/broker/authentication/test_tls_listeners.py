@@ -1,15 +1,19 @@
 """Listeners with TLS, on a node in the test process."""
 
 import asyncio
+import logging
 import os
 import shutil
+import socket
+from contextlib import suppress
 from pathlib import Path
-from ssl import SSLContext
+from random import Random
+from ssl import SSLContext, SSLError, TLSVersion
 from unittest.mock import Mock
 
 import pytest
 
-from harness.credentials import Authority
+from harness.credentials import Authority, client_hello
 from harness.nodes import Client, create, in_loop
 from harness.secured_nodes import address_of, connected, principal_of, running, until
 from ottla.broker.authentication.node_authentication import NodeAuthentication
@@ -106,6 +110,62 @@ def test_clients_with_another_protocol_are_named(
                 assert "the client sent an HTTP request" in caplog.text
 
     in_loop(scenario)
+
+
+def test_the_cause_of_a_failed_handshake_is_named(
+    tmp_path: Path, authority: Authority, caplog: pytest.LogCaptureFixture
+) -> None:
+    only_tls_1_3, only_rsa = client_context(authority), client_context(authority)
+    only_tls_1_3.minimum_version = TLSVersion.TLSv1_3
+    only_rsa.set_ciphers("ECDHE-RSA-AES128-GCM-SHA256")
+    clients = {
+        "the client does not trust the authority": (client_context(Authority(tmp_path / "other")), "localhost"),
+        "the client rejects this listener's certificate": (client_context(authority), "kafka.example"),
+        "the client supports no version in ssl.enabled.protocols": (only_tls_1_3, "localhost"),
+        "the client supports no suite in ssl.cipher.suites": (only_rsa, "localhost"),
+    }
+
+    def shake_hands(address: tuple[str, int], context: SSLContext, expected_name: str) -> None:
+        with socket.create_connection(address, timeout=30) as plain, pytest.raises(SSLError):
+            context.wrap_socket(plain, server_hostname=expected_name)
+
+    async def scenario() -> None:
+        async with running(tmp_path / "data", SSL | authority.stores() | {"ssl.enabled.protocols": "TLSv1.2"}) as node:
+            for logged, client in clients.items():
+                assert logged not in caplog.text
+                await asyncio.to_thread(shake_hands, address_of(node), *client)
+                await until(lambda logged=logged: logged in caplog.text)
+
+    in_loop(scenario)
+
+
+def test_damaged_handshakes_cause_no_error_in_the_node(
+    tmp_path: Path, authority: Authority, caplog: pytest.LogCaptureFixture
+) -> None:
+    random, hello = Random(5), client_hello(client_context(authority))
+
+    def damaged_stream() -> bytes:
+        stream = bytearray(hello + random.choice([b"", hello, random.randbytes(40)]))
+        for _ in range(random.randint(1, 3)):
+            # Half of the changes are in the headers of the record and of the message.
+            stream[random.randrange(random.choice([12, len(stream)]))] = random.choice([0, 1, 3, 20, 21, 22, 23, 255])
+        return bytes(stream[: random.choice([None, None, random.randint(1, len(stream))])])
+
+    async def scenario() -> None:
+        async with running(tmp_path, SSL | authority.stores()) as node:
+            for _ in range(200):
+                reader, writer = await asyncio.open_connection(*address_of(node))
+                with suppress(OSError):
+                    writer.write(damaged_stream())
+                    writer.write_eof()
+                    await reader.read()
+                writer.close()
+            async with connected(node, tls=client_context(authority)) as peer:
+                assert await principal_of(peer) == "User:ANONYMOUS"
+
+    in_loop(scenario)
+    assert "TLS handshake failed" in caplog.text
+    assert [record.message for record in caplog.records if record.levelno >= logging.ERROR] == []
 
 
 def test_a_certificate_for_another_host_is_named(
