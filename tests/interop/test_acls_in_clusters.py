@@ -1,20 +1,25 @@
-"""ACLs with Apache Kafka's tool, in a directory that changes hands, and in a cluster with nodes of both kinds."""
+"""ACLs with Apache Kafka's tool and after a takeover; ACLs, users and tokens in a cluster with nodes of both kinds."""
 
 from __future__ import annotations
 
+from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 from harness.clusters import ApacheNode, OttlaNode, java
+from harness.differential import authentication
 from harness.differential.authorization import build
 from harness.processes import free_port, wait_until
+from harness.raw import RawConnection
 from harness.secured import SecuredNode, acl_filter
 from ottla.security.acls.model import CLUSTER_NAME, AclBinding, Operation, PatternType, Permission, ResourceType
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode
 
 USERS = ("alice", "bob")
+LOGINS = authentication.CONFIG | {"delegation.token.secret.key": "secret"}
 DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 OF_ALICE = AclBinding(ResourceType.TOPIC, "alice-", "User:alice", Operation.ALL, pattern_type=PatternType.PREFIXED)
 OF_BOB = OF_ALICE._replace(resource_name="bob-", principal="User:bob")
@@ -69,15 +74,16 @@ def test_acls_survive_a_takeover_in_both_directions_and_the_tool_manages_them(
         assert create_topics(apache, "bob", "bob-a", "alice-a") == {"bob-a": 0, "alice-a": DENIED}
 
 
-def test_acls_apply_on_both_brokers_of_a_mixed_cluster(apache_kafka: Path, tmp_path: Path) -> None:
+def test_acls_users_and_tokens_apply_on_both_brokers_of_a_mixed_cluster(apache_kafka: Path, tmp_path: Path) -> None:
     """Each kind is the controller once, so each reads the principal in the other's envelopes."""
     for kinds in ((ApacheNode, OttlaNode), (OttlaNode, ApacheNode)):
         directory = tmp_path / kinds[0].kind
         directory.mkdir()
-        first = SecuredNode(kinds[0](directory / "first"), USERS, controller_port=free_port())
+        first = SecuredNode(kinds[0](directory / "first", config=LOGINS), USERS, controller_port=free_port())
         with running(first):
             cluster_id = first.administer(build(ApiKey.DESCRIBE_CLUSTER, {}), 0).cluster_id
-            with running(broker_beside(first, kinds[1](directory / "second"), cluster_id)) as second:
+            with running(broker_beside(first, kinds[1](directory / "second", config=LOGINS), cluster_id)) as second:
+                check_logins(first, second)
                 check_both_brokers(first, second)
 
 
@@ -87,6 +93,25 @@ def broker_beside(first: SecuredNode, node: ApacheNode | OttlaNode, cluster_id: 
     if isinstance(node, ApacheNode):
         node.cluster_id = cluster_id
     return SecuredNode(node, USERS)
+
+
+def check_logins(controller: SecuredNode, broker: SecuredNode) -> None:
+    """A SCRAM user and a delegation token are created through the broker, and log in on both nodes."""
+
+    def logs_in(node: SecuredNode, name: str, password: str, *, is_token: bool) -> bool:
+        with RawConnection("127.0.0.1", node.ports["USERS"], timeout=30.0) as connection:
+            login = authentication.Login(connection).scram(name, password, is_token=is_token).request()
+            return bool(login.transcript[-1] == ErrorCode.NONE)
+
+    broker.administer(authentication.create_scram_users(), 0)
+    token = broker.ask("bob", build(ApiKey.CREATE_DELEGATION_TOKEN, {"max_lifetime_ms": -1}), 2)
+    assert token.error_code == ErrorCode.NONE
+    for node in (controller, broker):
+        for name, password, is_token in (
+            ("alice", "alice", False),
+            (token.token_id, b64encode(token.hmac).decode(), True),
+        ):
+            wait_until(partial(logs_in, node, name, password, is_token=is_token), seconds=30, what=f"a login as {name}")
 
 
 def check_both_brokers(controller: SecuredNode, broker: SecuredNode) -> None:

@@ -228,6 +228,14 @@ def test_java_tools_with_each_mechanism(secured: Secured, topic: str, monkeypatc
     consumed = secured.tool(f"{tools}.consumer.ConsoleConsumer", "--topic", topic, *position, login=as_bearer)
     assert consumed == "x" * 500_000 + "\n"
 
+    as_alice = with_password("SCRAM-SHA-512")
+    described = secured.tool(
+        f"{tools}.DelegationTokenCommand", "--describe", "--owner-principal", "User:bob", login=as_alice
+    )
+    assert re.search(rf"^{token_id} +{re.escape(hmac)} +User:bob ", described, re.MULTILINE), described
+    expiry = ("--expire", "--expiry-time-period", "-1", "--hmac", hmac)
+    assert "Completed expire operation" in secured.tool(f"{tools}.DelegationTokenCommand", *expiry, login=as_bob)
+
 
 def test_users_survive_a_takeover_in_both_directions(tmp_path: Path) -> None:
     authority, ports = Authority(tmp_path / "authority"), new_ports()

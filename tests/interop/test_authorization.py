@@ -1,25 +1,44 @@
-"""Apache Kafka and Ottla allow and deny the same requests, with the same error codes and the same omissions."""
+"""Apache Kafka and Ottla allow and deny the same requests and logins, with the same error codes and omissions."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from itertools import product
+from itertools import product, repeat
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
 from harness.clusters import ApacheNode, OttlaNode
-from harness.differential.authorization import CONTROLLER_PROBES, EXISTING, IN_ALL_VERSIONS, PROBES, USERS, build
+from harness.differential import authentication
+from harness.differential.authentication import (
+    CLOSED,
+    CLOSING,
+    CONTINUING,
+    DELIBERATE,
+    OTHER_WORDING,
+    codes_of,
+    transcript_of,
+)
+from harness.differential.authorization import (
+    CONTROLLER_PROBES,
+    EXISTING,
+    PROBES,
+    TOKEN_SECRET,
+    TOKENS,
+    USERS,
+    build,
+    quota,
+    versions_for,
+)
 from harness.processes import free_port, wait_until
 from harness.raw import ProtocolFailure, RawConnection
+from harness.routes import BROKER_ROUTES, CONTROLLER_ROUTES
 from harness.secured import SecuredNode, acl_filter, creation
 from harness.twins import Twin, batch, differences, in_order
 from harness.wire import call
-from ottla.broker.handlers import controller_table, table
-from ottla.broker.kraft.quorum_handlers import quorum_handlers
-from ottla.broker.server.dispatch import OPEN
+from ottla.model import Uuid
 from ottla.security.acls.model import AclBinding, Operation, PatternType, Permission, ResourceType
 from ottla.wire.apis import API_SPECS, ApiKey
 from ottla.wire.errors import ErrorCode
@@ -31,28 +50,20 @@ CONFIG = {
     "group.consumer.assignment.interval.ms": "0",
     "group.consumer.max.session.timeout.ms": "900000",
     "group.consumer.session.timeout.ms": "900000",
-    "delegation.token.secret.key": "secret",
+    "delegation.token.secret.key": TOKEN_SECRET,
     "controller.quorum.append.linger.ms": "0",
+    **authentication.CONFIG,
 }
-TOKEN_FIELDS = ("token_id", "hmac", "issue_timestamp", "expiry_timestamp", "max_timestamp")
+TOKEN_TIMES = ("issue_timestamp", "expiry_timestamp", "max_timestamp")
+TOKEN_FIELDS = ("token_id", "hmac", *TOKEN_TIMES, *(f"{name}_ms" for name in TOKEN_TIMES))
 IGNORED = frozenset(("error_message", "producer_id", "transaction_start_time_ms", "node_endpoints", *TOKEN_FIELDS))
 """Ottla's messages name the missing permission; the other values depend on the node or on the time."""
-DENIALS = frozenset(code for code in ErrorCode if code.name.endswith("_AUTHORIZATION_FAILED"))
+DENIALS = frozenset(code for code in ErrorCode if code.name.endswith(("_AUTHORIZATION_FAILED", "_OWNER_MISMATCH")))
 ONLY_DENIALS = frozenset(
-    (ApiKey.CREATE_DELEGATION_TOKEN, ApiKey.DESCRIBE_QUORUM, ApiKey.DESCRIBE_LOG_DIRS, ApiKey.UNREGISTER_CONTROLLER)
+    (ApiKey.API_VERSIONS, ApiKey.DESCRIBE_QUORUM, ApiKey.DESCRIBE_LOG_DIRS, ApiKey.UNREGISTER_CONTROLLER)
 )
 """The allowed responses describe the node itself, so only the authorization errors are compared."""
-QUORUM_ROWS = quorum_handlers(cast(Any, None), "")
-NOT_COMPARED = frozenset((ApiKey.DESCRIBE_CLIENT_QUOTAS, ApiKey.ALTER_CLIENT_QUOTAS))
-BROKER_APIS = [key for key, (_, rule) in table.ROWS.items() if rule != OPEN and key not in NOT_COMPARED]
-CONTROLLER_APIS = [
-    ApiKey.ENVELOPE,
-    *(
-        key
-        for key, (_, rule) in {**controller_table.ROWS, **QUORUM_ROWS}.items()
-        if rule != OPEN and key not in NOT_COMPARED
-    ),
-]
+FOR_EVERY_USER = frozenset((ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE))
 
 
 class Side:
@@ -64,14 +75,14 @@ class Side:
         self._connections: dict[tuple[str, str], RawConnection] = {}
 
     def call(self, user: str, key: ApiKey, version: int, fields: dict[str, Any], listener: str = "USERS") -> Any:
-        """Return the response, or "closed"."""
+        """Return the response, or ``CLOSED``."""
         if (user, listener) not in self._connections:
             self._connections[user, listener] = self.secured.login(user, listener)
         try:
             return call(self._connections[user, listener], build(key, fields), version)
         except (ProtocolFailure, ConnectionError):
             self._connections.pop((user, listener)).close()
-            return "closed"
+            return CLOSED
 
     def ask(self, user: str, key: ApiKey, version: int, fields: dict[str, Any], listener: str = "USERS") -> Any:
         """Return the response in the form in which it is compared."""
@@ -93,13 +104,25 @@ class Side:
         created = self.administer(ApiKey.CREATE_TOPICS, 7, topics=topics, timeout_ms=30_000)
         self.twin.ids.update((topic.name, topic.topic_id) for topic in created.topics)
 
+    def create_tokens(self) -> None:
+        for label, (requester, owner, renewers) in TOKENS.items():
+            fields = {
+                "owner_principal_type": "User",
+                "owner_principal_name": owner,
+                "renewers": [{"principal_type": "User", "principal_name": name} for name in renewers],
+                "max_lifetime_ms": -1,
+            }
+            token = self.call(requester, ApiKey.CREATE_DELEGATION_TOKEN, 3, fields)
+            assert token.error_code == 0
+            self.twin.ids[label] = Uuid.parse(token.token_id)
+
     def fill(self) -> None:
-        """Start the node, and give it topics, groups with offsets, groups with members, and open transactions."""
+        """Start the node, and give it users, topics, groups with offsets or with members, and open transactions."""
         self.secured.node.start()
+        self.administer(ApiKey.ALTER_CLIENT_QUOTAS, 1, entries=[quota("ok")])
+        self.secured.administer(authentication.create_scram_users(), 0)
         self.secured.grant(*(acl for acls in USERS.values() for acl in acls))
-        for owner in EXISTING:
-            fields = {"owner_principal_type": "User", "owner_principal_name": owner, "max_lifetime_ms": -1}
-            assert self.call("tokens", ApiKey.CREATE_DELEGATION_TOKEN, 3, fields).error_code == 0
+        self.create_tokens()
         self.create_topics(EXISTING, 2)
         for name, index in product(EXISTING, (0, 1)):
             data = [{"name": name, "partition_data": [{"index": index, "records": batch()}]}]
@@ -173,31 +196,47 @@ def assert_equal(apache: Mapping[str, Any], ottla: Mapping[str, Any]) -> None:
 
 
 def probe(side: Side, key: ApiKey, listener: str) -> dict[str, Any]:
-    spec, variants = API_SPECS[key], (PROBES if listener == "USERS" else CONTROLLER_PROBES)[key]
+    variants = (PROBES if listener == "USERS" else CONTROLLER_PROBES)[key]
     answers = {}
     for user in USERS:
-        for version in range(spec.lowest if user in IN_ALL_VERSIONS else spec.latest_stable, spec.latest_stable + 1):
+        for version in versions_for(user, key):
             for label, fields in variants(version, side.twin.ids):
                 answer = side.ask(user, key, version, fields, listener)
-                if key in ONLY_DENIALS or listener == "OPERATORS":
+                if answer != CLOSED and (key in ONLY_DENIALS or listener == "OPERATORS"):
                     answer = [code for code in error_codes(answer) if code in DENIALS]
                 answers[f"{user} v{version} {label}"] = answer
     return answers
 
 
-@pytest.mark.parametrize("key", BROKER_APIS, ids=lambda key: key.name)
+@pytest.mark.parametrize("key", [*map(ApiKey, BROKER_ROUTES)], ids=lambda key: key.name)
 def test_a_broker_authorizes_each_api_as_apache_kafka_does(sides: tuple[Side, Side], key: ApiKey) -> None:
     apache, ottla = (probe(side, key, "USERS") for side in sides)
     assert_equal(apache, ottla)
     latest = f" v{API_SPECS[key].latest_stable} "
-    assert len({repr(answer) for label, answer in ottla.items() if latest in label}) > 1, "permissions have no effect"
+    by_user = {repr([answer for label, answer in ottla.items() if label.startswith(user + latest)]) for user in USERS}
+    assert (len(by_user) == 1) == (key in FOR_EVERY_USER), "only these APIs answer all users alike"
 
 
-@pytest.mark.parametrize("key", CONTROLLER_APIS, ids=lambda key: key.name)
+@pytest.mark.parametrize("key", [*map(ApiKey, CONTROLLER_ROUTES)], ids=lambda key: key.name)
 def test_a_controller_authorizes_each_api_as_apache_kafka_does(sides: tuple[Side, Side], key: ApiKey) -> None:
     apache, ottla = (probe(side, key, "OPERATORS") for side in sides)
     assert_equal(apache, ottla)
-    assert any(ottla.values()), "nothing is denied"
+    assert any(ottla.values()) != (key in FOR_EVERY_USER), "only these APIs are denied to no user"
+
+
+def test_logins_fail_as_with_apache_kafka(sides: tuple[Side, Side]) -> None:
+    cases = [*CLOSING, *CONTINUING]
+    # All at once, because a node delays each failure.
+    with ThreadPoolExecutor(len(cases)) as pool:
+        apache, ottla = (
+            dict(zip(cases, pool.map(transcript_of, cases, repeat(side.secured.ports["USERS"])), strict=True))
+            for side in sides
+        )
+    assert [case for case in cases if ottla[case][-1] != (CLOSED if case in CLOSING else 0)] == []
+    assert {case: (codes_of(apache.pop(case)), codes_of(ottla.pop(case))) for case in DELIBERATE} == DELIBERATE
+    for transcripts, case in product((apache, ottla), OTHER_WORDING):
+        transcripts[case] = codes_of(transcripts[case])
+    assert_equal(apache, ottla)
 
 
 def deleting(side: Side) -> Iterator[tuple[str, Any]]:

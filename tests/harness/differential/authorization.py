@@ -7,6 +7,7 @@ changes the same state on both nodes, or fails for a reason other than authoriza
 
 from __future__ import annotations
 
+import hmac
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
@@ -32,8 +33,16 @@ NAMES = (*EXISTING, "ok-missing", "no-missing")
 UNKNOWN_ID = Uuid(bytes(range(16)))
 METADATA_TOPIC = "__cluster_metadata"
 OTHER_CLUSTER = "another-cluster"
+TOKEN_SECRET = "secret"
+TOKENS = {
+    "own token": ("owner", "owner", ["copier"]),
+    "token of ok": ("tokens", "ok", []),
+    "token of no": ("tokens", "no", []),
+}
+"""The requester, the owner and the renewers of each delegation token."""
 
 Ids = Mapping[str, Uuid]
+"""The ids that a node has given to the topics and to ``TOKENS``."""
 Variants = Iterator[tuple[str, dict[str, Any]]]
 """The fields of requests, by label. Nested messages are dicts."""
 
@@ -67,8 +76,15 @@ USERS: dict[str, list[AclBinding]] = {
     **{op.title: _on_names(op.title, op) for op in OPERATIONS_OF[ResourceType.TOPIC]},
     **{f"cluster{op.title}": _on_cluster(f"cluster{op.title}", op) for op in OPERATIONS_OF[ResourceType.CLUSTER]},
 }
-IN_ALL_VERSIONS = ("nobody", "owner")
-"""The other users send only the latest version."""
+
+
+def versions_for(user: str, key: ApiKey) -> range:
+    """Return the versions that a user sends. Most users send only the latest."""
+    spec = API_SPECS[key]
+    # No other comparison has allowed requests of these APIs.
+    administers = user in ("operator", "tokens") and key.name.endswith(("_ACLS", "_DELEGATION_TOKEN"))
+    in_all_versions = administers or user in ("nobody", "owner")
+    return range(spec.lowest if in_all_versions else spec.latest_stable, spec.latest_stable + 1)
 
 
 def build(key: int, fields: dict[str, Any]) -> Any:
@@ -244,9 +260,35 @@ def txn_offset_commit(version: int, ids: Ids) -> Variants:
     return in_transaction(topics=_topics_or_ids(ids if version >= 6 else None, partitions=[{"committed_offset": 1}]))
 
 
+# -- users and the cluster --------------------------------------------------------------------------------------------
+
+
 def create_token(version: int, _ids: Ids) -> Variants:
+    yield "own", {"max_lifetime_ms": -1}
     if version >= 3:
-        yield "", {"owner_principal_type": "User", "owner_principal_name": "ok-missing", "max_lifetime_ms": -1}
+        yield (
+            "of another",
+            {"owner_principal_type": "User", "owner_principal_name": "ok-missing", "max_lifetime_ms": -1},
+        )
+
+
+def change_token(period_field: str) -> Callable[[int, Ids], Variants]:
+    def variants(_version: int, ids: Ids) -> Variants:
+        for label, token_id in {**{label: ids[label] for label in TOKENS}, "unknown": UNKNOWN_ID}.items():
+            digest = hmac.digest(TOKEN_SECRET.encode(), str(token_id).encode(), "sha512")
+            yield label, {"hmac": digest, period_field: 3_600_000}
+
+    return variants
+
+
+def quota(user: str, key: str = "producer_byte_rate") -> dict[str, Any]:
+    """Return an entry of AlterClientQuotas."""
+    return {"entity": [{"entity_type": "user", "entity_name": user}], "ops": [{"key": key, "value": 1000.0}]}
+
+
+def describe_client_quotas(_version: int, _ids: Ids) -> Variants:
+    yield "all", {}
+    yield "invalid", {"components": [{"entity_type": "group", "match_type": 2, "match": None}]}
 
 
 _ACL = {"resource_type": 2, "resource_pattern_type": 3, "principal": "User:a", "operation": 3, "permission_type": 3}
@@ -304,6 +346,13 @@ PROBES: Mapping[ApiKey, Callable[[int, Ids], Variants]] = {
     ApiKey.DESCRIBE_DELEGATION_TOKEN: _just(
         owners=[{"principal_type": "User", "principal_name": name} for name in EXISTING]
     ),
+    ApiKey.RENEW_DELEGATION_TOKEN: change_token("renew_period_ms"),
+    ApiKey.EXPIRE_DELEGATION_TOKEN: change_token("expiry_time_period_ms"),
+    ApiKey.DESCRIBE_CLIENT_QUOTAS: describe_client_quotas,
+    ApiKey.ALTER_CLIENT_QUOTAS: _just(entries=[quota("ok"), quota("no", "unknown")], validate_only=True),
+    ApiKey.API_VERSIONS: _just(client_software_name="test", client_software_version="1"),
+    ApiKey.SASL_HANDSHAKE: _just(mechanism="PLAIN"),
+    ApiKey.SASL_AUTHENTICATE: _just(auth_bytes=b"\0operator\0operator"),
     ApiKey.DESCRIBE_ACLS: _just(**_FILTER),
     ApiKey.CREATE_ACLS: _just(creations=[{**_ACL, "resource_name": name, "host": "*"} for name in ("other", "")]),
     ApiKey.DELETE_ACLS: _just(filters=[{**_FILTER, "principal_filter": "User:unknown"}]),

@@ -8,33 +8,21 @@ Covers: broker/handlers/table, broker/handlers/controller_table, the notes of al
 
 import pkgutil
 import re
+from collections.abc import Container
 from importlib import import_module
-from typing import Any, cast
 
 import pytest
 
+from harness.differential.authorization import CONTROLLER_PROBES, PROBES
+from harness.routes import BROKER_ROUTES, CONTROLLER_ROUTES
 from ottla.broker import handlers
 from ottla.broker.authorization.guard import load_rule
-from ottla.broker.handlers.controller_table import ControllerParts, controller_routes
-from ottla.broker.handlers.table import Parts, Routes, routes_of
-from ottla.broker.kraft.quorum_handlers import quorum_handlers
+from ottla.broker.handlers.table import Routes
 from ottla.broker.server.dispatch import OPEN
 from ottla.wire.apis import API_SPECS, ApiKey
 
 FIRST_LINE = re.compile(r"\w+ \((?P<key>\d+)\), versions? (?P<lowest>\d+)(?:-(?P<highest>\d+))?[:;,]")
-# Only the construction of a handler, at its first request, reads the parts.
-ROUTES = routes_of(cast(Parts, None))
-CONTROLLER_ROUTES = controller_routes(
-    ControllerParts(
-        config=cast(Any, None),
-        cluster_id="",
-        driver=cast(Any, None),
-        quorum_handlers=quorum_handlers(cast(Any, None), ""),
-    )
-)
-MODULES = sorted(
-    {module.name for module in pkgutil.iter_modules(handlers.__path__)} - {"table", "controller_table", "shared_table"}
-)
+MODULES = sorted(module.name for module in pkgutil.iter_modules(handlers.__path__) if not module.name.endswith("table"))
 
 
 def served_by_note(module: str) -> tuple[int, int, int]:
@@ -57,18 +45,28 @@ def test_the_note_of_a_handler_names_the_versions_that_are_served(module: str) -
 
 
 def test_each_served_api_has_a_note() -> None:
-    assert {served_by_note(module)[0] for module in MODULES} == {*ROUTES, *CONTROLLER_ROUTES}
-    assert all("broker" in API_SPECS[key].listeners for key in ROUTES)
+    assert {served_by_note(module)[0] for module in MODULES} == {*BROKER_ROUTES, *CONTROLLER_ROUTES}
+    assert all("broker" in API_SPECS[key].listeners for key in BROKER_ROUTES)
     assert all("controller" in API_SPECS[key].listeners for key in CONTROLLER_ROUTES)
 
 
 def test_the_clients_listener_serves_the_versions_of_the_table() -> None:
-    assert {key: (route.min_version, route.max_version) for key, route in ROUTES.items()} == {
-        key: (API_SPECS[key].lowest, API_SPECS[key].latest_stable) for key in ROUTES
+    assert {key: (route.min_version, route.max_version) for key, route in BROKER_ROUTES.items()} == {
+        key: (API_SPECS[key].lowest, API_SPECS[key].latest_stable) for key in BROKER_ROUTES
     }
 
 
-@pytest.mark.parametrize("routes", [ROUTES, CONTROLLER_ROUTES], ids=["broker", "controller"])
+@pytest.mark.parametrize("routes", [BROKER_ROUTES, CONTROLLER_ROUTES], ids=["broker", "controller"])
 def test_each_route_declares_its_authorization_rule(routes: Routes) -> None:
     assert [route.api_key.name for route in routes.values() if route.rule is None] == []
     assert all(callable(load_rule(route.rule)) for route in routes.values() if route.rule and route.rule != OPEN)
+
+
+@pytest.mark.parametrize(
+    ("routes", "probes"),
+    [(BROKER_ROUTES, PROBES), (CONTROLLER_ROUTES, CONTROLLER_PROBES)],
+    ids=["broker", "controller"],
+)
+def test_the_authorization_of_each_route_is_compared_with_apache_kafka(routes: Routes, probes: Container[int]) -> None:
+    missing = [route.api_key.name for key, route in routes.items() if key not in probes]
+    assert missing == [], "add a request to tests/harness/differential/authorization.py"

@@ -1,0 +1,18 @@
+"""The routes of a broker and of a controller, without a node."""
+
+from typing import Any, cast
+
+from ottla.broker.handlers.controller_table import ControllerParts, controller_routes
+from ottla.broker.handlers.table import Parts, routes_of
+from ottla.broker.kraft.quorum_handlers import quorum_handlers
+
+# Only the construction of a handler, at its first request, reads the parts.
+BROKER_ROUTES = routes_of(cast(Parts, None))
+CONTROLLER_ROUTES = controller_routes(
+    ControllerParts(
+        config=cast(Any, None),
+        cluster_id="",
+        driver=cast(Any, None),
+        quorum_handlers=quorum_handlers(cast(Any, None), ""),
+    )
+)
