@@ -16,6 +16,7 @@ Invariants:
 
 import asyncio
 import socket
+import struct
 from collections import deque
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -59,12 +60,17 @@ An awaitable may return ``Overlapping`` when its request has taken effect.
 BUFFER_BYTES_START = 16 * 1024
 BUFFER_BYTES_KEPT = 4 * 1024 * 1024
 BUFFER_IDLE_SECONDS = 10.0
+READ_FRAMES = 64
+READ_BYTES = 256 * 1024
+"""For pipelined requests the buffer grows until one read takes this many frames or bytes, whichever is less. The
+requests of one read share a turn of the event loop, a flush round and a send."""
 FRAME_BYTES_PER_SECOND_MIN = 16 * 1024
 """A client that sends a frame at this rate or faster counts as slow, and is not disconnected."""
 LENGTH_BYTES = 4
 API_KEY_BYTES = 2
 """Each request begins with its API key."""
 NO_API_KEY = -1
+_unpack_length = struct.Struct(">i").unpack_from
 
 
 class CloseConnection(Exception):
@@ -90,13 +96,11 @@ class Admission(Struct, frozen=True, kw_only=True):
     """The limit until the login is complete."""
 
 
-class Slot:
+class Slot(Struct, eq=False):
     """A response in the queue of responses. ``segments`` is None until the response is complete."""
 
-    __slots__ = ("segments",)
-
-    def __init__(self) -> None:
-        self.segments: Segments | None = None
+    segments: Segments | None = None
+    size: int = 0
 
 
 class Connection:
@@ -359,7 +363,7 @@ class Connection:
                 self._make_room(LENGTH_BYTES)
                 break
             start = self._read_position + LENGTH_BYTES
-            size = int.from_bytes(self._view[self._read_position : start], signed=True)
+            (size,) = _unpack_length(self._buffer, self._read_position)
             if size < 0 or size > self.limits.frame_bytes_max:
                 raise CloseConnection(
                     explain_frame_size(bytes(self._view[self._read_position : start]), self.limits.frame_bytes_max)
@@ -391,16 +395,19 @@ class Connection:
         if not self._pending:
             return False
         start = self._read_position + LENGTH_BYTES
-        return int.from_bytes(self._view[start : start + API_KEY_BYTES]) != self._overlapping
+        return int.from_bytes(self._buffer[start : start + API_KEY_BYTES]) != self._overlapping
 
     def _make_room(self, frame_bytes: int) -> None:
-        """Make room for more bytes of the present frame: move it to the front, or double the buffer if it is full."""
+        """Make room for more bytes of the present frame: move it to the front, in a larger buffer if needed."""
         capacity = len(self._buffer)
         if self._read_position + frame_bytes <= capacity:
             return
         held = self._write_position - self._read_position
-        if held * 2 > capacity and frame_bytes > capacity:
-            grown = bytearray(min(max(capacity * 2, BUFFER_BYTES_START), frame_bytes + BUFFER_BYTES_START))
+        read_bytes = min(frame_bytes * READ_FRAMES, READ_BYTES)
+        frame_needs_more = held * 2 > capacity and frame_bytes > capacity
+        read_needs_more = self._write_position == capacity and read_bytes > capacity
+        if frame_needs_more or read_needs_more:
+            grown = bytearray(min(capacity * 2, max(frame_bytes + BUFFER_BYTES_START, READ_BYTES)))
             grown[:held] = self._view[self._read_position : self._write_position]
             self._buffer = grown
             self._view = memoryview(grown)
@@ -469,7 +476,8 @@ class Connection:
 
     def _fill(self, slot: Slot, segments: Segments) -> None:
         slot.segments = segments
-        self._held_bytes += sum(map(len, segments))
+        slot.size = len(segments[0]) if len(segments) == 1 else sum(map(len, segments))
+        self._held_bytes += slot.size
 
     def _slot_filled(self, slot: Slot, segments: Segments) -> None:
         if self._closed:
@@ -491,11 +499,12 @@ class Connection:
     def _send_ready(self) -> None:
         """Send the complete responses at the head of the queue."""
         pending = self._pending
-        while pending and pending[0].segments is not None:
-            segments = pending.popleft().segments
-            assert segments is not None
-            self._held_bytes -= sum(map(len, segments))
-            self._outbox.push(segments)
+        ready: Segments = []
+        while pending and (segments := pending[0].segments) is not None:
+            self._held_bytes -= pending.popleft().size
+            ready += segments
+        if ready:
+            self._outbox.push(ready)
         if self._outbox.queued_bytes and not self._writing and not self._closed:
             self._drain()
         self._resume_reading()

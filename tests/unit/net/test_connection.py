@@ -6,6 +6,7 @@ import os
 import socket
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -123,6 +124,39 @@ def test_a_grown_buffer_is_given_back_when_the_peer_is_quiet() -> None:
             assert len(connection._buffer) == 16 * 1024
             writer.write(frame(b"still here"))
             assert await read_frame(reader) == b"still here"
+            writer.close()
+
+    run(main)
+
+
+@pytest.mark.parametrize(
+    ("frame_bytes", "buffer_bytes"), [(100, 16 * 1024), (1000, 64 * 1024), (3000, 256 * 1024), (50_000, 256 * 1024)]
+)
+def test_the_buffer_grows_for_pipelined_frames_up_to_a_limit(frame_bytes: int, buffer_bytes: int) -> None:
+    async def main() -> None:
+        data, position = b"".join(frame(os.urandom(frame_bytes)) for _ in range(1_000_000 // frame_bytes)), 0
+        served = bytearray()
+
+        def recv_into(view: memoryview) -> int:
+            """Fill the whole buffer, as the socket of a busy producer does."""
+            nonlocal position
+            chunk = data[position : position + len(view)]
+            view[: len(chunk)] = chunk
+            position += len(chunk)
+            return len(chunk)
+
+        async with Server(lambda _, request: served.extend(frame(bytes(request))) or [frame(b"")]) as server:
+            reader, writer = await server.connect()
+            writer.write(frame(b""))
+            await read_frame(reader)
+            served.clear()
+            (connection,) = server.listener._connections
+            connection._stream = SimpleNamespace(recv_into=recv_into)
+            while position < len(data):
+                connection._on_readable()
+            assert served == data
+            assert len(connection._buffer) == buffer_bytes
+            connection.close("end of the test")
             writer.close()
 
     run(main)
