@@ -17,11 +17,12 @@ Callback = Callable[[], None]
 class Turn:
     """The callbacks for one event loop. ``of_running_loop`` returns the loop's ``Turn``. Use it on that loop only."""
 
-    __slots__ = ("_callbacks", "_loop", "_runs")
+    __slots__ = ("_callbacks", "_last", "_loop", "_runs")
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._callbacks: deque[Callback] = deque()
+        self._last: list[Callback] = []
         self._runs = False
 
     @property
@@ -63,11 +64,20 @@ class Turn:
             self._loop.call_soon(self._finish)
         self._callbacks.append(callback)
 
+    def at_last(self, callback: Callback) -> None:
+        """Like ``at_end``, but after all callbacks of ``at_end``, including those that they register."""
+        if not self._runs and not self._last:
+            self._loop.call_soon(self._finish)
+        self._last.append(callback)
+
     def _finish(self) -> None:
-        callbacks = self._callbacks
+        callbacks, last = self._callbacks, self._last
         self._runs = True
         try:
-            while callbacks:
+            while callbacks or last:
+                if not callbacks:
+                    callbacks.extend(last)
+                    last.clear()
                 callback = callbacks.popleft()
                 try:
                     callback()

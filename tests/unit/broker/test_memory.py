@@ -8,6 +8,7 @@ import pytest
 
 from ottla.broker.replicas.fetch import DelayedFetch, FetchLimits, FetchTarget, read_once
 from ottla.broker.replicas.partition import Isolation
+from ottla.broker.replicas.timeouts import Timeouts
 from ottla.model import Uuid
 from ottla.records.origin import Origin
 from ottla.wire.errors import KafkaError
@@ -30,7 +31,7 @@ def test_a_deleted_partition_is_gone_at_once(make_bench, one_led, make_batch):
         bench.publish(orders=[one_led()])
         partition = bench.partitions.get("orders", 0)
         partition.append(make_batch(b"x"), origin=Origin.CLIENT, required_acks=1, now_ms=bench.clock.now_ms())
-        delayed = DelayedFetch(bench.partitions, [TARGET], LIMITS)
+        delayed = DelayedFetch(bench.partitions, [TARGET], LIMITS, Timeouts())
         delayed.watch(0, 60_000)
         bench.publish(orders=None)
         found = await delayed.result.future()

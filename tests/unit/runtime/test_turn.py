@@ -29,6 +29,27 @@ def test_callbacks_run_after_the_turn_and_before_the_next() -> None:
     assert seen == ["nested", "turn", "first", "left by the end itself", "returned", "next turn"]
 
 
+def test_last_callbacks_run_together_after_all_others() -> None:
+    seen: list[str] = []
+
+    async def main() -> None:
+        turn = of_running_loop()
+
+        def first() -> None:
+            seen.append("first")
+            turn.at_end(lambda: seen.append("left by the first"))
+
+        turn.at_last(first)
+        turn.at_last(lambda: seen.append("second"))
+        await asyncio.sleep(0)
+        assert seen == ["first", "second", "left by the first"]
+        turn.at_last(lambda: seen.append("last"))
+        turn.run(lambda: turn.at_end(lambda: turn.at_end(lambda: turn.at_end(lambda: seen.append("end")))))
+
+    run(main())
+    assert seen[3:] == ["end", "last"]
+
+
 def test_outside_of_a_turn_they_wait_for_the_next() -> None:
     seen: list[str] = []
 

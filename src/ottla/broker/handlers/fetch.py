@@ -40,6 +40,7 @@ from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
 from ottla.broker.replicas.partition import Isolation
 from ottla.broker.replicas.preferred_read_replica import ReadReplicas
 from ottla.broker.replicas.throttles import ReplicationThrottles
+from ottla.broker.replicas.timeouts import Timeouts
 from ottla.broker.server.request_context import RequestContext
 from ottla.model import Uuid
 from ottla.net.deferred import Deferred
@@ -89,6 +90,7 @@ class FetchHandler(Struct, frozen=True, kw_only=True):
     now_ms: Callable[[], int]
     remote: ReadRemote | None = None
     counters: BrokerCounters = field(default_factory=BrokerCounters)
+    timeouts: Timeouts = field(default_factory=Timeouts)
 
     def handle(self, context: RequestContext, request: FetchRequest) -> FetchResponse | Deferred[FetchResponse]:
         in_state = context.api_version >= REPLICA_STATE_FROM
@@ -122,9 +124,11 @@ class FetchHandler(Struct, frozen=True, kw_only=True):
         if result.final or result.size >= limits.min_bytes or request.max_wait_ms <= 0 or not positions:
             return self._respond(context, session, limits, result)
         if continued is None:
-            delayed = DelayedFetch(self.partitions, targets, limits)
+            delayed = DelayedFetch(self.partitions, targets, limits, self.timeouts)
         else:
-            delayed = DelayedFetch(self.partitions, targets, limits, lambda read: continued.rank(key_of(read, session)))
+            delayed = DelayedFetch(
+                self.partitions, targets, limits, self.timeouts, lambda read: continued.rank(key_of(read, session))
+            )
             continued.on_activated = lambda key: delayed.add(self._target(key, positions[key]))
         delayed.watch(result.size, min(request.max_wait_ms, WAIT_MS_MAX))
         result.release()
@@ -194,7 +198,8 @@ class FetchHandler(Struct, frozen=True, kw_only=True):
         if (continued := session.session) is not None:
             continued.on_activated = None
             for key, fetched in by_key.items():
-                skip_if_idle(continued, key, fetched, limits.replica_id)
+                if fetched.region is None:
+                    skip_if_idle(continued, key, fetched, limits.replica_id)
         response = FetchResponse(error_code=int(answer.error_code), session_id=answer.session_id)
         leaders: set[int] = set()
         topic: FetchableTopicResponse | None = None
@@ -205,9 +210,8 @@ class FetchHandler(Struct, frozen=True, kw_only=True):
             if topic is None or (topic.topic, topic.topic_id) != (name, target.topic_id):
                 topic = FetchableTopicResponse(topic=name, topic_id=target.topic_id)
                 response.responses.append(topic)
-            self.counters.record_fetch(
-                target.topic or "", fetched.size, failed=fetched.error is not None, from_follower=session.from_follower
-            )
+            size, failed = outcomes[key].records_bytes, fetched.error is not None
+            self.counters.record_fetch(target.topic or "", size, failed=failed, from_follower=session.from_follower)
             topic.partitions.append(self._partition_data(fetched, leaders, context.api_version))
         for fetched in by_key.values():
             fetched.release()
@@ -261,7 +265,7 @@ def outcome_of(fetched: FetchedPartition) -> PartitionOutcome:
         records_bytes=fetched.size,
         high_watermark=fetched.high_watermark,
         log_start_offset=fetched.log_start_offset,
-        error_code=ErrorCode.NONE if fetched.error is None else fetched.error.code,
+        error_code=0 if fetched.error is None else fetched.error.code,
         preferred_replica=fetched.preferred_replica >= 0,
         diverging_epoch=fetched.diverging is not None,
     )

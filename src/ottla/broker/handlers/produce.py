@@ -33,13 +33,13 @@ from ottla.broker.metrics.counters import BrokerCounters
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
 from ottla.broker.replicas.partition import Partition
+from ottla.broker.replicas.timeouts import Timeouts
 from ottla.broker.server.dispatch import NO_RESPONSE, NoResponse
 from ottla.broker.server.request_context import RequestContext
 from ottla.model import TopicPartition
 from ottla.net.connection import CloseConnection
 from ottla.net.deferred import Deferred
 from ottla.records.validate import Origin, RecordsRejected, read_produce_batch
-from ottla.runtime.turn import of_running_loop
 from ottla.transactions.verification import Guard
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
@@ -53,6 +53,7 @@ from ottla.wire.messages.produce_response import (
 )
 
 VALID_ACKS = (-1, 0, 1)
+FROM_CLIENT = Origin.CLIENT
 # These errors do not depend on the log. The answers with all others contain the log start offset.
 WITHOUT_LOG_START = frozenset(
     (
@@ -76,12 +77,14 @@ class Unacknowledged(Struct, frozen=True, kw_only=True):
 
 
 class AppendRun(Struct, frozen=True, kw_only=True):
-    """The append of one request. ``waiting`` collects the records that are not acknowledged yet."""
+    """The append of one request. ``waiting`` collects the records that are not acknowledged yet, and ``errors`` the
+    codes of the refused partitions."""
 
     context: RequestContext
     request: ProduceRequest
     verdicts: Verdicts
     waiting: list[Unacknowledged] = field(default_factory=list)
+    errors: list[ErrorCode] = field(default_factory=list)
 
 
 Appended: TypeAlias = ProduceResponse | NoResponse | Deferred[ProduceResponse]
@@ -95,6 +98,7 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
     leader_hints: LeaderHints
     verification: ProduceVerification
     counters: BrokerCounters = field(default_factory=BrokerCounters)
+    timeouts: Timeouts = field(default_factory=Timeouts)
 
     def handle(self, context: RequestContext, request: ProduceRequest) -> Appended | Awaitable[Appended]:
         if request.transactional_id is not None:
@@ -116,10 +120,10 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
         response = ProduceResponse(responses=[self._topic(run, topic) for topic in request.topic_data])
         if request.acks == 0:
             return no_response(response)
-        if any(part.error_code in LEADER_ERRORS for topic in response.responses for part in topic.partition_responses):
+        if run.errors and not LEADER_ERRORS.isdisjoint(run.errors):
             self._add_leader_hints(run.context, response)
         if run.waiting:
-            return Acknowledgement(run.waiting, response, request.timeout_ms).response
+            return Acknowledgement(run.waiting, response, request.timeout_ms, self.timeouts).response
         return response
 
     def _topic(self, run: AppendRun, topic: TopicProduceData) -> TopicProduceResponse:
@@ -139,6 +143,7 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
                 self._append(run, self.partitions.get(name, part.index), part, result)
             except KafkaError as error:
                 record_error(result, error)
+                run.errors.append(error.code)
                 self.counters.record_failed_produce(name)
         return TopicProduceResponse(name=topic.name, topic_id=topic.topic_id, partition_responses=results)
 
@@ -156,7 +161,7 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
         try:
             appended = partition.append(
                 records,
-                origin=Origin.CLIENT,
+                origin=FROM_CLIENT,
                 required_acks=request.acks,
                 now_ms=context.now_ms,
                 headers=((0, header),),
@@ -197,14 +202,17 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
 class Acknowledgement:
     """Wait for all partitions of one request. ``response`` resolves when all are acknowledged or the time is over."""
 
-    __slots__ = ("_answer", "_timer", "_turn", "_unresolved", "response")
+    __slots__ = ("_answer", "_timeout_ms", "_timeouts", "_unresolved", "response")
 
-    def __init__(self, waiting: list[Unacknowledged], answer: ProduceResponse, timeout_ms: int) -> None:
+    def __init__(
+        self, waiting: list[Unacknowledged], answer: ProduceResponse, timeout_ms: int, timeouts: Timeouts
+    ) -> None:
         self.response: Deferred[ProduceResponse] = Deferred()
-        self._turn = of_running_loop()
+        self._timeout_ms = timeout_ms
+        self._timeouts = timeouts
         self._answer = answer
         self._unresolved = dict(enumerate(waiting))
-        self._timer = self._turn.loop.call_later(max(timeout_ms, 0) / 1000, self._finish)
+        timeouts.add(timeout_ms, self._expire)
         for key, item in enumerate(waiting):
             resolve = partial(self._resolve, key)
             if item.partition.on_acknowledged(item.last_offset, resolve, item.acks):
@@ -217,16 +225,14 @@ class Acknowledgement:
         if error is not None:
             record_late_error(item.result, error)
         if not self._unresolved:
-            self._finish()
+            self._timeouts.discard(self._timeout_ms, self._expire)
+            # Consumers are answered before the producer. The high watermark has just moved, and the waiting fetches
+            # read at the end of this callback.
+            self._timeouts.turn.at_last(partial(self.response.set, self._answer))
 
-    def _finish(self) -> None:
-        self._timer.cancel()
-        for item in self._unresolved.values():
-            record_late_error(item.result, KafkaError(ErrorCode.REQUEST_TIMED_OUT, "not acknowledged in time"))
-        self._unresolved.clear()
-        # Consumers are answered before the producer. The high watermark has just moved, and the waiting fetches read at
-        # the end of this callback. The producer is answered after them: at the end of what runs there.
-        self._turn.at_end(partial(self._turn.at_end, partial(self.response.set, self._answer)))
+    def _expire(self) -> None:
+        for key in tuple(self._unresolved):
+            self._resolve(key, KafkaError(ErrorCode.REQUEST_TIMED_OUT, "not acknowledged in time"))
 
 
 def record_error(result: PartitionProduceResponse, error: KafkaError) -> None:

@@ -4,16 +4,15 @@ The size limits follow Kafka's rules (KIP-74): the first partition that has data
 if that batch exceeds the limits. For each later partition, its own maximum and the rest of the request's maximum apply.
 """
 
-import asyncio
 from collections.abc import Callable, Sequence
 
 from msgspec import Struct, field
 
 from ottla.broker.replicas.hosted_partitions import Partitions
-from ottla.broker.replicas.partition import Isolation, Partition
+from ottla.broker.replicas.partition import LAST_STABLE, Isolation, Partition
+from ottla.broker.replicas.timeouts import Timeouts
 from ottla.model import Uuid
 from ottla.net.deferred import Deferred
-from ottla.runtime.turn import of_running_loop
 from ottla.storage.segments.file_region import FileRegion
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -151,7 +150,8 @@ def read_once(
         remaining_bytes = max(0, remaining_bytes - size)
         if fetched.remote_records or fetched.diverging is not None or fetched.preferred_replica >= 0:
             result.final = True
-        result.final = result.final or limits.has_news(fetched)
+        if limits.told is not None and limits.has_news(fetched):
+            result.final = True
     return result
 
 
@@ -198,7 +198,7 @@ def read_partition(
     fetched.region = partition.read(offset, max_bytes, isolation=limits.isolation, at_least_one=at_least_one)
     if limits.throttle is not None:
         limits.throttle(partition, fetched)
-    if limits.isolation is Isolation.LAST_STABLE:
+    if limits.isolation is LAST_STABLE:
         fetched.aborted = partition.aborted_transactions(target.fetch_offset, fetched.region)
 
 
@@ -254,6 +254,7 @@ class DelayedFetch:
         partitions: Partitions,
         targets: Sequence[FetchTarget],
         limits: FetchLimits,
+        timeouts: Timeouts,
         order: Callable[[FetchTarget], int] | None = None,
     ) -> None:
         self.result: Deferred[FetchPass] = Deferred()
@@ -264,15 +265,16 @@ class DelayedFetch:
         self._limits = limits
         self._watched: list[Partition] = []
         self._missing_bytes = limits.min_bytes
-        self._turn = of_running_loop()
-        self._timer: asyncio.TimerHandle | None = None
+        self._timeouts = timeouts
+        self._max_wait_ms = 0
         self._read_is_scheduled = False
         self._time_is_up = False
 
     def watch(self, already_bytes: int, max_wait_ms: int) -> None:
         """Begin to wait. ``already_bytes`` is the size of the first pass."""
         self._missing_bytes = self._limits.min_bytes - already_bytes
-        self._timer = self._turn.loop.call_later(max_wait_ms / 1000, self._on_time_up)
+        self._max_wait_ms = max_wait_ms
+        self._timeouts.add(max_wait_ms, self._on_time_up)
         for target in self._targets:
             self._watch(target)
 
@@ -306,7 +308,7 @@ class DelayedFetch:
         """Read at the end of the present callback, because more appends may follow in it."""
         if not self._read_is_scheduled:
             self._read_is_scheduled = True
-            self._turn.at_end(self._read)
+            self._timeouts.turn.at_end(self._read)
 
     def _on_time_up(self) -> None:
         self._time_is_up = True
@@ -333,8 +335,7 @@ class DelayedFetch:
             result.release()
 
     def _unwatch(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
+        self._timeouts.discard(self._max_wait_ms, self._on_time_up)
         for partition in self._watched:
             partition.waiters_of(self._limits.isolation).discard(self)
             if self._limits.tells_high_watermark:

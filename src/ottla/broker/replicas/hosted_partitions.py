@@ -127,7 +127,7 @@ class Partitions:
     def get(self, topic: str, partition: int) -> Partition:
         """Return a partition. Raises ``KafkaError`` if it does not exist, has no replica here, or its log is
         offline."""
-        key = TopicPartition(topic, partition)
+        key = tuple.__new__(TopicPartition, (topic, partition))
         if self._backlog and key in self._backlog and self._requested_changes < CHANGES_AT_ONCE:
             self._requested_changes += 1
             self._apply_late(key)

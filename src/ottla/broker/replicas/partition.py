@@ -19,7 +19,6 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from enum import Enum
 from functools import partial
-from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -59,7 +58,11 @@ class Isolation(Enum):
     LAST_STABLE = "last_stable"
 
 
-class AppendResult(NamedTuple):
+# In Python 3.11 reading a member from its enum costs as much as a call, and a fetch does it for each partition.
+LOG_END, HIGH_WATERMARK, LAST_STABLE = Isolation.LOG_END, Isolation.HIGH_WATERMARK, Isolation.LAST_STABLE
+
+
+class AppendResult(Struct, frozen=True):
     """The offsets of appended records. ``log_append_time`` is -1 unless the broker set the timestamps."""
 
     base_offset: int
@@ -430,24 +433,20 @@ class Partition:
                 f"{self.topic_partition} holds {log.log_start_offset} to {log.log_end_offset}, not {offset}",
             )
         if offset >= upper:
-            if isolation is not Isolation.LOG_END:
+            if isolation is not LOG_END:
                 self._hurry()
             return None
         return log.read(offset, max_bytes, upper=upper, at_least_one=at_least_one)
 
     def waiters_of(self, isolation: Isolation) -> DataWaiters:
         """Return the waiting fetches to which one of this isolation belongs."""
-        return self.follower_waiters if isolation is Isolation.LOG_END else self.data_waiters
+        return self.follower_waiters if isolation is LOG_END else self.data_waiters
 
     def upper_bound(self, isolation: Isolation) -> int:
         """Return the first offset that a fetch of this isolation may not read."""
-        match isolation:
-            case Isolation.LOG_END:
-                return self.log.log_end_offset
-            case Isolation.HIGH_WATERMARK:
-                return self.high_watermark
-            case Isolation.LAST_STABLE:
-                return self.last_stable_offset
+        if isolation is LOG_END:
+            return self.log.log_end_offset
+        return self.high_watermark if isolation is HIGH_WATERMARK else self.last_stable_offset
 
     def aborted_transactions(self, offset: int, region: FileRegion | None) -> list[tuple[int, int]]:
         """Return producer id and first offset of each aborted transaction with records in ``region``, read from

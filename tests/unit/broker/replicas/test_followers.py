@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from ottla.broker.replicas.fetch import DelayedFetch, FetchLimits, FetchTarget, read_once
 from ottla.broker.replicas.partition import Isolation, Partition
+from ottla.broker.replicas.timeouts import Timeouts
 from ottla.model import Uuid
 from ottla.records.origin import Origin
 from ottla.replication.durability import FlushPolicy
@@ -28,7 +29,7 @@ def waiting_fetch(make_bench, one_led, make_batch):
                 max_bytes=1 << 20, min_bytes=1, isolation=Isolation.LOG_END, replica_id=FOLLOWER, now_ms=0
             )
             assert read_once(bench.partitions, [TARGET], limits).size == 0
-            delayed = DelayedFetch(bench.partitions, [TARGET], limits)
+            delayed = DelayedFetch(bench.partitions, [TARGET], limits, Timeouts())
             delayed.watch(0, 60_000)
 
             def append():
