@@ -189,7 +189,7 @@ def validate(
     if rules.header_suffices and len(headers) == 1 and _is_ordinary(view, headers[0], rules, now_ms):
         header = headers[0][1]
         verify_crc(view, 0, header)
-        return Validated(view, headers, NO_LOG_APPEND_TIME, header.max_timestamp)
+        return tuple.__new__(Validated, (view, headers, NO_LOG_APPEND_TIME, header.max_timestamp))
     return _validate_each(view, headers, rules, now_ms)
 
 

@@ -24,6 +24,11 @@ class FlushPolicy(StrEnum):
     NEVER = "never"
 
 
+# In Python 3.11 reading a member from its enum costs as much as a call, and these rules run for every append.
+_AUTO: Final = FlushPolicy.AUTO
+_ALWAYS: Final = FlushPolicy.ALWAYS
+
+
 class LogEnds(Protocol):
     """The state of the leader's log on which the rules depend."""
 
@@ -44,19 +49,13 @@ def counted_offset(policy: FlushPolicy, log: LogEnds, copies: int) -> int:
 
     ``copies`` is the number of in-sync replicas, in which those on the leader's host count as one.
     """
-    match policy:
-        case FlushPolicy.ALWAYS:
-            must_be_flushed = True
-        case FlushPolicy.NEVER:
-            must_be_flushed = log.flush_messages_due
-        case FlushPolicy.AUTO:
-            must_be_flushed = copies == 1 or log.flush_messages_due
+    must_be_flushed = policy is _ALWAYS or (policy is _AUTO and copies == 1) or log.flush_messages_due
     return min(log.recovery_point, log.log_end_offset) if must_be_flushed else log.log_end_offset
 
 
 def follower_flushes(policy: FlushPolicy, log: LogEnds, *, on_leaders_host: bool) -> bool:
     """Return True if a follower must flush its log before the next fetch, by which the leader counts its records."""
-    by_policy = policy is FlushPolicy.ALWAYS or (policy is FlushPolicy.AUTO and on_leaders_host)
+    by_policy = policy is _ALWAYS or (policy is _AUTO and on_leaders_host)
     return (by_policy or log.flush_messages_due) and log.recovery_point < log.log_end_offset
 
 
@@ -66,6 +65,6 @@ def is_acknowledged(
     """Return True if a producer may be told that its records up to ``last_offset`` are stored."""
     if required_acks == ACKS_ALL:
         return high_watermark > last_offset
-    if policy is not FlushPolicy.ALWAYS and not log.flush_messages_due:
+    if policy is not _ALWAYS and not log.flush_messages_due:
         return True
     return log.recovery_point > last_offset

@@ -20,7 +20,7 @@ and fetches without one.
 
 from collections.abc import Callable, Iterable, Mapping
 from random import Random
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 from msgspec import Struct
 
@@ -53,7 +53,7 @@ _NEVER_ANSWERED: Final = (NO_HIGH_WATERMARK, -1)
 PartitionKey = tuple[Uuid | str, int]
 
 
-class FetchPartition(NamedTuple):
+class FetchPartition(Struct, frozen=True, gc=False):
     """One partition of a client's request. -1 stands for no epoch, and for no log start offset in a consumer's
     request."""
 
@@ -157,7 +157,7 @@ class FetchSession:
         if terms != self._terms:
             self._terms = terms
             self._activate_all()
-        keys = sorted(self._active, key=self.rank)
+        keys = sorted(self._active, key=self._ranks.__getitem__)
         self._active = set(keys)  # A set does not shrink, and iterating it takes as long as when it was largest.
         return keys
 

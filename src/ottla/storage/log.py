@@ -15,7 +15,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from threading import Lock
-from typing import NamedTuple, Protocol, Self
+from typing import Protocol, Self
+
+from msgspec import Struct
 
 from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
@@ -57,7 +59,7 @@ class LogEvents(Protocol):
         """Take the whole log directory offline, because its disk has failed."""
 
 
-class PendingFlush(NamedTuple):
+class PendingFlush(Struct, frozen=True):
     """A sync that has begun. The log is durable below ``end_offset`` when the file has been synced."""
 
     handle: FileHandle

@@ -18,6 +18,7 @@ INLINE_BYTES_MAX = 16_384
 """Records of at least this size become a segment of their own, without a copy."""
 
 _STRING_BYTES_MAX = 32_767
+_BYTES = (bytes, bytearray, memoryview)
 _MALFORMED = (error, IndexError, UnicodeDecodeError, ValueError, OverflowError)
 _UNWRITABLE = (error, AttributeError, TypeError, ValueError, OverflowError)
 
@@ -84,9 +85,7 @@ class Writer:
 
     def records(self, content: "bytes | memoryview | Region") -> bytearray:
         """Add records and return the buffer for the following fields."""
-        if isinstance(content, bytes | bytearray | memoryview) and (
-            len(content) < INLINE_BYTES_MAX or not isinstance(content, bytes)
-        ):
+        if isinstance(content, _BYTES) and (len(content) < INLINE_BYTES_MAX or not isinstance(content, bytes)):
             self.out += content
         elif len(content):
             self.segments.append(bytes(self.out))

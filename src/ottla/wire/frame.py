@@ -43,7 +43,7 @@ def read_request_header(buf: bytes | bytearray | memoryview) -> tuple[RequestHea
         raise DecodeError(f"client id: {failure}") from failure
     if version >= _FLEXIBLE_FROM.get(api_key, _NEVER):
         pos = _skip_tags(buf, pos)
-    return RequestHeader(api_key, version, correlation_id, client_id), pos
+    return tuple.__new__(RequestHeader, (api_key, version, correlation_id, client_id)), pos
 
 
 def encode_request(header: RequestHeader, message: Message) -> bytes:

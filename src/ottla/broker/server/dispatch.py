@@ -131,7 +131,7 @@ class Dispatch:
             return self._unsupported_version(ready, header)
         try:
             # librdkafka appends a few bytes to some requests. Apache Kafka ignores them, too.
-            request = decode(ready.request_class, frame[position:], header.api_version, allow_trailing=True)
+            request = decode(ready.request_class, frame, header.api_version, start=position, allow_trailing=True)
         except DecodeError as error:
             raise CloseConnection(f"{route.api_key.name} v{header.api_version}: {error}") from error
         context = RequestContext(

@@ -17,6 +17,8 @@ from collections.abc import Sequence
 from threading import Lock, Thread
 from typing import Any, Final, NamedTuple, Self
 
+from msgspec import Struct
+
 FILES_MAX: Final = 128
 """The most syncs that can run at the same time. Threads do the others."""
 
@@ -42,7 +44,7 @@ _CALLS: Final = {
 }
 
 
-class Synced(NamedTuple):
+class Synced(Struct, frozen=True, order=True):
     """The result of one sync. ``error`` is 0 or an ``errno``."""
 
     token: int

@@ -25,7 +25,9 @@ from functools import partial
 from queue import Empty, SimpleQueue
 from threading import Lock, Thread
 from time import monotonic, sleep
-from typing import Final, NamedTuple
+from typing import Final
+
+from msgspec import Struct
 
 from ottla.runtime.futures import Resolve, settle
 from ottla.runtime.turn import Turn, of_running_loop
@@ -45,7 +47,7 @@ DESCRIPTORS_WAIT_SECONDS: Final = 30.0
 DESCRIPTORS_RETRY_SECONDS: Final = 0.05
 
 
-class FlushRequest(NamedTuple):
+class FlushRequest(Struct, frozen=True):
     """A request to make ``log`` durable below ``offset``. ``resolve`` is None if only the flush matters."""
 
     log: Log
@@ -98,7 +100,7 @@ class GroupCommit:
         A flush that is not ``urgent`` is not urgent: it may be delayed by ``DELAY_SECONDS``, or until ``make_urgent``
         is called.
         """
-        if urgent:
+        if urgent and self._delayed:
             self.make_urgent(log)
         if urgent or self._has_failed(log) or log.recovery_point >= offset or self._may_begin():
             self._flush(log, offset, resolve)
@@ -194,18 +196,18 @@ class GroupCommit:
         """Report the end of a flush to its requests. On the loop."""
         self.rounds += 1
         if error is None:
-            for log, offset, resolve in requests:
-                if resolve is not None:
-                    resolve(self._verdict(log, offset))
+            for request in requests:
+                if request.resolve is not None:
+                    request.resolve(self._verdict(request.log, request.offset))
             return
         self._failed.add(directory)
         if isinstance(error, OSError):
             self._on_failed(directory, error)
-        for log, _, resolve in requests:
+        for request in requests:
             if isinstance(error, OSError):
-                log.fail(error)
-            if resolve is not None:
-                resolve(storage_error(f"{directory} could not be flushed: {error}"))
+                request.log.fail(error)
+            if request.resolve is not None:
+                request.resolve(storage_error(f"{directory} could not be flushed: {error}"))
 
     def _verdict(self, log: Log, offset: int) -> KafkaError | None:
         """Return None if ``log`` is durable below ``offset``, else the reason why it is not."""
@@ -305,9 +307,9 @@ class _KernelRounds:
             self._begin()
 
     def _settle(self, ended: list[Synced]) -> None:
-        for token, code in ended:
-            pending, requests = self._running.pop(token)
-            log = requests[0].log
+        for synced in ended:
+            pending, requests = self._running.pop(synced.token)
+            log, code = requests[0].log, synced.error
             if code == 0:
                 log.end_flush(pending)
                 self._finish(log.log_directory, requests, None)

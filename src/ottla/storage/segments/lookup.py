@@ -44,7 +44,7 @@ def find_region(
         if slot == len(segments):
             return None
     following = segments[slot + 1].base_offset if slot + 1 < len(segments) else log_end_offset
-    position, first_size = location
+    position, first_size = location.position, location.size
     available = (segment.size if upper >= following else _position_of(segment, upper)) - position
     if available <= 0:
         return None

@@ -8,7 +8,9 @@ at the end of the log is served without a system call.
 import os
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import Final
+
+from msgspec import Struct
 
 from ottla.records.batch import BATCH_OVERHEAD, LENGTH_OVERHEAD, MAGIC, BatchHeader, read_header
 from ottla.storage.disk import Disk
@@ -32,7 +34,7 @@ HEADER_READ_BYTES: Final = 4096
 SCAN_READ_BYTES: Final = 1 << 20
 
 
-class Location(NamedTuple):
+class Location(Struct, frozen=True, gc=False):
     """The byte position of a batch in the ``.log`` file, and its size in bytes."""
 
     position: int
