@@ -338,10 +338,15 @@ def test_moves() -> None:
 
 
 @pytest.mark.parametrize(
-    ("code", "severity"), [(ErrorCode.GROUP_AUTHORIZATION_FAILED, "error"), (ErrorCode.UNSUPPORTED_VERSION, "ok")]
+    ("code", "severity"),
+    [
+        (ErrorCode.COORDINATOR_NOT_AVAILABLE, "error"),
+        (ErrorCode.GROUP_AUTHORIZATION_FAILED, "warning"),
+        (ErrorCode.UNSUPPORTED_VERSION, "ok"),
+    ],
 )
 def test_a_question_that_is_refused(code: ErrorCode, severity: str) -> None:
-    """The others are asked all the same; an old broker is no fault."""
+    """The others are asked all the same; an old broker and a missing permission are not faults of the cluster."""
     cluster = Cluster()
     cluster.refused = KafkaError(code)
     rows = {row.check: row for row in judged(cluster)}
