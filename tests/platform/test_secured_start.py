@@ -94,7 +94,9 @@ def platform(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Platform]:
             async with Admin.from_config(running.client("admin")) as admin:
                 alice = on_topics("alice", "shop", Operation.READ, Operation.WRITE, Operation.CREATE)
                 bob = on_topics("bob", "shop", Operation.READ)
-                await create_acls(admin, [*alice, *bob, on_cluster("prometheus", Operation.DESCRIBE)])
+                bob += on_topics("bob", "connect-configs", Operation.DESCRIBE)
+                watcher = on_topics("prometheus", "connect-configs", Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
+                await create_acls(admin, [*alice, *bob, *watcher, on_cluster("prometheus", Operation.DESCRIBE)])
 
         asyncio.run(grant())
         scraper = running.user("prometheus")
@@ -261,9 +263,11 @@ def test_only_administrators_use_connectors(platform: Platform) -> None:
     connector = {"name": "copy", "config": {"connector.class": "FileStreamSink", "topics": "payroll"}}
     assert alice.ask(url, "/connectors", connector).status == 403
     assert alice.ask(url, "/admin/loggers/root", {"level": "DEBUG"}, method="PUT").status == 403
-    refusal = alice.ask(url, "/connectors")
     # Read on that topic would reveal the passwords of connectors.
-    assert (refusal.status, "needs DescribeConfigs on Topic:connect-configs" in refusal.text) == (403, True)
+    for user, needs in ((alice, "Describe"), (platform.user("bob"), "DescribeConfigs")):
+        refusal = user.ask(url, "/connectors")
+        assert (refusal.status, f"needs {needs} on Topic:connect-configs" in refusal.text) == (403, True)
+    assert platform.user("prometheus").ask(url, "/connectors").json == []
     assert platform.user("admin").ask(url, "/connectors").json == []
 
 

@@ -89,12 +89,14 @@ class ConnectApi:
         return [HttpRoute(method, path, rule, handler) for (method, path), (rule, handler) in table.items()]
 
     async def _reader(self, caller: Caller, _: Request) -> None:
-        """Require DescribeConfigs on the config topic, or an administrator.
+        """Require Describe and DescribeConfigs on the config topic, or an administrator.
 
-        Read would reveal the passwords in that topic. Describe is too common: a failed task's trace may quote a record.
+        Read would reveal the passwords in that topic. Describe alone is too common, as a failed task's trace may quote
+        a record; but without it a broker reports no other permission.
         """
         if not await caller.is_administrator():
-            await caller.require(Operation.DESCRIBE_CONFIGS, topic(self._connect.settings.configs_topic))
+            for operation in (Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS):
+                await caller.require(operation, topic(self._connect.settings.configs_topic))
 
     # The worker
 
