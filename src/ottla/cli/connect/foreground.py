@@ -12,10 +12,13 @@ from typing import Any, Final
 
 from ottla.cli.options import Failure
 from ottla.cli.output.printing import count_text, emit, say
-from ottla.client import TopicPartition
+from ottla.cli.service_login import registry_login
+from ottla.client import OAuthBearer, TopicPartition
+from ottla.client._config.security import security_options
 from ottla.client.sync import Admin, Consumer
 from ottla.connect.api import ConfigError, SinkRecord, SourceRecord
 from ottla.connect.config.connector_config import ConnectorConfig
+from ottla.connect.config.converter_settings import CONVERTER_REGISTRY
 from ottla.connect.config.worker_settings import WorkerSettings
 from ottla.connect.connectors.mirror.dedicated import Deployment
 from ottla.connect.service import Connect
@@ -63,7 +66,18 @@ def standalone(config: Mapping[str, str], worker_config: Mapping[str, Any]) -> D
     """Return a worker with a group and topics of its own for one connector, so that the next run resumes."""
     group = "connect-run-" + re.sub(r"[^A-Za-z0-9._-]", "_", config["name"])
     topics = {f"{kind}.storage.topic": f"{group}-{kind}" for kind in ("config", "offset", "status")}
-    return Deployment({"group.id": group, **topics, **worker_config}, {config["name"]: dict(config)})
+    worker = {"group.id": group, **topics, **_converter_registry(worker_config), **worker_config}
+    return Deployment(worker, {config["name"]: dict(config)})
+
+
+def _converter_registry(config: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings with which converters log in to the profile's registry, as `ottla schema` does."""
+    url, has_own = config.get("schema.registry.url"), any(key.startswith(CONVERTER_REGISTRY) for key in config)
+    # A token would expire while the connector runs.
+    if not url or has_own or isinstance(security_options(config).get("sasl"), OAuthBearer):
+        return {}
+    login = {key.removeprefix("schema.registry."): value for key, value in registry_login(url, config).items()}
+    return {CONVERTER_REGISTRY + key: value for key, value in (login | {"url": url}).items()} if login else {}
 
 
 async def run_deployments(deployments: Sequence[Deployment]) -> None:

@@ -60,7 +60,7 @@ def explain(error: Exception) -> tuple[str | None, int]:
         case ConfigError():
             return _text(str(error), "`ottla config table` lists the keys and their valid values."), WRONG_USE
         case ConnectionError():
-            return _text(str(error) or type(error).__name__, _LOOK), UNREACHABLE
+            return _text(str(error) or type(error).__name__, fix_of_tls(str(error)) or _LOOK), UNREACHABLE
         case OSError():
             name = f": {error.filename}" if error.filename else ""
             return _text(f"{error.strerror or error}{name}", _NO_FILE if name else None), FAILED

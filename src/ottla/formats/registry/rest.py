@@ -128,7 +128,9 @@ def _exchange(client: HttpClient, method: str, path: str, data: bytes | None, he
     try:
         response = client.request(method, path, data, headers)
     except TransportError as error:
-        raise RegistryClientError(f"{unavailable}: {error}", fatal=error.permanent) from error
+        is_untrusted = any(sign in str(error) for sign in ("signed certificate", "local issuer certificate"))
+        advice = "; its authority must be in schema.registry.ssl.truststore.location" if is_untrusted else ""
+        raise RegistryClientError(f"{unavailable}: {error}{advice}", fatal=error.permanent) from error
     if not response.ok:
         raise _rejection(f"{method} {path.partition('?')[0]}", client.url, response)
     try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from harness.credentials import Authority, jaas
+from ottla.cli.connect.foreground import standalone
 from ottla.cli.launch.embedded_security import check_stores, secured_settings, with_converter_registry
 from ottla.cli.launch.service_properties import check_security_spelling, with_https_settings
 from ottla.cli.service_login import registry_login, service_login
@@ -144,6 +145,14 @@ def test_converters_get_the_services_login_only_for_their_registry(own: dict[str
     completed = worker_settings(connect).with_converters(connector)
     assert completed.keys() - connector.keys() == {f"value.converter.schema.registry.{key}" for key in added}
     assert completed.items() >= connector.items()
+
+
+def test_a_connector_in_the_foreground_logs_in_to_the_profiles_registry() -> None:
+    url = {"schema.registry.url": "https://registry.example"}
+    connector = {"name": "copy", "connector.class": "FileStreamSink", "value.converter": "AvroConverter"}
+    connector |= {f"value.converter.{key}": value for key, value in url.items()}
+    worker = worker_settings(standalone(connector, PROFILE | url).worker)
+    assert worker.with_converters(connector)["value.converter.schema.registry.basic.auth.user.info"] == "alice:secret"
 
 
 def test_a_user_of_the_console_gets_none_of_its_credentials() -> None:

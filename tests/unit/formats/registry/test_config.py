@@ -192,6 +192,7 @@ def test_the_certificate_and_its_name_are_verified_unless_that_is_turned_off(
         with pytest.raises(RegistryClientError, match="CERTIFICATE_VERIFY_FAILED") as raised:
             client.schema(1)
     assert raised.value.fatal
+    assert ("ssl.truststore.location" in str(raised.value)) == ("mismatch" not in str(raised.value))
 
 
 def test_a_missing_truststore_is_reported_at_once(tmp_path: Path) -> None:
