@@ -23,7 +23,7 @@ from ottla.services.guard import Guard
 from ottla.services.http import HttpLimits, WriteError
 from ottla.services.http_versions import VersionDetector, websocket_protocol
 from ottla.services.metrics import ServiceMetrics
-from ottla.services.security.tls import ReloadingContext
+from ottla.services.security.tls import TlsAcceptor
 
 log = get_logger(__name__)
 
@@ -125,18 +125,22 @@ class ServiceServer:
             timeout_keep_alive=limits.keep_alive_seconds,
             timeout_graceful_shutdown=limits.stop_seconds,
         )
-        if tls is not None:
-            config.load()
-            config.ssl = ReloadingContext(ServerTls(tls))
         self._server = _Server(config)
+        state = self._server.server_state
+        protocol = partial(VersionDetector, config, state)
+        self._acceptor = tls and TlsAcceptor(ServerTls(tls), protocol, state.connections, limits.connections_max)
         self._waits: set[asyncio.Timeout] = set()
         """The timeout of each streamed answer and each start: without a deadline before the server is told to stop."""
         self._deadline: float | None = None
 
     async def run(self) -> None:
         """Serve until ``stop`` is called; then stop the services."""
+        sockets = [service.socket for service in self._services]
         try:
-            await self._server.serve(sockets=[one.socket for one in self._services])
+            if self._acceptor is None:
+                await self._server.serve(sockets)
+            else:
+                await asyncio.gather(self._server.serve([]), self._acceptor.run(sockets))
         finally:
             for service in self._services:
                 await service.stop()
@@ -146,6 +150,8 @@ class ServiceServer:
         if self._server.should_exit:
             return
         self._server.should_exit = True
+        if self._acceptor is not None:
+            self._acceptor.stop()
         self._deadline = asyncio.get_running_loop().time() + STREAM_SECONDS
         for timeout in self._waits:
             timeout.reschedule(self._deadline)

@@ -1,0 +1,102 @@
+"""Unfinished TLS handshakes, with both event loops. Covers: services/security/tls."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager, suppress
+from typing import Any
+
+import pytest
+
+from harness.credentials import Authority
+from harness.secured_services import User
+from ottla.cli.launch.services_process import open_socket, url_of
+from ottla.connect.rest.api import write_error
+from ottla.runtime import loop
+from ottla.security.tls.settings import ServerTlsSettings
+from ottla.services.http import HttpLimits, application
+from ottla.services.security import tls
+from ottla.services.server import ServiceServer, ServiceSocket
+
+LIMIT = 8
+Run = Callable[[Coroutine[Any, Any, None]], None]
+pytestmark = pytest.mark.parametrize("run", [asyncio.run, loop.run], ids=["asyncio", "default"])
+
+
+@pytest.fixture(scope="module")
+def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+    return Authority(tmp_path_factory.mktemp("tls"))
+
+
+class Site:
+    def __init__(self, authority: Authority) -> None:
+        self.app = application([], write_error)
+        self.socket = open_socket("127.0.0.1", 0)
+        self.user = User(authority.file("ca.pem"))
+        service = ServiceSocket("site", self.socket, lambda: self, write_error)
+        stores = ServerTlsSettings.read(authority.stores().get)
+        self.server = ServiceServer([service], HttpLimits(connections_max=LIMIT), tls=stores)
+
+    async def start(self) -> None:
+        pass
+
+    async def stop(self) -> None:
+        pass
+
+    async def stall(self, first_bytes: bytes = b"") -> asyncio.Task[None]:
+        """Begin a handshake. Return a task that ends when the server has closed the connection."""
+        reader, writer = await asyncio.open_connection(*self.socket.getsockname())
+        writer.write(first_bytes)
+
+        async def until_closed() -> None:
+            with suppress(ConnectionError):
+                await reader.read()
+            writer.close()
+
+        return asyncio.create_task(until_closed())
+
+
+@asynccontextmanager
+async def serving(authority: Authority) -> AsyncIterator[Site]:
+    site = Site(authority)
+    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
+        group.create_task(site.server.run())
+        yield site
+        site.server.stop()
+
+
+def client_hello() -> bytes:
+    outgoing = ssl.MemoryBIO()
+    with suppress(ssl.SSLWantReadError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), outgoing, False, "localhost").do_handshake()
+    return outgoing.read()
+
+
+def test_the_oldest_handshakes_are_closed_at_the_limit_and_at_the_stop(
+    run: Run, authority: Authority, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tls, "HANDSHAKE_SECONDS", 600.0)
+    beginnings = (b"", client_hello()[:20], client_hello())
+
+    async def scenario() -> None:
+        async with serving(authority) as site:
+            stalled = [await site.stall(beginning) for beginning in beginnings * LIMIT]
+            await asyncio.gather(*stalled[:-LIMIT])
+            assert (await asyncio.to_thread(site.user.ask, url_of(site.socket, "https"), "/livez")).status == 200
+            await stalled[-LIMIT]
+            assert not any(task.done() for task in stalled[1 - LIMIT :])
+        await asyncio.wait_for(asyncio.gather(*stalled), 30)
+
+    run(scenario())
+
+
+def test_a_handshake_has_a_deadline(run: Run, authority: Authority, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tls, "HANDSHAKE_SECONDS", 0.01)
+
+    async def scenario() -> None:
+        async with serving(authority) as site:
+            await (await site.stall())
+
+    run(scenario())
