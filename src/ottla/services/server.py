@@ -128,7 +128,9 @@ class ServiceServer:
         self._server = _Server(config)
         state = self._server.server_state
         protocol = partial(VersionDetector, config, state)
-        self._acceptor = tls and TlsAcceptor(ServerTls(tls), protocol, state.connections, limits.connections_max)
+        self._acceptor = (
+            None if tls is None else TlsAcceptor(ServerTls(tls), protocol, state.connections, limits.connections_max)
+        )
         self._waits: set[asyncio.Timeout] = set()
         """The timeout of each streamed answer and each start: without a deadline before the server is told to stop."""
         self._deadline: float | None = None

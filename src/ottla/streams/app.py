@@ -47,6 +47,7 @@ class App:
     ``http`` serves interactive queries and probes at ``HOST:PORT``, or at a port of 127.0.0.1; 0 takes a free one.
     ``config`` has settings under Kafka's names: those of the clients, such as for TLS and SASL, and Kafka Streams'
     ``replication.factor``, ``topic.*`` and ``max.task.idle.ms``. ``run`` rejects unsupported settings.
+    ``ottla.services.ssl.*`` and ``ottla.services.authentication`` secure ``http``.
     """
 
     def __init__(
@@ -246,7 +247,10 @@ class App:
         return runner.running(self)
 
     def asgi(self) -> ASGIApp:
-        """Return the routes of ``http=`` for another ASGI application to mount. They answer 503 until ``running``."""
+        """Return the routes of ``http=`` for another ASGI application to mount. They answer 503 until ``running``.
+
+        They have no authentication, whatever the settings of ``http=``: the other application must check its users.
+        """
         from ottla.streams.queries.api import query_api  # noqa: PLC0415 - Starlette is slow to import
 
         return query_api(lambda: self.instance)

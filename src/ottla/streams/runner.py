@@ -47,7 +47,8 @@ class Instance:
             self._listener, self._worker = _listening_worker(app, app.http, processing)
         self.url = None if self._listener is None else self._listener.url
         """The address of the HTTP API on this machine, if the application has ``http``."""
-        self.router = Router(app.topology, self._worker.inspector)
+        peers = None if self._listener is None else self._listener.peers
+        self.router = Router(app.topology, self._worker.inspector, peers)
         self.store = Stores(self.router)
         """Returns a store for interactive queries, by its table, its definition or its name."""
         self._processing = processing

@@ -35,8 +35,9 @@ class Caller:
         """False if the service has no authentication."""
         return self._permissions is not None
 
-    async def may(self, operation: Operation, resource: Resource) -> bool:
-        return bool(await self._allowed(operation, {resource}))
+    async def may(self, operation: Operation, *resources: Resource) -> bool:
+        """Return True if the operation is allowed on all resources."""
+        return await self._allowed(operation, set(resources)) == set(resources)
 
     async def is_administrator(self) -> bool:
         """Return True if the user may change the cluster's ACLs, and so can obtain any permission."""

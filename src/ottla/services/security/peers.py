@@ -7,9 +7,10 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from ottla.client._config.security import security_options
+from ottla.client._security.oidc import ClientCredentials
 from ottla.client._security.sasl import OAuthBearer, Sasl
 from ottla.runtime.http_client import basic_auth
-from ottla.services.security.settings import BASIC, BEARER, SecuritySettings
+from ottla.services.security.settings import BASIC, BEARER, CERTIFICATE, SecuritySettings
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -40,10 +41,19 @@ class Peers:
 
     def authorization(self) -> str | None:
         """Return the header with the service's own Kafka credentials, if the instances accept them. Blocking."""
-        sasl = self._sasl
-        if sasl is None or (BEARER if isinstance(sasl, OAuthBearer) else BASIC) not in self._settings.methods:
+        if self._sasl is None or self._method not in self._settings.methods:
             return None
-        return authorization_of(sasl)
+        return authorization_of(self._sasl)
+
+    @property
+    def can_authenticate(self) -> bool:
+        """True if the other instances accept this one's Kafka credentials or its certificate, or ask for none."""
+        methods = self._settings.methods
+        return not methods or CERTIFICATE in methods or self._method in methods
+
+    @property
+    def _method(self) -> str | None:
+        return None if self._sasl is None else BEARER if isinstance(self._sasl, OAuthBearer) else BASIC
 
     @cached_property
     def _sasl(self) -> Sasl | None:
@@ -63,6 +73,8 @@ def authorization_of(sasl: Sasl) -> str:
     if not isinstance(sasl, OAuthBearer):
         return basic_auth(sasl.username, sasl.password)
     source = sasl.token
+    if isinstance(source, ClientCredentials):  # Its coroutine is for one event loop, and several threads call this.
+        return f"Bearer {source.token()}"
 
     async def request() -> str:
         result = source()

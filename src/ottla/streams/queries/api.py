@@ -2,20 +2,21 @@
 
 from collections.abc import Awaitable, Callable, Collection
 from datetime import datetime
-from typing import Any, Final, Protocol, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 from urllib.parse import parse_qsl, unquote_to_bytes
 
 import msgspec
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
-from starlette.routing import Route
 from starlette.types import ASGIApp
 
 from ottla.runtime.metrics import CONTENT_TYPE
 from ottla.services.http import HttpError, HttpLimits, application, json_response, path_value
+from ottla.services.security.routes import HttpRoute, Rule, authenticated, caller_of, monitor, public
 from ottla.streams.errors import QueryError, StoreUnavailableError, UnknownStoreError
 from ottla.streams.queries.json_forms import json_reader, parse_key
 from ottla.streams.queries.metrics import instance_metrics
+from ottla.streams.queries.permissions import may_query, require_store
 from ottla.streams.queries.reading import kind_of
 from ottla.streams.queries.router import FORWARD_PATH, MSGPACK, Router
 from ottla.streams.queries.scans import Forwarded
@@ -33,6 +34,9 @@ from ottla.streams.queries.views import (
 )
 from ottla.streams.stores import StoreSpec
 from ottla.streams.stores.segmented import SegmentedSpec
+
+if TYPE_CHECKING:
+    from ottla.services.security.authenticator import Authenticator
 
 LIMITS: Final = HttpLimits(stop_seconds=2)
 RETRY_AFTER_SECONDS: Final = 1
@@ -68,10 +72,10 @@ class Served(Protocol):
 Handler = Callable[[Served, Request], Awaitable[Response]]
 
 
-def query_api(current: Callable[[], Served | None]) -> ASGIApp:
+def query_api(current: Callable[[], Served | None], authenticator: "Authenticator | None" = None) -> ASGIApp:
     """Return the ASGI application for the instance that ``current`` returns at the time of each request."""
 
-    def route(path: str, handle: Handler, method: str = "GET") -> Route:
+    def route(path: str, rule: Rule, handle: Handler, method: str = "GET") -> HttpRoute:
         async def endpoint(request: Request) -> Response:
             instance = current()
             if instance is None or not instance.is_alive:
@@ -85,25 +89,26 @@ def query_api(current: Callable[[], Served | None]) -> ASGIApp:
             except StoreUnavailableError as error:
                 return write_error(503, None, str(error))
 
-        return Route(path, endpoint, methods=[method])
+        return HttpRoute(method, path, rule, endpoint)
 
     routes = [
-        route("/stores", _stores),
-        route("/stores/{store}", _store),
-        route("/stores/{store}/entries", _entries),
-        route("/stores/{store}/keys", _key),
-        route("/stores/{store}/keys/{key:path}", _key),
-        route("/tasks", _tasks),
-        route("/topology", _topology),
-        route("/metrics", _metrics),
-        route("/livez", _live),
-        route(FORWARD_PATH, _forwarded, "POST"),
+        route("/stores", authenticated, _stores),
+        route("/stores/{store}", authenticated, _store),
+        route("/stores/{store}/entries", authenticated, _entries),
+        route("/stores/{store}/keys", authenticated, _key),
+        route("/stores/{store}/keys/{key:path}", authenticated, _key),
+        route("/tasks", monitor, _tasks),
+        route("/topology", monitor, _topology),
+        route("/metrics", monitor, _metrics),
+        route("/livez", public, _live),
+        route(FORWARD_PATH, authenticated, _forwarded, "POST"),
     ]
     return application(
         routes,
         write_error,
         limits=LIMITS,
         not_ready=lambda: NOT_RUNNING if (instance := current()) is None else instance.not_ready,
+        authenticator=authenticator,
     )
 
 
@@ -114,12 +119,14 @@ def write_error(status: int, code: int | None, message: str) -> Response:
     return response
 
 
-async def _stores(instance: Served, _: Request) -> Response:
-    return json_response([_describe(spec) for _, spec in sorted(instance.router.specs.items())])
+async def _stores(instance: Served, request: Request) -> Response:
+    router, caller = instance.router, caller_of(request)
+    names = [name for name in sorted(router.specs) if await may_query(caller, router.topology, name)]
+    return json_response([_describe(router.specs[name]) for name in names])
 
 
 async def _store(instance: Served, request: Request) -> Response:
-    spec = instance.router.spec(path_value(request, "store"))
+    spec = await _permitted_spec(instance, request)
     partitions = [
         {
             "partition": partition,
@@ -133,7 +140,7 @@ async def _store(instance: Served, request: Request) -> Response:
 
 async def _entries(instance: Served, request: Request) -> Response:
     router = instance.router
-    spec, parameters = router.spec(path_value(request, "store")), _parameters(request, [*_KEY_BOUNDS, *_OPTIONS])
+    spec, parameters = await _permitted_spec(instance, request), _parameters(request, [*_KEY_BOUNDS, *_OPTIONS])
     start, end, prefix = (parameters.pop(name, None) for name in _KEY_BOUNDS)
     if prefix is not None and (start, end) != (None, None):
         raise QueryError("prefix cannot be combined with from or to")
@@ -148,7 +155,7 @@ async def _entries(instance: Served, request: Request) -> Response:
 
 async def _key(instance: Served, request: Request) -> Response:
     router = instance.router
-    spec, text = router.spec(path_value(request, "store")), _key_text(request)
+    spec, text = await _permitted_spec(instance, request), _key_text(request)
     is_windowed = isinstance(spec, SegmentedSpec)
     parameters = _parameters(request, _OPTIONS if is_windowed else ("stale", "as_of"))
 
@@ -184,7 +191,23 @@ async def _forwarded(instance: Served, request: Request) -> Response:
         forwarded = msgspec.msgpack.decode(await request.body(), type=Forwarded)
     except ValueError as error:
         raise QueryError(f"invalid request body: {error}") from None
+    await _authorize(instance, request, forwarded.scan.store)
     return Response(await instance.router.answer(forwarded), media_type=MSGPACK)
+
+
+async def _permitted_spec(instance: Served, request: Request) -> StoreSpec:
+    store = path_value(request, "store")
+    await _authorize(instance, request, store)
+    return instance.router.spec(store)
+
+
+async def _authorize(instance: Served, request: Request, store: str) -> None:
+    """Raise ``HttpError`` 403, or ``UnknownStoreError`` without the names of the other stores."""
+    caller = caller_of(request)
+    if caller.is_restricted:
+        if store not in instance.router.specs:
+            raise UnknownStoreError(f"the application has no queryable store {store!r}")
+        await require_store(caller, instance.router.topology, store)
 
 
 def _describe(spec: StoreSpec) -> dict[str, Any]:

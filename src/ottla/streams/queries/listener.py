@@ -1,4 +1,7 @@
-"""The HTTP server of an application with ``http=``, and the address at which other instances reach it."""
+"""The HTTP server of an application with ``http=``, and the address at which other instances reach it.
+
+TLS and authentication have the settings of the services (decision 0069), and are off until they are set.
+"""
 
 import socket
 import sys
@@ -10,10 +13,14 @@ from urllib.parse import urlsplit
 from starlette.types import ASGIApp
 
 from ottla.client import ConfigError
+from ottla.client._config.security import concerns_security
 from ottla.model.hosts import is_loopback
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 from ottla.services import access
+from ottla.services.security.authenticator import authenticator_for
+from ottla.services.security.peers import Peers
+from ottla.services.security.settings import AUTHENTICATION, SecuritySettings, split_security
 from ottla.services.server import ServiceServer, ServiceSocket
 from ottla.streams.queries.api import LIMITS, Served, query_api, write_error
 
@@ -25,13 +32,19 @@ _LOOPBACK_OF_WILDCARD: Final = {"0.0.0.0": DEFAULT_HOST, "::": "::1"}  # noqa: S
 
 
 class Listener:
-    """A listening socket. ``config`` is the application's, with its advertised address and without access rules."""
+    """A listening socket. ``config`` is the application's, with its advertised address and without those settings
+    that only the listener reads. ``peers`` has the credentials for requests to other instances."""
 
     def __init__(self, application: str, address: str | int, config: Mapping[str, Any]) -> None:
         """Raises ``ConfigError``."""
         self._application = application
         host, port = _parse(address)
         try:
+            self._security, config = split_security({key: value for key, value in config.items() if value is not None})
+            self._security.check_stores()
+            clients = _login_settings(config)
+            self._authenticator = authenticator_for(self._security, clients)
+            self.peers = Peers(self._security, clients)
             advertised_host = urlsplit(f"//{config.get(ADVERTISED) or ''}").hostname
             rules = {name: str(config[name]) for name in access.SETTINGS if config.get(name) is not None}
             self._rules = access.access_rules(rules, (advertised_host or host,))
@@ -41,12 +54,14 @@ class Listener:
         except OSError as error:
             raise ConfigError(f"http={address!r}: cannot listen: {error.strerror}") from None
         host, port = self._socket.getsockname()[:2]
-        self.url = f"http://{_authority(_LOOPBACK_OF_WILDCARD.get(host, host), port)}"
+        self.url = f"{self._security.scheme}://{_authority(_LOOPBACK_OF_WILDCARD.get(host, host), port)}"
         self.config = {name: value for name, value in config.items() if name not in access.SETTINGS}
         if not config.get(ADVERTISED):
             self.config[ADVERTISED] = _authority(_own_address(host) if host in _LOOPBACK_OF_WILDCARD else host, port)
-        if not is_loopback(host):
-            log.warning("queries are exposed to the network without authentication", address=_authority(host, port))
+        if not is_loopback(host) and (missing := _missing_protection(self._security)):
+            log.warning(f"queries are exposed to the network without {missing}", address=_authority(host, port))
+        if not self.peers.can_authenticate:
+            log.warning(f"queries cannot be forwarded: {AUTHENTICATION} does not accept the application's own login")
 
     def close(self) -> None:
         self._socket.close()
@@ -54,9 +69,9 @@ class Listener:
     @asynccontextmanager
     async def serving(self, instance: Served) -> AsyncIterator[None]:
         """Serve requests during a block, and then close the socket."""
-        api = query_api(lambda: instance)
+        api = query_api(lambda: instance, self._authenticator)
         service = ServiceSocket("queries", self._socket, lambda: _Queries(api), write_error)
-        server, supervisor = ServiceServer([service], LIMITS, self._rules), Supervisor()
+        server, supervisor = ServiceServer([service], LIMITS, self._rules, self._security.tls), Supervisor()
         serving = supervisor.spawn(server.run(), "http")
         # Not logged: with port 0, scripts need this line whatever the log level.
         sys.stderr.write(f"{self._application}: listening on {self.url}\n")
@@ -68,6 +83,8 @@ class Listener:
                 await serving
             finally:
                 self.close()
+                if self._authenticator is not None:
+                    self._authenticator.close()
 
 
 class _Queries:
@@ -81,6 +98,18 @@ class _Queries:
 
     async def stop(self) -> None:
         return
+
+
+def _login_settings(config: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings with which the application's admin client reaches Kafka and logs in."""
+    admin = {**config, **{key.removeprefix("admin."): config[key] for key in config if key.startswith("admin.")}}
+    return {key: value for key, value in admin.items() if key == "bootstrap.servers" or concerns_security(key)}
+
+
+def _missing_protection(security: SecuritySettings) -> str | None:
+    if not security.methods:
+        return "authentication"
+    return "TLS, so credentials are sent in plain text" if security.tls is None else None
 
 
 def _parse(address: str | int) -> tuple[str, int]:

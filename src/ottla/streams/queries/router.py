@@ -16,6 +16,7 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 from msgspec import Struct
 
+from ottla.client import AuthenticationError
 from ottla.runtime.http_client import Endpoint, HttpClient, TransportError
 from ottla.services.security.peers import Peers
 from ottla.services.security.settings import SecuritySettings
@@ -161,8 +162,12 @@ class Router:
         if host.address is None:
             reason = "its owner serves no queries: give each instance http= or application.server"
             return Rows(unavailable=dict.fromkeys(partitions, reason))
+        try:
+            authorization = self._peers.authorization()
+        except (AuthenticationError, ConnectionError) as error:
+            return Rows(unavailable=dict.fromkeys(partitions, f"this instance cannot log in to its owner: {error}"))
         client = HttpClient(
-            Endpoint(f"{self._peers.scheme}://{host.address}", self._peers.authorization()),
+            Endpoint(f"{self._peers.scheme}://{host.address}", authorization),
             connect_seconds=CONNECT_SECONDS,
             read_seconds=READ_SECONDS,
             tls=self._peers.context,

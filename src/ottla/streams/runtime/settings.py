@@ -16,6 +16,7 @@ from ottla.client._config.keys import COMMON, COMPANIONS
 from ottla.client._config.overrides import overridden
 from ottla.client._config.translation import Kind, applicable, client_arguments
 from ottla.runtime.logging import get_logger
+from ottla.services.security.settings import is_security_setting
 from ottla.settings.values import parse_integer
 from ottla.streams.errors import RecordError
 from ottla.streams.runtime.placement import Replication
@@ -115,6 +116,8 @@ def settings_of(app: Program) -> Settings:
     config = {name: value for name, value in app.config.items() if value is not None}
     for name in sorted(config.keys() & _UNSUPPORTED):
         raise ConfigError(f"{name} is not supported in a streams program: {_UNSUPPORTED[name]}")
+    for name in sorted(filter(is_security_setting, config)):
+        raise ConfigError(f"{name} is a setting of the HTTP listener: pass http= to App")
     for name in sorted(config.keys() & _OVERRIDDEN):
         _warn_overridden(app, name, _OVERRIDDEN[name])
         del config[name]
