@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from ottla.client import Admin, KafkaError
 from ottla.connect.config.worker_settings import WorkerSettings, worker_settings
-from ottla.connect.rest.api import ConnectApi, write_error
+from ottla.connect.rest.api import AUTHOR_NEEDS, ConnectApi, write_error
 from ottla.connect.rest.metrics import add_worker_metrics
 from ottla.connect.runtime.config_store import Configs
 from ottla.connect.runtime.log_levels import LEVELS, LogLevels
@@ -25,6 +25,7 @@ from ottla.services.http import application
 from ottla.services.metrics import ServiceMetrics
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.security.authenticator import authenticator_for
+from ottla.services.security.authors import AuthoredJob, Authors
 from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicMachine
 
 SETTLE_SECONDS: Final = 45.0
@@ -39,6 +40,7 @@ class Connect:
         self.settings = settings = worker_settings(config)
         self.pool = pool or WorkerPool()
         self.log_levels = LogLevels()
+        self.authors = Authors(settings.clients)
         self.configs = Configs(self._config_changed, settings.restrictions)
         self.offsets, self.statuses = Offsets(), Statuses()
         self._config_driver = _driver(self.configs, settings.configs_topic, settings)
@@ -71,6 +73,7 @@ class Connect:
         self.worker = Worker(self, self.configs, catch_up=self._config_driver.catch_up)
         self.worker.start()
         self._supervisor.spawn(self._status_writer.run(), "status of tasks")
+        self._supervisor.spawn(self.authors.watch(self._authored, self._revoke), "authors")
 
     async def stop(self) -> None:
         """Stop the connectors and disconnect."""
@@ -139,6 +142,14 @@ class Connect:
     def topics_used(self, task: TaskId, topics: Sequence[str]) -> None:
         if self.settings.tracks_topics and task.connector in self.configs.connectors:
             self._status_writer.add_topics(task, topics)
+
+    def _authored(self) -> list[AuthoredJob]:
+        authors, revoked = self.configs.authors, self.configs.revoked
+        return [AuthoredJob(name, author, AUTHOR_NEEDS) for name, author in authors.items() if name not in revoked]
+
+    async def _revoke(self, job: AuthoredJob, reason: str) -> None:
+        reason += ". An administrator can resume it, and becomes its author"
+        await self.submit(lambda: self.configs.revoke(job.name, job.author, reason))
 
     def _status(self, runner: Runner) -> Status:
         generation = -1 if self.worker is None else self.worker.generation

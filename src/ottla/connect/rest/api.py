@@ -22,16 +22,18 @@ from ottla.connect.rest.plugins_api import PluginsApi
 from ottla.connect.runtime.config_store import Stored, TargetState
 from ottla.connect.runtime.stored_json import TaskId
 from ottla.runtime.logging import get_logger
-from ottla.security.acls.model import Operation
+from ottla.security.acls.model import CLUSTER, Operation
 from ottla.services.http import HttpError, flag, json_response, path_value, read_json
 from ottla.services.security.callers import Caller, topic
-from ottla.services.security.routes import HttpRoute, Rule, administrator, authenticated
+from ottla.services.security.routes import HttpRoute, Rule, administrator, authenticated, caller_of
 
 log = get_logger(__name__)
 
 WARNINGS_MAX: Final = 30
 """In the headers of one response."""
 INITIAL_STATES: Final[dict[str, TargetState]] = {"RUNNING": "STARTED", "PAUSED": "PAUSED", "STOPPED": "STOPPED"}
+AUTHOR_NEEDS: Final = ((Operation.ALTER, CLUSTER),)
+"""The author of a connector must remain an administrator."""
 _STATE_ORDER: Final = {"RUNNING": 0, "FAILED": 1}
 
 
@@ -128,7 +130,10 @@ class ConnectApi:
         if state is None:
             raise HttpError(400, f"initial_state {new.initial_state!r} is not one of {', '.join(INITIAL_STATES)}")
         configs, wanted = self._connect.configs, None if new.initial_state is None else state
-        stored = await self._connect.submit(lambda: configs.put(new.name, new.config, new=True, state=wanted))
+        author = await self._author(request)
+        stored = await self._connect.submit(
+            lambda: configs.put(new.name, new.config, new=True, state=wanted, author=author)
+        )
         return self._stored(new.name, stored)
 
     async def _described(self, request: Request) -> Response:
@@ -145,11 +150,16 @@ class ConnectApi:
 
     async def _put_config(self, request: Request) -> Response:
         name, config = path_value(request, "name"), await read_json(request)
-        return self._stored(name, await self._connect.submit(lambda: self._connect.configs.put(name, config)))
+        configs, author = self._connect.configs, await self._author(request)
+        return self._stored(name, await self._connect.submit(lambda: configs.put(name, config, author=author)))
 
     async def _patch_config(self, request: Request) -> Response:
         name, changes = path_value(request, "name"), await read_json(request)
-        return self._stored(name, await self._connect.submit(lambda: self._connect.configs.change(name, changes)))
+        configs, author = self._connect.configs, await self._author(request)
+        return self._stored(name, await self._connect.submit(lambda: configs.change(name, changes, author)))
+
+    async def _author(self, request: Request) -> str | None:
+        return await self._connect.authors.author_of(caller_of(request), AUTHOR_NEEDS)
 
     async def _status(self, request: Request) -> Response:
         return json_response(self._status_of(self._name(request)))
@@ -187,8 +197,8 @@ class ConnectApi:
         return await self._set_target(request, "STOPPED", 204)
 
     async def _set_target(self, request: Request, state: TargetState, status: int) -> Response:
-        name = path_value(request, "name")
-        await self._connect.submit(lambda: self._connect.configs.set_target(name, state))
+        name, author = path_value(request, "name"), await self._author(request) if state == "STARTED" else None
+        await self._connect.submit(lambda: self._connect.configs.set_target(name, state, author))
         return Response(status_code=status)
 
     async def _topics(self, request: Request) -> Response:
@@ -258,7 +268,8 @@ class ConnectApi:
         status, target = self._connect.status_of(task), self._connect.configs.target(task.connector)
         # A task that is still stopping is shown as it is.
         state = target if target != "STARTED" and status.state == "UNASSIGNED" else status.state
-        return {"state": state, "worker_id": status.worker_id} | ({"trace": status.trace} if status.trace else {})
+        trace = self._connect.configs.revoked.get(task.connector) or status.trace
+        return {"state": state, "worker_id": status.worker_id} | ({"trace": trace} if trace else {})
 
 
 def write_error(status: int, code: int | None, message: str) -> Response:

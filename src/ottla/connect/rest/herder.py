@@ -10,6 +10,7 @@ from ottla.connect.runtime.offset_store import Offsets
 from ottla.connect.runtime.status_store import Status, Statuses
 from ottla.connect.runtime.stored_json import TaskId
 from ottla.model.machine import Decision
+from ottla.services.security.authors import Authors
 from ottla.services.topic_machine import TopicRecord
 
 ResponseT = TypeVar("ResponseT")
@@ -23,6 +24,7 @@ class Herder(Protocol):
     offsets: Offsets
     statuses: Statuses
     log_levels: LogLevels
+    authors: Authors
 
     async def submit(self, command: Callable[[], Decision[TopicRecord, ResponseT]]) -> ResponseT:
         """Run a command on the config topic. Return its response when its records are applied."""

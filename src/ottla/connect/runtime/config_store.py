@@ -1,6 +1,7 @@
 """The config topic, in the format of Java's workers: the connectors, and what should happen to them.
 
 Tasks have no configurations of their own here. Every worker derives their number from the connector's configuration.
+The fields ``ottla.author`` and ``ottla.revocation`` (decision 0070) are ignored by Java's workers.
 """
 
 from collections.abc import Callable, Mapping
@@ -51,6 +52,10 @@ class Configs:
         """By connector and task; None stands for all tasks."""
         self.log_levels: dict[str, tuple[int, str]] = {}
         """For each logger, the offset of the last request for all workers, and its level."""
+        self.authors: dict[str, str] = {}
+        """For a connector, the principal whose permissions are checked while it exists."""
+        self.revoked: dict[str, str] = {}
+        """For a connector, the reason of a pause for a permission that its author has lost."""
         self.offset = -1
         """Of the last record."""
         self._targets: dict[str, TargetState] = {}
@@ -70,7 +75,13 @@ class Configs:
         return [TaskId(name, task) for task in range(self.task_counts.get(name, 0))]
 
     def put(
-        self, name: str, config: Mapping[str, Any], *, new: bool = False, state: TargetState | None = None
+        self,
+        name: str,
+        config: Mapping[str, Any],
+        *,
+        new: bool = False,
+        state: TargetState | None = None,
+        author: str | None = None,
     ) -> Decision[TopicRecord, Stored]:
         """Create or change a connector. Raises ``HttpError``."""
         if new and name in self.connectors:
@@ -87,24 +98,33 @@ class Configs:
                 400, f"Connector name configuration ({given}) doesn't match connector name in the URL ({name})"
             )
         warnings = self._validate(properties)
-        records = [json_record(f"connector-{name}", {"properties": properties})]
+        records = [json_record(f"connector-{name}", _Properties(properties, author))]
         if state is not None:
             # Before the configuration: no worker may start the connector in between.
             records.insert(0, _target_record(name, state))
         return Decision(records=tuple(records), response=Stored(name not in self.connectors, warnings))
 
-    def change(self, name: str, changes: Mapping[str, Any]) -> Decision[TopicRecord, Stored]:
+    def change(self, name: str, changes: Mapping[str, Any], author: str | None = None) -> Decision[TopicRecord, Stored]:
         """Change some settings of a connector; those that become None are removed. Raises ``HttpError``."""
         merged = {**self.find(name), **changes}
-        return self.put(name, {key: value for key, value in merged.items() if value is not None})
+        return self.put(name, {key: value for key, value in merged.items() if value is not None}, author=author)
 
     def delete(self, name: str) -> Decision[TopicRecord, bool]:
         self.find(name)
         return _written(json_record(f"connector-{name}", None), json_record(f"target-state-{name}", None))
 
-    def set_target(self, name: str, state: TargetState) -> Decision[TopicRecord, bool]:
-        self.find(name)
-        return _written(_target_record(name, state))
+    def set_target(self, name: str, state: TargetState, author: str | None = None) -> Decision[TopicRecord, bool]:
+        """Pause, stop or resume a connector. A revoked one gets ``author`` when it is resumed."""
+        config, revocation = self.find(name), self.revoked.get(name)
+        if state == "STARTED" and revocation is not None:
+            return _written(json_record(f"connector-{name}", _Properties(config, author)), _target_record(name, state))
+        return _written(_target_record(name, state, revocation))
+
+    def revoke(self, name: str, author: str, reason: str) -> Decision[TopicRecord, bool]:
+        """Pause a connector if it still has this author. One that is stopped stays so."""
+        if self.authors.get(name) != author or name in self.revoked:
+            return Decision(response=False)
+        return _written(_target_record(name, "STOPPED" if self.target(name) == "STOPPED" else "PAUSED", reason))
 
     def restart(self, name: str, *, only_failed: bool, task: int | None = None) -> Decision[TopicRecord, bool]:
         """Ask the workers to restart a connector's tasks, or one of them."""
@@ -125,9 +145,11 @@ class Configs:
         if (name := key.removeprefix("connector-")) != key:
             stored = read_value(record, _Properties)
             self._set_connector(name, None if stored is None else texts(stored.properties))
+            set_or_delete(self.authors, name, stored and stored.author)
         elif (name := key.removeprefix("target-state-")) != key:
             target = read_value(record, _Target)
             set_or_delete(self._targets, name, target and (target.newer or target.state))
+            set_or_delete(self.revoked, name, target and target.revocation)
         elif (name := key.removeprefix("restart-connector-")) != key:
             if request := read_value(record, _RestartRequest):
                 self.restarts[name, request.task] = Restart(offset, request.only_failed)
@@ -163,14 +185,16 @@ class Configs:
         return config.warnings
 
 
-class _Properties(Struct):
+class _Properties(Struct, omit_defaults=True):
     properties: dict[str, Any]
+    author: str | None = field(default=None, name="ottla.author")
 
 
-class _Target(Struct):
+class _Target(Struct, omit_defaults=True):
     state: TargetState
     newer: TargetState | None = field(default=None, name="state.v2")
     """Workers before 3.5 know no STOPPED and read ``state``."""
+    revocation: str | None = field(default=None, name="ottla.revocation")
 
 
 class _RestartRequest(Struct, rename="kebab", omit_defaults=True):
@@ -201,8 +225,8 @@ def texts(config: Mapping[str, Any]) -> dict[str, str]:
     return written
 
 
-def _target_record(name: str, state: TargetState) -> TopicRecord:
-    return json_record(f"target-state-{name}", _Target("PAUSED" if state == "STOPPED" else state, state))
+def _target_record(name: str, state: TargetState, revocation: str | None = None) -> TopicRecord:
+    return json_record(f"target-state-{name}", _Target("PAUSED" if state == "STOPPED" else state, state, revocation))
 
 
 def _written(*records: TopicRecord) -> Decision[TopicRecord, bool]:

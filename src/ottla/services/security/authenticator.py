@@ -6,10 +6,11 @@ A header always decides, so a service that calls another one for a user never le
 import hmac
 import os
 import re
-from base64 import b64decode
+from base64 import b64decode, urlsafe_b64decode
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+import msgspec
 from starlette.requests import HTTPConnection
 
 from ottla.client._security.sasl import OAuthBearer, Plain, Sasl, ScramSha256, ScramSha512
@@ -57,8 +58,9 @@ class Authenticator:
         )
         if header is not None:
             name, permissions = self._login(header)
-            await permissions.verify()
-            return Caller(name, self._digest(header), permissions, header)
+            sasl = await permissions.verify()
+            known_as = _principal_of(str(sasl.token())) if isinstance(sasl, OAuthBearer) else name
+            return Caller(name, self._digest(header), permissions, header, principal=known_as)
         if certificate is None or CERTIFICATE not in self._methods:
             raise self._unauthenticated()
         try:
@@ -66,7 +68,7 @@ class Authenticator:
         except (AuthenticationFailed, ValueError) as error:
             raise HttpError(401, f"authentication failed: {error}") from None
         host = "" if request.client is None else request.client.host
-        return Caller(principal, principal, CertificatePermissions(self._acls, principal, host))
+        return Caller(principal, principal, CertificatePermissions(self._acls, principal, host), principal=principal)
 
     async def client_settings(self, header: str) -> dict[str, str]:
         """Return the ``sasl.*`` settings with which Kafka clients act as the user of a header. Raises ``HttpError``."""
@@ -103,6 +105,15 @@ class Authenticator:
 def authenticator_for(settings: SecuritySettings, clients: Mapping[str, Any]) -> Authenticator | None:
     """Return None for a service without authentication. Raises ``SettingError``."""
     return Authenticator(settings, clients) if settings.methods else None
+
+
+def _principal_of(token: str) -> str | None:
+    """Return the subject of a token that Kafka has accepted, if it is a JSON Web Token."""
+    try:
+        subject = msgspec.json.decode(urlsafe_b64decode(token.split(".")[1] + "=="), type=dict).get("sub")
+    except (IndexError, ValueError):
+        return None
+    return user_principal(subject) if isinstance(subject, str) else None
 
 
 def _user_and_password(credentials: str) -> tuple[str, str]:

@@ -22,11 +22,20 @@ class Caller:
     """``name`` is for messages. ``key`` is equal for the requests of one user with the same credentials.
 
     ``authorization`` is the header with which the user's own requests to other services are made; a user with a
-    client certificate has none.
+    client certificate has none. ``principal`` is the user's name in ACLs. For a token it is derived from the subject,
+    and the broker may use another claim.
     """
 
-    def __init__(self, name: str, key: str, permissions: Permissions | None, authorization: str | None = None) -> None:
-        self.name, self.key, self.authorization = name, key, authorization
+    def __init__(
+        self,
+        name: str,
+        key: str,
+        permissions: Permissions | None,
+        authorization: str | None = None,
+        *,
+        principal: str | None = None,
+    ) -> None:
+        self.name, self.key, self.authorization, self.principal = name, key, authorization, principal
         self._permissions = permissions
         self._granted: dict[Operation, set[Resource]] = {}
 

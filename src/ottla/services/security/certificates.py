@@ -9,7 +9,7 @@ from time import monotonic
 from typing import Any, Final
 
 from ottla.client import Admin, ErrorCode, KafkaError
-from ottla.operations.acls import load_acls
+from ottla.operations.acls import ClusterAcls, load_acls
 from ottla.runtime.logging import get_logger
 from ottla.security.acls.authorizer import Authorizer
 from ottla.security.acls.model import Operation, Resource
@@ -35,7 +35,7 @@ class AclCopy:
         try:
             async with asyncio.timeout(DECISION_SECONDS), self._loading:
                 if monotonic() >= self._expires_at:
-                    self._authorizer = await self._load()
+                    self._authorizer = (await read_acls(self._clients)).authorizer()
                     self._expires_at = monotonic() + ACLS_SECONDS
         except (KafkaError, OSError) as error:
             log.warning("the ACLs could not be read", reason=repr(error))
@@ -44,14 +44,16 @@ class AclCopy:
             ) from None
         return self._authorizer
 
-    async def _load(self) -> Authorizer:
-        try:
-            async with Admin.from_config(self._clients, startup_timeout_ms=0) as admin:
-                return (await load_acls(admin)).authorizer()
-        except KafkaError as error:
-            if error.code is not ErrorCode.SECURITY_DISABLED:
-                raise
-            return Authorizer(allow_if_no_acl=True)
+
+async def read_acls(clients: Mapping[str, Any]) -> ClusterAcls:
+    """Return the ACLs. A cluster without an authorizer allows everything. Raises ``KafkaError`` and ``OSError``."""
+    try:
+        async with Admin.from_config(clients, startup_timeout_ms=0) as admin:
+            return await load_acls(admin)
+    except KafkaError as error:
+        if error.code is not ErrorCode.SECURITY_DISABLED:
+            raise
+        return ClusterAcls(acls=[], super_users=(), allow_if_no_acl=True)
 
 
 class CertificatePermissions:

@@ -7,6 +7,7 @@ topics and its errors name columns. The plan is checked too, because the catalog
 from collections.abc import Iterable
 
 from ottla.security.acls.model import CLUSTER, Operation
+from ottla.services.security.authors import AuthoredJob, Permission
 from ottla.services.security.callers import Caller, topic
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.cluster import Cluster
@@ -77,9 +78,9 @@ async def authorize_change(
     replaced = [catalog.find(name) for name in names if name is not None and name in catalog.definitions]
     controlled = (*change.terminated, *change.paused, *change.resumed, *(() if query is None else (query.id,)))
     written = [*replaced, *(result_of(catalog.queries[name]) for name in controlled if name in catalog.queries)]
-    if query is not None:
-        await require_topics(caller, Operation.READ, query.plan.sources)
-        written += [] if query.sink is None else [query.sink]
+    if (authored := catalog.authored_by(change)) is not None:
+        await require_topics(caller, Operation.READ, authored.plan.sources)
+        written += [] if authored.sink is None else [authored.sink]
     if defined is not None and isinstance(statement, nodes.CreateSource):
         await require_topics(caller, Operation.READ, [defined])
         written += [defined] if _registers_schemas(defined) else []
@@ -89,6 +90,18 @@ async def authorize_change(
         await require_topics(caller, Operation.CREATE, created)
     if isinstance(statement, nodes.Drop) and statement.delete_topic:
         await require_topics(caller, Operation.DELETE, replaced)
+
+
+def permissions_of(query: Query) -> list[Permission]:
+    """Return the permissions that the author of a persistent query must keep."""
+    written = [] if query.sink is None else [(Operation.WRITE, topic(query.sink.topic))]
+    return [*((Operation.READ, topic(source.topic)) for source in query.plan.sources), *written]
+
+
+def authored_queries(catalog: Catalog) -> list[AuthoredJob]:
+    return [
+        AuthoredJob(name, author, permissions_of(catalog.queries[name])) for name, author in catalog.authors.items()
+    ]
 
 
 async def visible_catalog(caller: Caller, catalog: Catalog) -> Catalog:

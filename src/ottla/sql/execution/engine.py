@@ -12,16 +12,19 @@ from ottla.client import ErrorCode, KafkaError, Producer
 from ottla.runtime.supervisor import Supervisor
 from ottla.security.acls.model import Operation
 from ottla.services.pool.pool import WorkerPool
+from ottla.services.security.authors import AuthoredJob, Authors
 from ottla.services.security.callers import UNRESTRICTED, Caller
 from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicRecord
 from ottla.sql.errors import SqlError
 from ottla.sql.execution import provisioning
 from ottla.sql.execution.authorization import (
+    authored_queries,
     authorize_change,
     authorize_select,
     authorize_statement,
     authorize_topic,
     find_for,
+    permissions_of,
     require_topics,
     result_of,
 )
@@ -37,7 +40,7 @@ from ottla.sql.execution.sampling import sample_topic
 from ottla.sql.formats.samples import Sample
 from ottla.sql.metastore.commands import Change, Query
 from ottla.sql.metastore.inference import infer_columns
-from ottla.sql.metastore.machine import Accepted, Metastore
+from ottla.sql.metastore.machine import Accepted, Metastore, with_author
 from ottla.sql.metastore.options import topic_options
 from ottla.sql.metastore.resolution import Request, resolve
 from ottla.sql.metastore.topic_inference import infer_topics
@@ -79,6 +82,7 @@ class Engine:
         self._driver = TopicDriver(_Followed(self.metastore, self._changed), topic, clients)
         self._executing = asyncio.Lock()
         self._lookups = LookupPlans()
+        self._authors = Authors(clients)
         # Keys go to the partitions that Java's clients choose: rows of a join meet there.
         self._producer = Producer.from_config({"delivery.timeout.ms": INSERT_MS} | clients, dialect="java", linger_ms=0)
         self.queries: PersistentQueries
@@ -97,6 +101,7 @@ class Engine:
             await self.queries.reconcile(self.catalog)
             supervisor = Supervisor()
             supervisor.spawn(self._follow(), "queries that follow the command topic")
+            supervisor.spawn(self._authors.watch(partial(authored_queries, self.catalog), self._revoke), "authors")
             stack.push_async_callback(supervisor.stop)
             self._started = stack.pop_all()
 
@@ -158,7 +163,11 @@ class Engine:
         assert decision.response is not None
         change, queries = decision.response.change, dict(self.catalog.queries)
         dropped = change.dropped and self.catalog.find(change.dropped)
+        authored = self.catalog.authored_by(change)
         await authorize_change(caller, statement, change, self.catalog, self.cluster)
+        # A query without a sink delivers nothing: pull queries are checked for their own users.
+        if authored is not None and authored.sink is not None:
+            decision = with_author(decision, await self._authors.author_of(caller, permissions_of(authored)))
         await self._provide(statement, change)
         accepted = await self._driver.submit(lambda: decision)
         if token in self.metastore.void:
@@ -181,6 +190,10 @@ class Engine:
             await provisioning.provide_sink(query, topic_options(statement.options), self.cluster)
             if query.settings.get(OFFSET_RESET) == "latest" and query.id not in self.catalog.queries:
                 await provisioning.skip_history(query, self.queries.application_id(query), self.cluster)
+
+    async def _revoke(self, job: AuthoredJob, reason: str) -> None:
+        reason += f". A user with this permission can RESUME {job.name}, and becomes its author"
+        await self._driver.submit(lambda: self.metastore.revoke(job.name, job.author, reason))
 
     async def _follow(self) -> None:
         """Run what the command topic says, whichever server wrote it."""

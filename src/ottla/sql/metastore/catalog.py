@@ -14,6 +14,10 @@ class Catalog:
         self.queries: dict[str, Query] = {}
         self.paused: set[str] = set()
         """The ids of the queries that are paused."""
+        self.authors: dict[str, str] = {}
+        """By query id, the principal whose permissions are checked while it runs."""
+        self.revoked: dict[str, str] = {}
+        """By query id, the reason of a pause for a permission that its author has lost."""
         self.types: dict[str, DataType] = {}
 
     def find(self, name: str) -> Relation:
@@ -46,8 +50,14 @@ class Catalog:
         """Return the queries that read a stream or table."""
         return [query for query in self.queries.values() if name in query.reads]
 
+    def authored_by(self, change: Change) -> Query | None:
+        """Return the query whose author a change sets: one that it starts, or that it resumes after a revocation."""
+        revoked = (self.queries.get(query_id) for query_id in change.resumed if query_id in self.revoked)
+        return change.query or next(revoked, None)
+
     def apply(self, change: Change) -> None:
         """Apply a change. What it names may be missing, after a command that could not be replayed."""
+        self._set_authors(change)
         if change.definition is not None:
             self.definitions[change.definition.relation.name] = change.definition
         if change.query is not None:
@@ -63,3 +73,14 @@ class Catalog:
                 self.types.pop(name, None)
             else:
                 self.types[name] = data_type
+
+    def _set_authors(self, change: Change) -> None:
+        authored = self.authored_by(change)
+        revoked = () if change.revocation is None else change.paused
+        for query_id in (*change.terminated, *revoked, *(() if authored is None else (authored.id,))):
+            self.authors.pop(query_id, None)
+            self.revoked.pop(query_id, None)
+        if authored is not None and change.author is not None:
+            self.authors[authored.id] = change.author
+        if change.revocation is not None:
+            self.revoked |= dict.fromkeys(revoked, change.revocation)

@@ -68,6 +68,10 @@ class Change(_Stored, frozen=True, kw_only=True):
     resumed: tuple[str, ...] = ()
     types: dict[str, DataType | None] = {}
     """None drops a type."""
+    author: str | None = None
+    """The principal whose permissions ``query`` needs from now on, or the revoked query in ``resumed``."""
+    revocation: str | None = None
+    """The permission that the author of the query in ``paused`` has lost, as a message."""
 
 
 class Command(Struct, frozen=True, kw_only=True):

@@ -79,6 +79,14 @@ class Metastore:
         record = TopicRecord(msgspec.json.encode(command_id(statement)), value)
         return Decision(records=(record,), response=Accepted(command_id(statement), change))
 
+    def revoke(self, query_id: str, author: str, reason: str) -> Decision[TopicRecord, bool]:
+        """Pause a query if it still has this author. A read-only server does so too, since it runs the query."""
+        if self.catalog.authors.get(query_id) != author:
+            return Decision(response=False)
+        change = Change(message=f"Query {reason}.", paused=(query_id,), revocation=reason)
+        value = encode_command(f"PAUSE {query_id};", change, self._last_command, "")
+        return Decision(records=(TopicRecord(msgspec.json.encode(f"pause/{query_id}/execute"), value),), response=True)
+
     def apply(self, record: TopicRecord, offset: int) -> None:
         """Apply a record of the log. Raises ``ValueError`` for one that is not a command, or cannot be replayed."""
         self.offset = max(self.offset, offset)
@@ -151,6 +159,18 @@ class Metastore:
         self.done[command_id] = Outcome(change.message, started)
         if len(self.done) > COMMANDS_KEPT:
             del self.done[next(iter(self.done))]
+
+
+def with_author(decision: Decision[TopicRecord, Accepted], author: str | None) -> Decision[TopicRecord, Accepted]:
+    """Return the result of ``decide`` with an author in its command."""
+    if author is None:
+        return decision
+    (record,) = decision.records
+    command = msgspec.json.decode(record.value or b"", type=Command)
+    assert command.follows is not None
+    change = msgspec.structs.replace(command.resolved(), author=author)
+    value = encode_command(command.statement, change, command.follows, command.token)
+    return Decision(records=(TopicRecord(record.key, value),), response=decision.response)
 
 
 def build_query(query: Query, topology: Topology, environment: Environment) -> Built:

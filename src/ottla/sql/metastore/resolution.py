@@ -261,7 +261,10 @@ def _control(statement: nodes.ControlQuery, catalog: Catalog) -> Change:
     if statement.action == "PAUSE":
         return Change(message="Query paused.", paused=query_ids)
     if statement.action == "RESUME":
-        return Change(message="Query resumed.", resumed=query_ids)
+        # A revoked query gets a new author when it is resumed, so it has to be named.
+        skipped = [] if statement.query_id else [query_id for query_id in query_ids if query_id in catalog.revoked]
+        note = f" Not resumed, because the author has lost a permission: {', '.join(skipped)}." if skipped else ""
+        return Change(message=f"Query resumed.{note}", resumed=tuple(name for name in query_ids if name not in skipped))
     if statement.query_id is not None and queries[0].kind == "CST":
         raise SqlError(f"{queries[0].id} materializes a SOURCE table, and ends with DROP TABLE {queries[0].reads[0]}")
     return Change(message="Query terminated.", terminated=tuple(query.id for query in queries if query.kind != "CST"))

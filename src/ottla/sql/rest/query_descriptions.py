@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from ottla.runtime.slicing import time_sliced
 from ottla.services.security.callers import Caller
 from ottla.sql.execution.authorization import visible_catalog
@@ -99,7 +101,11 @@ async def statuses_of(engine: Engine) -> dict[str, QueryStatus]:
     """Ask each persistent query for its status."""
     running = dict(engine.queries.running)
     await asyncio.gather(*(query.refresh() for query in running.values()))
-    return {query_id: query.status for query_id, query in running.items()}
+    revoked = engine.catalog.revoked
+    return {
+        query_id: replace(query.status, failure=revoked[query_id]) if query_id in revoked else query.status
+        for query_id, query in running.items()
+    }
 
 
 def topology_of(query: Query, application_id: str) -> Topology:

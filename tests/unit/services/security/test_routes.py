@@ -15,7 +15,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
-from harness.credentials import Authority
+from harness.credentials import Authority, unsigned_token
 from harness.secured_nodes import ALICE, BOB, SASL, running
 from harness.secured_services import Reply, User, on_topics
 from ottla.cli.launch.services_process import SERVICES, make_service, open_socket, url_of
@@ -30,7 +30,7 @@ from ottla.services import http
 from ottla.services.metrics import Neighbours
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.security import logins, routes
-from ottla.services.security.authenticator import Authenticator
+from ottla.services.security.authenticator import Authenticator, _principal_of
 from ottla.services.security.callers import Caller, topic
 from ottla.services.security.routes import HttpRoute, authenticated, caller_of, public
 from ottla.services.security.settings import SecuritySettings, split_security
@@ -164,6 +164,15 @@ def test_a_replaced_certificate_serves_new_connections(tmp_path: Path, monkeypat
                 assert served == Path(site.authority.file("broker.pem")).read_text()
 
     asyncio.run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("token", "principal"),
+    [(unsigned_token(), "User:alice"), (unsigned_token(sub=7), None), ("opaque", None)],
+    ids=["name", "number", "opaque"],
+)
+def test_the_principal_of_a_token_is_its_subject(token: str, principal: str | None) -> None:
+    assert _principal_of(token) == principal
 
 
 def test_a_route_without_a_rule_stops_a_service_with_authentication() -> None:
