@@ -38,16 +38,28 @@ class User:
         return cls(ca_file, basic_auth(name, password))
 
     def ask(self, url: str, path: str, body: Any = None, *, method: str | None = None) -> Reply:
-        endpoint = Endpoint(url, self.authorization)
-        client = HttpClient(endpoint, connect_seconds=60, read_seconds=120, tls=lambda: self.context)
         data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         headers = {"Content-Type": "application/json"}
-        response = client.request(method or ("GET" if body is None else "POST"), path, data, headers)
+        response = self._client(url).request(method or ("GET" if body is None else "POST"), path, data, headers)
         return Reply(response.status, response.body.decode(errors="replace"), response.headers.get("www-authenticate"))
+
+    def first_event(self, url: str, path: str) -> Reply:
+        """Return the response to a GET; of server-sent events, which have no end, only the first."""
+        with self._client(url).stream("GET", path) as response:
+            lines = []
+            for line in response.lines():
+                lines.append(line.decode(errors="replace"))
+                if line.startswith(b"data: "):
+                    break
+            return Reply(response.status, "\n".join(lines), None)
 
     def sql(self, url: str, text: str) -> Reply:
         path = "/query" if text.startswith(("SELECT", "PRINT")) else "/ksql"
         return self.ask(url, path, {"ksql": text, "streamsProperties": {"auto.offset.reset": "earliest"}})
+
+    def _client(self, url: str) -> HttpClient:
+        endpoint = Endpoint(url, self.authorization)
+        return HttpClient(endpoint, connect_seconds=60, read_seconds=120, tls=lambda: self.context)
 
 
 def on_topics(user: str, prefix: str, *operations: Operation) -> list[AclBinding]:

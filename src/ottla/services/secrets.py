@@ -7,8 +7,8 @@ from urllib.parse import unquote
 
 HIDDEN: Final = "[hidden]"
 _SECRET_KEY: Final = re.compile(
-    r"passw(or)?d|passphrase|secret|token|credential(?!s\.source)|user\.info|jaas|private|(api|keystore)\.key"
-    r"|key\.pem",
+    r"passw(or)?d|passphrase|secret|token|credential(?!s\.source)|user\.info|jaas|private|key\.pem"
+    r"|(api|keystore|account|customer)\.key|(^|client\.)headers$",
     re.IGNORECASE,
 )
 _IN_URL: Final = re.compile(

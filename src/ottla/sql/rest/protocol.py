@@ -15,6 +15,7 @@ from ottla.sql.execution.engine import Engine
 from ottla.sql.parser.statement_ast import Parsed
 from ottla.sql.parser.statements import parse_each
 from ottla.sql.rest.entities import Entity
+from ottla.sql.rest.masking import masked
 
 BAD_REQUEST, BAD_STATEMENT, USE_QUERY, TOO_MANY_QUERIES = 40000, 40001, 40002, 40003
 FORBIDDEN, NOT_FOUND, ASSERTION_FAILED = 40300, 40400, 41700
@@ -65,8 +66,8 @@ class StatementError(HttpError):
     """A statement that was rejected, with the entities of those that ran before it."""
 
     def __init__(self, message: str, text: str, code: int = BAD_STATEMENT, entities: Sequence[Entity] = ()) -> None:
+        self.text, message = masked(text, message)
         super().__init__(code // 100, message, code)
-        self.text = text
         self.entities = entities
 
 

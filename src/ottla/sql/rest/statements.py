@@ -25,6 +25,7 @@ from ottla.sql.rest import entities, functions, relations, topics
 from ottla.sql.rest.assertions import AssertionFailed, assert_schema, assert_topic
 from ottla.sql.rest.connectors import Connectors
 from ottla.sql.rest.entities import Entity
+from ottla.sql.rest.masking import masked
 from ottla.sql.rest.protocol import (
     ASSERTION_FAILED,
     BAD_STATEMENT,
@@ -103,7 +104,8 @@ class StatementRoutes:
                     raise
                 raise StatementError(error.message, parsed.text, FORBIDDEN, done) from None
             if entity is not None:
-                done.append({"warnings": []} | entity | {"statementText": parsed.text})
+                text = masked(parsed.text)[0] if isinstance(parsed.statement, nodes.CreateConnector) else parsed.text
+                done.append({"warnings": []} | entity | {"statementText": text})
         return json_response(done, media_type=STREAMED)
 
     async def _dispatch(self, parsed: nodes.Parsed, session: Session) -> Entity | None:
