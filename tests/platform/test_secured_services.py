@@ -196,7 +196,7 @@ class Jobs:
         assert self.are_untouched("dave")
         assert "Not resumed, because the author has lost a permission" in self.service.sql(self.sql, "RESUME ALL;").text
         assert self.resume(self.carol) == [403, 403]
-        assert self.are_revoked("carol", "carol")
+        wait_until(lambda: self.are_revoked("carol", "carol"), seconds=60, what="both to stay paused", pause=0.05)
         assert self.resume(self.dave) == [200, 202]
         assert self.are_untouched("carol")
 

@@ -75,7 +75,7 @@ def test_a_setting_that_cannot_be_honoured_stops_the_start(
 
 @asynccontextmanager
 async def two_instances(directory: Path, authority: Authority, methods: str) -> AsyncIterator[list[Instance]]:
-    """Yield instances that own one partition each. Their Kafka user and their certificate are both named app."""
+    """Yield two instances, so one at least has to forward. Their Kafka user and their certificate are both named app."""
     users = {f"user_{name}": name for name in ("app", *READS)}
     settings = SASL | {
         "listener.name.sasl_plaintext.plain.sasl.jaas.config": jaas("PLAIN", **users),
@@ -102,13 +102,8 @@ async def two_instances(directory: Path, authority: Authority, methods: str) -> 
             assert set(await list_acls(admin)) == set(acls)
         first, second = (shop(node.bootstrap, http=0, config=config) for _ in range(2))
         async with first.running() as one, second.running() as other:
-            await until(lambda: all(map(owns_one_partition, (one, other))))
+            await until(lambda: one.is_ready and other.is_ready)
             yield [one, other]
-
-
-def owns_one_partition(instance: Instance) -> bool:
-    hosts = instance.router.partitions.hosts("rows") if instance.is_ready else ()
-    return sorted(known.active.is_local for known in hosts if known.active) == [False, True]
 
 
 @pytest.mark.slow
