@@ -75,7 +75,7 @@ def test_a_setting_that_cannot_be_honoured_stops_the_start(
 
 @asynccontextmanager
 async def two_instances(directory: Path, authority: Authority, methods: str) -> AsyncIterator[list[Instance]]:
-    """Yield two instances, so one at least has to forward. Their Kafka user and their certificate are both named app."""
+    """Yield two instances, so at least one has to forward. Their Kafka user and certificate are named app."""
     users = {f"user_{name}": name for name in ("app", *READS)}
     settings = SASL | {
         "listener.name.sasl_plaintext.plain.sasl.jaas.config": jaas("PLAIN", **users),
