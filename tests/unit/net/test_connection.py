@@ -130,7 +130,7 @@ def test_a_grown_buffer_is_given_back_when_the_peer_is_quiet() -> None:
 
 
 @pytest.mark.parametrize(
-    ("frame_bytes", "buffer_bytes"), [(100, 16 * 1024), (1000, 64 * 1024), (3000, 256 * 1024), (50_000, 256 * 1024)]
+    ("frame_bytes", "buffer_bytes"), [(100, 16 * 1024), (400, 32 * 1024), (3000, 64 * 1024), (20_000, 64 * 1024)]
 )
 def test_the_buffer_grows_for_pipelined_frames_up_to_a_limit(frame_bytes: int, buffer_bytes: int) -> None:
     async def main() -> None:
