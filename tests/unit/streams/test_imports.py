@@ -10,6 +10,7 @@ from ottla import streams
 PROGRAM = """
 import sys, ottla.streams
 assert "ottla.streams.worker" not in sys.modules
+assert not {"starlette", "ottla.services.security.authenticator", "ottla.client._security.oidc"} & sys.modules.keys()
 from ottla.streams import Instance
 assert Instance is sys.modules["ottla.streams.runner"].Instance
 """
