@@ -192,3 +192,17 @@ def test_prometheus_fills_the_dashboard_and_alerts_on_a_killed_broker(tmp_path: 
             finally:
                 launcher.send_signal(signal.SIGCONT)
         scrape_until(addresses["console"], lambda found: found.values("ottla_broker_up") == [1, 1, 1], "the restart")
+
+
+def test_prometheus_scrapes_a_secured_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program("prometheus")
+    pytest.importorskip("cryptography", reason="cryptography is not installed (extra `secure`)")
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    options = ("--secure", "--services", "console", "-c", "ottla.metrics.listener=127.0.0.1:0")
+    with started(tmp_path, *options, lines=3) as (_, addresses):
+        wait_until((tmp_path / "ottla" / "profiles.toml").exists, seconds=60, what="the profile")
+        targets = (addresses["console"].removeprefix("https://"), addresses["metrics"])
+        config = generate(tmp_path / "prometheus.yml", "prometheus-config", *targets, "--interval", "2s")
+        assert (tmp_path / "data" / "admin.password").read_text().strip() not in config.read_text()
+        with prometheus(config) as server:
+            wait_for_series(server, 'sum(up{job="ottla"}) == 2 and on() ottla_cluster_up == 1')

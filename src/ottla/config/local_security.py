@@ -14,6 +14,7 @@ SaslProtocol = Literal["SASL_SSL", "SASL_PLAINTEXT"]
 
 ADMIN: Final = "admin"
 NODE: Final = "node"
+PASSWORD_FILE: Final = "admin.password"  # noqa: S105 - the name of a file
 PLAIN_LOGIN: Final = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 _RESERVED: Final = (
     *("listeners", "listener.security.protocol.map", "inter.broker.listener.name", "security.inter.broker.protocol"),

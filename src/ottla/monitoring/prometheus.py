@@ -3,7 +3,7 @@
 The rules hold whether Prometheus scrapes only a console, or also each node and service.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal
 
 from msgspec import Struct
@@ -21,12 +21,35 @@ class Alert(Struct, frozen=True):
     is_immediate: bool = False
 
 
-def scrape_config(targets: Sequence[str], *, interval: str, rule_files: Sequence[str]) -> dict[str, Any]:
-    """Return a whole ``prometheus.yml``. ``targets`` have the form HOST:PORT."""
+class ScrapeAccess(Struct, frozen=True, kw_only=True):
+    """How Prometheus connects to a target. Without ``ca_file`` it trusts the authorities of the system."""
+
+    scheme: str = "http"
+    ca_file: str | None = None
+    user: str | None = None
+    password_file: str | None = None
+
+
+def scrape_config(
+    targets: Mapping[ScrapeAccess, Sequence[str]], *, interval: str, rule_files: Sequence[str]
+) -> dict[str, Any]:
+    """Return a whole ``prometheus.yml``. The targets have the form HOST:PORT."""
     return {
         "global": {"scrape_interval": interval, "evaluation_interval": interval},
         **({"rule_files": list(rule_files)} if rule_files else {}),
-        "scrape_configs": [{"job_name": JOB, "static_configs": [{"targets": list(targets)}]}],
+        "scrape_configs": [_job(number, *group) for number, group in enumerate(targets.items(), 1)],
+    }
+
+
+def _job(number: int, access: ScrapeAccess, targets: Sequence[str]) -> dict[str, Any]:
+    """A job has one login and a unique name. All get the same ``job`` label, which identifies the cluster."""
+    login = {"username": access.user, "password_file": access.password_file}
+    return {
+        "job_name": JOB if number == 1 else f"{JOB}-{number}",
+        **({} if access.scheme == "http" else {"scheme": access.scheme}),
+        **({} if access.ca_file is None else {"tls_config": {"ca_file": access.ca_file}}),
+        **({} if access.user is None else {"basic_auth": login}),
+        "static_configs": [{"targets": list(targets), **({} if number == 1 else {"labels": {"job": JOB}})}],
     }
 
 

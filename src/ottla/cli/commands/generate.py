@@ -6,11 +6,14 @@ from typing import Final
 
 import click
 
-from ottla.cli.options import HELP_NAMES, Number
+from ottla.cli.connection import Connection
+from ottla.cli.options import HELP_NAMES, Number, settings_options
 from ottla.cli.output.yaml import to_yaml
 
 DURATION: Final = r"(?=.)([0-9]+h)?([0-9]+m)?([0-9]+s)?([0-9]+ms)?"
-TARGET: Final = r"(?:http://)?((?:[\w.-]+|\[[0-9a-fA-F:.]+\]):[0-9]{1,5})(?:/|/metrics)?"
+TARGET: Final = r"(?:(https?)://)?((?:[\w.-]+|\[[0-9a-fA-F:.]+\]):[0-9]{1,5})(?:/|/metrics)?"
+FILE: Final = click.Path(dir_okay=False, readable=False)
+"""Prometheus may run on another machine, so the file need not exist here."""
 
 
 def _duration(_context: click.Context, _parameter: click.Parameter, text: str) -> str:
@@ -19,13 +22,16 @@ def _duration(_context: click.Context, _parameter: click.Parameter, text: str) -
     return text
 
 
-def _targets(_context: click.Context, _parameter: click.Parameter, texts: tuple[str, ...]) -> list[str]:
-    targets = []
+def _targets(_context: click.Context, _parameter: click.Parameter, texts: tuple[str, ...]) -> dict[str, str | None]:
+    """Return the scheme of each address, if it has one."""
+    targets: dict[str, str | None] = {}
     for text in ",".join(texts or ("127.0.0.1:8080",)).split(","):
+        if "@" in text:
+            raise click.BadParameter("a target cannot have credentials: pass --user and --password-file")
         if (match := re.fullmatch(TARGET, text, re.ASCII)) is None:
-            raise click.BadParameter(f"{text!r} is not of the form HOST:PORT or http://HOST:PORT")
-        targets.append(match[1])
-    return list(dict.fromkeys(targets))
+            raise click.BadParameter(f"{text!r} is not of the form HOST:PORT or http[s]://HOST:PORT")
+        targets[match[2]] = match[1] or targets.get(match[2])
+    return targets
 
 
 @click.group(name="generate", context_settings=HELP_NAMES)
@@ -41,14 +47,29 @@ def command() -> None:
 @click.option(
     "--rules", metavar="FILE", multiple=True, help="Rule file to load, relative to the configuration; repeatable."
 )
-def prometheus_config(targets: list[str], interval: str, rules: tuple[str, ...]) -> None:
+@click.option("--ca-file", type=FILE, help="PEM file with the authority of the targets' certificates; implies HTTPS.")
+@click.option("--user", metavar="NAME", help="User with Describe on the cluster.")
+@click.option("--password-file", type=FILE, help="File from which Prometheus reads the user's password.")
+@settings_options
+def prometheus_config(
+    *,
+    targets: dict[str, str | None],
+    interval: str,
+    rules: tuple[str, ...],
+    connection: Connection,
+    **access: str | None,
+) -> None:
     """Print a prometheus.yml that scrapes consoles, nodes, services or streams applications.
 
     The default target is the console of `ottla start`, 127.0.0.1:8080, which has the metrics of the whole platform.
+    Targets on the hosts of the profile's cluster get its TLS settings and its user, so `ottla start --secure` needs no
+    option. The output never contains a password.
     """
+    from ottla.cli.scrape_targets import AccessOptions, group_by_access
     from ottla.monitoring.prometheus import scrape_config
 
-    click.echo(to_yaml(scrape_config(targets, interval=interval, rule_files=rules)), nl=False)
+    grouped = group_by_access(targets, AccessOptions(**access), connection.config)
+    click.echo(to_yaml(scrape_config(grouped, interval=interval, rule_files=rules)), nl=False)
 
 
 @command.command(name="alerts")

@@ -26,7 +26,7 @@ from ottla.cli.output.printing import say
 from ottla.cli.service_login import CONNECT_URL, SQL_URL
 from ottla.config.addresses import LOCAL_ADDRESSES
 from ottla.config.broker import BrokerConfig
-from ottla.config.local_security import ADMIN, PLAIN_LOGIN, client_settings, node_settings
+from ottla.config.local_security import ADMIN, PASSWORD_FILE, PLAIN_LOGIN, client_settings, node_settings
 from ottla.config.sources import Settings
 from ottla.runtime.private_files import write_private
 
@@ -35,7 +35,6 @@ try:
 except ImportError as missing:
     raise click.UsageError(f"{SECURE}: {missing}") from None
 
-PASSWORD_FILE: Final = "admin.password"  # noqa: S105 - the name of a file
 PROPERTIES_FILE: Final = "admin.properties"
 PROFILE: Final = "secure"
 _PASSWORD: Final = re.compile(r"[!#-\[\]-~]+")
