@@ -1,7 +1,7 @@
 """The console on a large cluster: `python bench/console.py` (10,000 topics and 5,000 groups).
 
-Each list is requested in turn, as an open page does, while the console keeps sampling the cluster. The table has the
-time of the first request, which waits for the first sample, and the times of the following ones.
+The first request to a console waits for its first sample. Then each list is requested in turn, as an open page does,
+while the console keeps sampling the cluster. "after a change" is the first request after a topic was created.
 """
 
 from __future__ import annotations
@@ -31,7 +31,12 @@ LISTS = (
     "partitions",
     "brokers",
     "overview",
+    "health",
     "lineage",
+    "tiers",
+    "reassignments",
+    "topics/topic-7",
+    "groups/group-7",
 )
 SEARCHED = "searched"
 
@@ -77,16 +82,19 @@ def _measure_search(console: Service, records: int) -> None:
 
 
 def _measure_lists(console: Service, seconds: float) -> None:
-    times = {name: [_milliseconds(console, name)] for name in LISTS}
+    print(f"first request: {_milliseconds(console, LISTS[0]):.0f} ms\n")
+    times: dict[str, list[float]] = {name: [] for name in LISTS}
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         for name in LISTS:
             times[name].append(_milliseconds(console, name))
             time.sleep(0.05)
-    print("| list | first ms | median ms | p99 ms | max ms |\n|---|---|---|---|---|")
-    for name, (first, *later) in times.items():
-        p99 = statistics.quantiles(later, n=100, method="inclusive")[-1]
-        print(f"| `{name}` | {first:.0f} | {statistics.median(later):.0f} | {p99:.0f} | {max(later):.0f} |")
+    print("| list | first ms | median ms | p99 ms | max ms | after a change ms |\n|---|---|---|---|---|---|")
+    for number, (name, (first, *later)) in enumerate(times.items()):
+        assert console.ask("/api/v1/topics", {"name": f"new-{number}"})[0] == 201
+        changed, p99 = _milliseconds(console, name), statistics.quantiles(later, n=100, method="inclusive")[-1]
+        figures = (first, statistics.median(later), p99, max(later), changed)
+        print(f"| `{name}` | {' | '.join(f'{figure:.0f}' for figure in figures)} |")
 
 
 def _milliseconds(console: Service, name: str) -> float:

@@ -32,7 +32,7 @@ class Backends:
         registry_settings, self.client_config = split_config(settings.clients)
         self.read_only = settings.read_only
         self.admin = Admin.from_config(self.client_config)
-        self.monitor = Monitor(Admin.from_config(self.client_config))
+        self.monitor = Monitor(self.client_config)
         # A service in this process needs the loop's default executor to respond, so calls to it must not fill that.
         self._threads = ThreadPoolExecutor(THREADS_MAX, "console")
         self._registry = configured_registry(REGISTRY_DEFAULTS | registry_settings)

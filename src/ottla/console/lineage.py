@@ -1,6 +1,6 @@
 """The lineage graph: how records flow between connectors, topics, queries and consumer groups. No I/O."""
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, Literal
 
@@ -10,6 +10,8 @@ from ottla.console.monitor.groups import GroupSummary
 from ottla.console.monitor.topics import TopicSummary
 
 Kind = Literal["topic", "source", "sink", "query", "group"]
+Key = tuple[Kind, str]
+"""The kind and the name of a node."""
 
 NODES_MAX: Final = 200
 """More nodes cannot be laid out legibly."""
@@ -58,65 +60,84 @@ def build_graph(
     topics: Mapping[str, TopicSummary], groups: Mapping[str, GroupSummary], processors: Sequence[Processor], focus: str
 ) -> Graph:
     """Return all connected nodes; with a ``focus``, those upstream and downstream of the nodes with that name."""
-    claimed = {processor.group for processor in processors}
-    consumers = [
-        Processor(kind="group", name=name, state=group.state, group=name)
-        for name, group in groups.items()
-        if name not in claimed
-    ]
-    writers: dict[str, int] = {}
-    for name in (name for processor in processors for name in processor.outputs):
-        writers[name] = writers.get(name, 0) + 1
-    nodes: dict[str, Node] = {}
-    edges: list[Edge] = []
-
-    def topic_node(name: str) -> str:
-        node_id = f"topic:{name}"
-        if node_id not in nodes:
-            nodes[node_id] = Node(id=node_id, kind="topic", name=name, rate=topics[name].rate)
-        return node_id
-
-    for processor in (*processors, *consumers):
-        node_id, group = f"{processor.kind}:{processor.name}", groups.get(processor.group)
-        progress = {} if group is None else {lag.topic: lag for lag in group.topics}
-        consumed = [name for name in progress if name in topics and not topics[name].internal]
-        inputs = [name for name in dict.fromkeys((*processor.inputs, *consumed)) if name in topics]
-        if processor.kind == "group" and not inputs:
-            continue
-        lag = None if group is None else group.lag
-        nodes[node_id] = Node(id=node_id, kind=processor.kind, name=processor.name, state=processor.state, lag=lag)
-        for name in inputs:
-            rate, lag = (progress[name].rate, progress[name].lag) if name in progress else (None, None)
-            edges.append(Edge(source=topic_node(name), target=node_id, rate=rate, lag=lag))
-        edges += [
-            Edge(source=node_id, target=topic_node(name), rate=topics[name].rate if writers[name] == 1 else None)
-            for name in processor.outputs
-            if name in topics
-        ]
+    listed: dict[Key, Processor] = {(processor.kind, processor.name): processor for processor in processors}
+    keys, links = _links(topics, groups, processors)
     if focus in topics:
-        topic_node(focus)
-    wanted = _related([node.id for node in nodes.values() if node.name == focus], edges) if focus else list(nodes)
+        keys["topic", focus] = None
+    wanted = _related([key for key in keys if key[1] == focus], links) if focus else list(keys)
     kept = set(wanted[:NODES_MAX])
+    writers = Counter(name for processor in processors for name in processor.outputs)
+
+    def group_of(key: Key) -> GroupSummary | None:
+        return groups.get(listed[key].group if key in listed else key[1])
+
+    def node(key: Key) -> Node:
+        kind, name = key
+        if kind == "topic":
+            return Node(id=_id(key), kind=kind, name=name, rate=topics[name].rate)
+        state, group = (listed[key] if key in listed else groups[name]).state, group_of(key)
+        return Node(id=_id(key), kind=kind, name=name, state=state, lag=None if group is None else group.lag)
+
+    def edge(source: Key, target: Key) -> Edge:
+        rate, lag = None, None
+        if target[0] == "topic":
+            rate = topics[target[1]].rate if writers[target[1]] == 1 else None
+        elif (group := group_of(target)) is not None:
+            rate, lag = next(((row.rate, row.lag) for row in group.topics if row.topic == source[1]), (None, None))
+        return Edge(source=_id(source), target=_id(target), rate=rate, lag=lag)
+
     return Graph(
-        nodes=[nodes[node_id] for node_id in sorted(kept)],
-        edges=[edge for edge in edges if edge.source in kept and edge.target in kept],
+        nodes=[node(key) for key in sorted(kept)],
+        edges=[edge(source, target) for source, target in links if source in kept and target in kept],
         omitted=len(wanted) - len(kept),
     )
 
 
-def _related(origins: Sequence[str], edges: Sequence[Edge]) -> list[str]:
-    upstream = _reachable(origins, ((edge.target, edge.source) for edge in edges))
-    return list(upstream | _reachable(origins, ((edge.source, edge.target) for edge in edges)))
+def _links(
+    topics: Mapping[str, TopicSummary], groups: Mapping[str, GroupSummary], processors: Sequence[Processor]
+) -> tuple[dict[Key, None], list[tuple[Key, Key]]]:
+    """Return all nodes, those of ``processors`` first, and all edges. There can be thousands, so they have no data."""
+    keys: dict[Key, None] = {}
+    links: list[tuple[Key, Key]] = []
+
+    def consumed(group: GroupSummary) -> list[str]:
+        return [row.topic for row in group.topics if row.topic in topics and not topics[row.topic].internal]
+
+    def add(key: Key, inputs: Iterable[str], outputs: Iterable[str] = ()) -> None:
+        keys[key] = None
+        for names, is_input in ((inputs, True), (outputs, False)):
+            for name in names:
+                if name in topics:
+                    keys[topic := ("topic", name)] = None
+                    links.append((topic, key) if is_input else (key, topic))
+
+    for processor in processors:
+        tracked = consumed(groups[processor.group]) if processor.group in groups else []
+        add((processor.kind, processor.name), dict.fromkeys((*processor.inputs, *tracked)), processor.outputs)
+    claimed = {processor.group for processor in processors}
+    for name, group in groups.items():
+        if name not in claimed and (inputs := consumed(group)):
+            add(("group", name), inputs)
+    return keys, links
 
 
-def _reachable(origins: Sequence[str], links: Iterable[tuple[str, str]]) -> dict[str, None]:
+def _id(key: Key) -> str:
+    return ":".join(key)
+
+
+def _related(origins: Sequence[Key], links: Sequence[tuple[Key, Key]]) -> list[Key]:
+    upstream = _reachable(origins, ((target, source) for source, target in links))
+    return list(upstream | _reachable(origins, links))
+
+
+def _reachable(origins: Sequence[Key], links: Iterable[tuple[Key, Key]]) -> dict[Key, None]:
     """Return the nodes that can be reached, nearest first."""
-    following: dict[str, list[str]] = {}
+    following: dict[Key, list[Key]] = {}
     for source, target in links:
         following.setdefault(source, []).append(target)
     found, queue = dict.fromkeys(origins), deque(origins)
     while queue:
-        new = [node_id for node_id in following.get(queue.popleft(), ()) if node_id not in found]
+        new = [key for key in following.get(queue.popleft(), ()) if key not in found]
         found |= dict.fromkeys(new)
         queue += new
     return found

@@ -1,9 +1,10 @@
 """Groups of consumers with their offsets and lag."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from ottla.client import Admin, ErrorCode, KafkaError
 from ottla.model import TopicPartition
+from ottla.operations.partitions import existing_topics
 from ottla.operations.rows import GroupDescription, GroupMember, GroupPartition, GroupRow
 
 Offsets = dict[TopicPartition, int]
@@ -64,9 +65,9 @@ async def committed_offsets(admin: Admin, name: str) -> Offsets:
     return {partition: commit.offset for partition, commit in committed.items() if not isinstance(commit, KafkaError)}
 
 
-async def bounds(admin: Admin, partitions: Iterable[TopicPartition]) -> tuple[Offsets, Offsets]:
+async def bounds(admin: Admin, partitions: Collection[TopicPartition]) -> tuple[Offsets, Offsets]:
     """Return the start and end offsets of partitions, without deleted partitions and those without a leader."""
-    known = {topic.name: topic for topic in await admin.list_topics(internal=True)}
+    known = {topic.name: topic for topic in await existing_topics(admin, {key.topic for key in partitions})}
     alive = [
         partition
         for partition in partitions

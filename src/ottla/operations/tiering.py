@@ -62,13 +62,13 @@ async def check_tiering(admin: "Admin", brokers: list[int]) -> list[HealthRow]:
     rows, topics = judge_tiering(answers), await tiering_settings(admin)
     if not (tiered := tiered_names(topics)):
         return rows
-    if answers and not rows and await _is_disabled(admin, min(answers)):
+    if answers and not rows and await is_tiering_disabled(admin, min(answers)):
         finding = f"no broker has a bucket, so the remote records of these topics cannot be read: {shown_names(tiered)}"
         rows.append(problem(CHECK, finding, f"start all nodes with {URL}."))
     return rows + _judge_settings(topics)
 
 
-async def _is_disabled(admin: "Admin", node: int) -> bool:
+async def is_tiering_disabled(admin: "Admin", node: int) -> bool:
     """Tell a broker without a bucket from one of Apache Kafka, which sends no report either."""
     from ottla.client import ConfigResource
 

@@ -33,9 +33,9 @@ def settle() -> None:
 
 @contextmanager
 def paused() -> Iterator[None]:
-    """Switch the collector off while a broker starts inside another program.
+    """Switch the collector off while many objects are created, such as when a broker starts inside another program.
 
-    The start takes a third less time.
+    That start takes a third less time.
     """
     enabled = gc.isenabled()
     gc.disable()

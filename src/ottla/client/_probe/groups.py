@@ -1,4 +1,4 @@
-"""The consumer groups that one broker coordinates, with their sizes and their committed offsets."""
+"""The consumer groups that one broker coordinates, with their states, their sizes and their committed offsets."""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -12,59 +12,75 @@ from ottla.wire.apis import ApiKey
 from ottla.wire.messages.consumer_group_describe_request import ConsumerGroupDescribeRequest
 from ottla.wire.messages.describe_groups_request import DescribeGroupsRequest
 from ottla.wire.messages.list_groups_request import ListGroupsRequest
+from ottla.wire.messages.list_groups_response import ListedGroup
 from ottla.wire.messages.offset_fetch_request import OffsetFetchRequest, OffsetFetchRequestGroup
 
 GROUPS_PER_REQUEST: Final = 200
 """Keeps each request short, because the broker serves its clients between them."""
 
 
-class GroupSnapshot(Struct, frozen=True, kw_only=True):
-    """``members`` is None for a group that could not be described."""
+class GroupSnapshot(Struct, frozen=True, kw_only=True, gc=False):
+    """``members`` is None for a group that could not be described. ``has_error``: its offsets could not be read."""
 
     members: int | None
     offsets: dict[TopicPartition, int]
+    has_error: bool = False
+    type: str = "classic"
+    state: str = ""
+    protocol_type: str = ""
 
 
 async def coordinated_groups(peer: Peer) -> dict[str, GroupSnapshot]:
     """Return the groups of a broker by their ids. Share groups have no committed offsets, and are left out."""
-    listed = (await peer.request(ApiKey.LIST_GROUPS, ListGroupsRequest())).groups
-    types = {group.group_id: (group.group_type or "classic").lower() for group in listed}
-    names = [name for name, kind in types.items() if kind != "share"]
+    response = await peer.request(ApiKey.LIST_GROUPS, ListGroupsRequest())
+    listed = [group for group in response.groups if _type(group) != "share"]
     groups = {}
-    for start in range(0, len(names), GROUPS_PER_REQUEST):
-        chunk = names[start : start + GROUPS_PER_REQUEST]
-        members = await _member_counts(peer, {name: types[name] for name in chunk})
-        for name, topics in (await _committed(peer, chunk)).items():
-            offsets = {
-                TopicPartition(topic.name, result.partition_index): result.committed_offset
-                for topic in topics
-                for result in topic.partitions
-                if not result.error_code and result.committed_offset >= 0
-            }
-            groups[name] = GroupSnapshot(members=members.get(name), offsets=offsets)
+    for start in range(0, len(listed), GROUPS_PER_REQUEST):
+        chunk = listed[start : start + GROUPS_PER_REQUEST]
+        members = await _member_counts(peer, chunk)
+        committed = await _committed(peer, [group.group_id for group in chunk])
+        for group in chunk:
+            fetched = committed[group.group_id]
+            groups[group.group_id] = GroupSnapshot(
+                members=members.get(group.group_id),
+                offsets={
+                    TopicPartition(topic.name, result.partition_index): result.committed_offset
+                    for topic in fetched.topics
+                    for result in topic.partitions
+                    if not result.error_code and result.committed_offset >= 0
+                },
+                has_error=bool(fetched.error_code),
+                type=_type(group),
+                state=group.group_state,
+                protocol_type=group.protocol_type,
+            )
     return groups
 
 
-async def _member_counts(peer: Peer, types: dict[str, str]) -> dict[str, int]:
+def _type(group: ListedGroup) -> str:
+    return (group.group_type or "classic").lower()
+
+
+async def _member_counts(peer: Peer, groups: Sequence[ListedGroup]) -> dict[str, int]:
+    counts = {group.group_id: 0 for group in groups if group.group_state == "Empty"}
+    types = {group.group_id: _type(group) for group in groups if group.group_id not in counts}
     described = []
     if classic := [name for name, kind in types.items() if kind == "classic"]:
         described += (await peer.request(ApiKey.DESCRIBE_GROUPS, DescribeGroupsRequest(groups=classic))).groups
     if modern := [name for name, kind in types.items() if kind == "consumer"]:
         request = ConsumerGroupDescribeRequest(group_ids=modern)
         described += (await peer.request(ApiKey.CONSUMER_GROUP_DESCRIBE, request)).groups
-    return {group.group_id: len(group.members) for group in described if not group.error_code}
+    return counts | {group.group_id: len(group.members) for group in described if not group.error_code}
 
 
-async def _committed(peer: Peer, names: Sequence[str]) -> dict[str, Sequence[Any]]:
-    """Return the topics of each group's OffsetFetch response."""
+async def _committed(peer: Peer, names: Sequence[str]) -> dict[str, Any]:
+    """Return each group's part of an OffsetFetch response, which has ``topics`` and an ``error_code``."""
     version = min(peer.version_of(ApiKey.OFFSET_FETCH), BY_NAME_VERSION)
     if version < MANY_GROUPS_VERSION:
         return {
-            name: (
-                await peer.request(ApiKey.OFFSET_FETCH, OffsetFetchRequest(group_id=name, topics=None), version)
-            ).topics
+            name: await peer.request(ApiKey.OFFSET_FETCH, OffsetFetchRequest(group_id=name, topics=None), version)
             for name in names
         }
     request = OffsetFetchRequest(groups=[OffsetFetchRequestGroup(group_id=name, topics=None) for name in names])
     response = await peer.request(ApiKey.OFFSET_FETCH, request, version)
-    return {group.group_id: group.topics for group in response.groups}
+    return {group.group_id: group for group in response.groups}

@@ -1,7 +1,7 @@
 """Take a snapshot of any Kafka cluster: brokers, partitions with their offsets, and groups with their progress.
 
 The admin client waits for a leader or a coordinator to return. A snapshot matters most during such an outage, so it
-leaves out whatever a broker does not deliver within ``STEP_SECONDS``, and asks that broker nothing more.
+leaves out whatever a broker does not deliver within ``step_seconds``, and asks that broker nothing more.
 """
 
 import asyncio
@@ -46,7 +46,8 @@ class ClusterSnapshot(Struct, frozen=True, kw_only=True):
 class ClusterProbe:
     """Has connections of its own. ``config`` has the settings of an admin client."""
 
-    def __init__(self, config: Mapping[str, Any]) -> None:
+    def __init__(self, config: Mapping[str, Any], *, step_seconds: float = STEP_SECONDS) -> None:
+        self._step_seconds = step_seconds
         options = admin_options(config)
         security = {name: options[name] for name in ("tls", "sasl") if name in options}
         client_id = options.get("client_id", "ottla-metrics")
@@ -57,11 +58,11 @@ class ClusterProbe:
     def close(self) -> None:
         self._cluster.close()
 
-    async def snapshot(self) -> ClusterSnapshot:
+    async def snapshot(self, *, timestamps: bool = True) -> ClusterSnapshot:
         """Raises ``OSError`` or ``KafkaError`` if no broker returns the metadata."""
         cluster = self._cluster
-        async with asyncio.timeout(2 * STEP_SECONDS):
-            await cluster.refresh(None, seconds=STEP_SECONDS)
+        async with asyncio.timeout(2 * self._step_seconds):
+            await cluster.refresh(None, seconds=self._step_seconds)
         topics = tuple(filter(None, map(cluster.known_topic, sorted(cluster.topic_names))))
         snapshot = ClusterSnapshot(brokers=dict(cluster.brokers), topics=topics)
         led: dict[int, list[TopicPartition]] = {node_id: [] for node_id in snapshot.brokers}
@@ -70,7 +71,8 @@ class ClusterProbe:
                 led.get(partition.leader, []).append(TopicPartition(topic.name, number))
         await self._ask_brokers(snapshot, led, partial(_read_groups, snapshot))
         await self._ask_brokers(snapshot, led, partial(_read_offsets, snapshot))
-        await self._read_timestamps(snapshot, led)
+        if timestamps:
+            await self._read_timestamps(snapshot, led)
         return snapshot
 
     async def _read_timestamps(self, snapshot: ClusterSnapshot, led: Mapping[int, list[TopicPartition]]) -> None:
@@ -104,7 +106,7 @@ class ClusterProbe:
 
         async def ask_broker(node_id: int) -> None:
             try:
-                async with asyncio.timeout(STEP_SECONDS):
+                async with asyncio.timeout(self._step_seconds):
                     await ask(await self._cluster.peer(node_id, connection="probe"), led[node_id])
             except (OSError, KafkaError) as error:
                 log.debug("broker left out of a snapshot", broker=node_id, error=repr(error))

@@ -11,7 +11,7 @@ T = TypeVar("T")
 Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
 
 FRESH_WAIT_SECONDS: Final = 0.15
-"""How long a reader waits for a value that reflects a change made through the console."""
+"""How long a reader waits for a new value if the last one is likely to be out of date."""
 EXPIRY_SECONDS: Final = 120.0
 """An older value is not served."""
 REST_FACTOR: Final = 3
@@ -31,18 +31,27 @@ class Cached(Generic[T]):
         self._loading: asyncio.Task[None] | None = None
 
     async def get(self) -> T:
-        """Return the last value. Wait only for the first one, for an expired one, and briefly after ``invalidate``."""
-        now, invalid = time.monotonic(), self._invalid
+        """Return the last value. Wait for the first one and for an expired one; wait briefly after ``invalidate``, and
+        if no reader has come for a while."""
+        now = time.monotonic()
         expired = now - self._loaded_at > EXPIRY_SECONDS
-        if self._loading is None and (invalid or expired or now >= self._due_at):
+        stale = self._invalid or (self._loading is None and now > self._due_at + self._seconds)
+        if self._loading is None and (stale or expired or now >= self._due_at):
             self._loading = self._spawn(self._refresh())
-        if self._loading is not None and (invalid or expired):
+        if self._loading is not None and (stale or expired):
             await asyncio.wait([self._loading], timeout=None if expired else FRESH_WAIT_SECONDS)
         if isinstance(self._outcome, Exception):
             raise self._outcome.with_traceback(None)
         if self._outcome is None:
             raise ConnectionError("the console is stopping")
         return self._outcome[0]
+
+    async def preload(self, seconds: float) -> None:
+        """Load the value unless it is newer than ``seconds``, and wait for the load. Only readers get its error."""
+        if self._loading is None and time.monotonic() >= max(self._loaded_at + seconds, self._due_at):
+            self._loading = self._spawn(self._refresh())
+        if self._loading is not None:
+            await asyncio.wait([self._loading])
 
     def invalidate(self) -> None:
         """Have the next reader start a load, also if one that began earlier completes meanwhile."""

@@ -6,20 +6,20 @@ in another thread, and delay neither the console's requests nor the other servic
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any, Final, TypeVar
 
 from ottla.client import Admin
 from ottla.client.sync._portal import Portal
-from ottla.console.monitor.cached import Cached
-from ottla.console.monitor.groups import GroupSampler, GroupSummary
+from ottla.console.monitor.cached import EXPIRY_SECONDS, Cached
+from ottla.console.monitor.groups import GroupSummary
 from ottla.console.monitor.history import TOTAL, History
+from ottla.console.monitor.sample import Sample, Sampler
 from ottla.console.monitor.tiers import sample_tiers
-from ottla.console.monitor.topics import TopicSampler, TopicsSample
 from ottla.operations.cluster import cluster_info, log_directories
 from ottla.operations.health import judge_cluster
+from ottla.runtime import garbage_collector
 from ottla.runtime.supervisor import Supervisor
 
 T = TypeVar("T")
@@ -34,14 +34,13 @@ LINGER_SECONDS: Final = 3600.0
 class Monitor:
     """Serves each sample from a cache, so that the number of open pages does not affect the cluster."""
 
-    def __init__(self, admin: Admin) -> None:
-        """``admin`` is not started, and is used by nothing else."""
-        self._admin = admin
+    def __init__(self, config: Mapping[str, Any]) -> None:
+        """``config`` has the settings of an admin client."""
+        self._admin = admin = Admin.from_config(config)
         self._portal = Portal("console monitor")
-        self._topic_sampler, self._group_sampler = TopicSampler(admin), GroupSampler(admin)
+        self._sampler = Sampler(admin, config)
         self.rate_history, self.size_history, self.lag_history = History(), History(), History()
-        self._topics = Cached(self._sample_topics, self._spawn, seconds=WATCHED_SECONDS)
-        self._groups = Cached(self._sample_groups, self._spawn, seconds=WATCHED_SECONDS)
+        self._sample = Cached(self._take_sample, self._spawn, seconds=WATCHED_SECONDS)
         self.cluster = self._cached(partial(cluster_info, admin))
         self.directories = self._cached(partial(log_directories, admin))
         self.health = self._cached(partial(judge_cluster, admin, None))
@@ -50,17 +49,18 @@ class Monitor:
         self._lingering: asyncio.Task[None] | None = None
         self._used_at = 0.0
 
-    async def topics(self) -> TopicsSample:
+    async def sample(self) -> Sample:
+        """Return the last sample of topics and groups."""
         self._keep_sampling()
-        return await self._topics.get()
+        return await self._sample.get()
 
-    async def groups(self) -> dict[str, GroupSummary]:
-        self._keep_sampling()
-        return await self._groups.get()
+    async def current_groups(self) -> dict[str, GroupSummary]:
+        """Return the groups as they are now, without rates."""
+        return await self._load(self._sampler.groups)
 
     def invalidate(self) -> None:
         """Note that the console has changed the cluster."""
-        for cached in (self._topics, self._groups, self.cluster, self.tiers):
+        for cached in (self._sample, self.cluster, self.tiers):
             cached.invalidate()
 
     async def start(self) -> None:
@@ -69,23 +69,28 @@ class Monitor:
     async def stop(self) -> None:
         if self._supervisor is not None:
             await self._supervisor.stop()
-        await asyncio.to_thread(self._portal.finish, self._admin.close())
+        await asyncio.to_thread(self._portal.finish, self._close_clients())
 
-    async def _sample_topics(self) -> TopicsSample:
-        sample = await self._portal.wait_for(self._topic_sampler.sample())
+    async def _close_clients(self) -> None:
+        self._sampler.close()
+        await self._admin.close()
+
+    async def _take_sample(self) -> Sample:
+        sample, now = await self._load(self._sampler.sample), time.time()
         total = sum(topic.rate for topic in sample.topics.values() if not topic.internal)
-        self.rate_history.record(time.time(), {name: row.rate for name, row in sample.topics.items()} | {TOTAL: total})
-        self.size_history.record(time.time(), {TOTAL: sum(sample.broker_sizes.values())})
+        self.rate_history.record(now, {name: row.rate for name, row in sample.topics.items()} | {TOTAL: total})
+        self.size_history.record(now, {TOTAL: sum(sample.broker_sizes.values())})
+        lags = {name: group.lag or 0 for name, group in sample.groups.items()}
+        self.lag_history.record(now, lags | {TOTAL: sum(lags.values())})
         return sample
 
-    async def _sample_groups(self) -> dict[str, GroupSummary]:
-        groups = await self._portal.wait_for(self._group_sampler.sample())
-        lags = {name: group.lag or 0 for name, group in groups.items()}
-        self.lag_history.record(time.time(), lags | {TOTAL: sum(lags.values())})
-        return groups
-
     def _cached(self, load: Callable[[], Coroutine[Any, Any, T]]) -> Cached[T]:
-        return Cached(lambda: self._portal.wait_for(load()), self._spawn, seconds=SLOW_SECONDS)
+        return Cached(partial(self._load, load), self._spawn, seconds=SLOW_SECONDS)
+
+    async def _load(self, load: Callable[[], Coroutine[Any, Any, T]]) -> T:
+        # Decoded responses have no reference cycles. Searching them doubles the CPU time and stops all threads.
+        with garbage_collector.paused():
+            return await self._portal.wait_for(load())
 
     def _keep_sampling(self) -> None:
         self._used_at = time.monotonic()
@@ -93,12 +98,12 @@ class Monitor:
             self._lingering = self._spawn(self._linger())
 
     async def _linger(self) -> None:
-        """Continue the charts while no page is open."""
+        """Continue the charts while no page is open, and keep a value ready for every other page."""
         while time.monotonic() - self._used_at < LINGER_SECONDS:
+            await self._sample.preload(UNWATCHED_SECONDS)
+            for cached in (self.cluster, self.directories, self.health, self.tiers):
+                await cached.preload(EXPIRY_SECONDS / 2)
             await asyncio.sleep(UNWATCHED_SECONDS)
-            for cached in (self._topics, self._groups):
-                with suppress(Exception):  # The next request reports it.
-                    await cached.get()
 
     def _spawn(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         self._supervisor = self._supervisor or Supervisor()

@@ -5,9 +5,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.client import Admin, ConfigResource, KafkaError, ListedOffset, TopicPartition
+from ottla.client import Admin, ConfigResource, KafkaError, ListedOffset, TopicMetadata, TopicPartition
 from ottla.console.monitor.topics import known_offsets
-from ottla.operations.partitions import replica_sizes
+from ottla.operations.partitions import existing_topics, replica_sizes
+from ottla.operations.tiering import is_tiering_disabled
+from ottla.wire.tiering_status import TieringStatus
 
 ENABLED: Final = "remote.storage.enable"
 
@@ -30,13 +32,18 @@ class TieredPartition(Struct, frozen=True, kw_only=True):
 
 async def sample_tiers(admin: Admin) -> list[TieredPartition]:
     """Return the partitions of the topics with remote storage, except those without a leader."""
-    topics = {ConfigResource("topic", topic.name): topic for topic in await admin.list_topics()}
-    configs = await admin.describe_configs(topics, names=[ENABLED]) if topics else {}
-    tiered = [
-        topics[resource]
-        for resource, entries in configs.items()
-        if not isinstance(entries, KafkaError) and any(entry.value == "true" for entry in entries)
-    ]
+    statuses = await admin.describe_tiered_storage()
+    reported = {
+        TopicPartition(tiers.topic, tiers.partition): tiers
+        for status in statuses.values()
+        if isinstance(status, TieringStatus)
+        for tiers in status.partitions
+    }
+    if any(isinstance(status, TieringStatus) for status in statuses.values()):
+        tiered = await existing_topics(admin, {partition.topic for partition in reported})
+    else:
+        responding = [broker for broker, status in statuses.items() if status is None]
+        tiered = [] if responding and await is_tiering_disabled(admin, responding[0]) else await _configured(admin)
     if not tiered:
         return []
     bounds = await known_offsets(admin, tiered)
@@ -45,13 +52,6 @@ async def sample_tiers(admin: Admin) -> list[TieredPartition]:
     sizes: dict[TopicPartition, int] = {}
     for (partition, _), size in (await replica_sizes(admin, list(bounds))).items():
         sizes[partition] = max(size, sizes.get(partition, 0))
-    statuses = (await admin.describe_tiered_storage(partitions=bounds)).values()
-    reported = {
-        TopicPartition(tiers.topic, tiers.partition): tiers
-        for status in statuses
-        if status is not None and not isinstance(status, KafkaError)
-        for tiers in status.partitions
-    }
     return [
         TieredPartition(
             topic=partition.topic,
@@ -65,6 +65,17 @@ async def sample_tiers(admin: Admin) -> list[TieredPartition]:
             error=reported[partition].error if partition in reported else None,
         )
         for partition, (start, end) in sorted(bounds.items())
+    ]
+
+
+async def _configured(admin: Admin) -> list[TopicMetadata]:
+    """Return the topics with remote storage by their configuration. That takes seconds with thousands of topics."""
+    topics = {ConfigResource("topic", topic.name): topic for topic in await admin.list_topics()}
+    configs = await admin.describe_configs(topics, names=[ENABLED]) if topics else {}
+    return [
+        topics[resource]
+        for resource, entries in configs.items()
+        if not isinstance(entries, KafkaError) and any(entry.value == "true" for entry in entries)
     ]
 
 

@@ -1,15 +1,12 @@
-"""A sample of all topics: metadata, offsets, sizes and rates."""
+"""The rows of topics and partitions: metadata, offsets, sizes and rates."""
 
-import time
 from collections.abc import Iterable, Mapping
 from typing import Final
 
 from msgspec import Struct
 
 from ottla.client import Admin, KafkaError, TopicMetadata, TopicPartition
-from ottla.console.monitor.history import Rates
 from ottla.operations.health import led
-from ottla.operations.partitions import replica_sizes
 
 CONNECT_TOPICS: Final = ("connect-configs", "connect-offsets", "connect-status")
 
@@ -45,14 +42,6 @@ class PartitionSummary(Struct, frozen=True, kw_only=True, gc=False):
     rate: float
 
 
-class TopicsSample(Struct, frozen=True, kw_only=True):
-    """All topics and their partitions, by topic name."""
-
-    topics: dict[str, TopicSummary]
-    partitions: dict[str, list[PartitionSummary]]
-    broker_sizes: dict[int, int]
-
-
 async def known_offsets(
     admin: Admin, topics: Iterable[TopicMetadata], *, read_committed: bool = False
 ) -> dict[TopicPartition, tuple[int, int]]:
@@ -65,26 +54,6 @@ async def known_offsets(
         for partition in partitions
         if not isinstance(start := starts[partition], KafkaError) and not isinstance(end := ends[partition], KafkaError)
     }
-
-
-class TopicSampler:
-    """Takes samples. Rates come from the differences between them."""
-
-    def __init__(self, admin: Admin) -> None:
-        self._admin = admin
-        self._rates: Rates[TopicPartition] = Rates()
-
-    async def sample(self) -> TopicsSample:
-        listed = await self._admin.list_topics(internal=True)
-        bounds = await known_offsets(self._admin, listed)
-        rates = self._rates.update(time.monotonic(), {partition: end for partition, (_, end) in bounds.items()})
-        sizes = await replica_sizes(self._admin)
-        sample = TopicsSample(topics={}, partitions={}, broker_sizes={})
-        for topic in listed:
-            sample.topics[topic.name], sample.partitions[topic.name] = summarize(topic, bounds, sizes, rates)
-        for (_, broker), size in sizes.items():
-            sample.broker_sizes[broker] = sample.broker_sizes.get(broker, 0) + size
-        return sample
 
 
 def summarize(

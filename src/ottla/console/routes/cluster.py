@@ -41,18 +41,18 @@ async def about(_: Request, backends: Backends) -> Any:
 
 async def overview(_: Request, backends: Backends) -> Any:
     monitor = backends.monitor
-    cluster, sample, groups = await asyncio.gather(monitor.cluster.get(), monitor.topics(), monitor.groups())
+    cluster, sample = await asyncio.gather(monitor.cluster.get(), monitor.sample())
     topics = [topic for topic in sample.topics.values() if not topic.internal]
     return {
         "cluster": cluster,
         "topics": len(topics),
         "partitions": sum(topic.partitions for topic in topics),
-        "groups": len(groups),
+        "groups": len(sample.groups),
         "rate": monitor.rate_history.series(TOTAL),
         "lag": monitor.lag_history.series(TOTAL),
         "size": monitor.size_history.series(TOTAL),
         "busiest_topics": heapq.nlargest(TOP_ROWS, topics, key=attrgetter("rate", "records")),
-        "lagging_groups": heapq.nlargest(TOP_ROWS, groups.values(), key=lambda group: group.lag or 0),
+        "lagging_groups": heapq.nlargest(TOP_ROWS, sample.groups.values(), key=lambda group: group.lag or 0),
     }
 
 
@@ -79,7 +79,7 @@ async def alter_broker_config(request: Request, backends: Backends) -> Any:
 
 
 async def partitions(request: Request, backends: Backends) -> Any:
-    wanted, sample = parameters(request, PartitionParameters), await backends.monitor.topics()
+    wanted, sample = parameters(request, PartitionParameters), await backends.monitor.sample()
     rows = (
         row
         for name, rows in sample.partitions.items()

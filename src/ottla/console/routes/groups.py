@@ -8,7 +8,6 @@ from starlette.requests import Request
 
 from ottla.client import Admin, ErrorCode, KafkaError, TopicPartition
 from ottla.console.backends import Backends
-from ottla.console.monitor.groups import GROUP_SECONDS
 from ottla.console.records.selection import parse_cursor
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
 from ottla.console.routes.listing import ListParameters, listing
@@ -17,6 +16,9 @@ from ottla.operations import groups, offset_reset
 from ottla.operations.errors import raise_first
 from ottla.operations.rows import GroupDescription
 from ottla.services.http import HttpError, path_value
+
+GROUP_SECONDS: Final = 10.0
+"""How long the coordinator of a group may take."""
 
 
 class GroupParameters(ListParameters, frozen=True, kw_only=True):
@@ -46,14 +48,14 @@ class Commit(Input, frozen=True, kw_only=True):
 
 
 async def list_groups(request: Request, backends: Backends) -> Any:
-    wanted, sample = parameters(request, GroupParameters), await backends.monitor.groups()
-    rows = (row for row in sample.values() if not wanted.topic or any(lag.topic == wanted.topic for lag in row.topics))
+    wanted, listed = parameters(request, GroupParameters), (await backends.monitor.sample()).groups
+    rows = (row for row in listed.values() if not wanted.topic or any(lag.topic == wanted.topic for lag in row.topics))
     return listing(rows, attrgetter("name"), wanted)
 
 
 async def describe_group(request: Request, backends: Backends) -> Any:
     group = await existing_group(request, backends.admin)
-    await backends.monitor.groups()
+    await backends.monitor.sample()
     return {"group": group, "lag": backends.monitor.lag_history.series(group.group)}
 
 
@@ -100,7 +102,7 @@ async def existing_group(request: Request, admin: Admin) -> GroupDescription:
     """Return the group that the path names."""
     name = path_value(request, "group")
     try:
-        async with asyncio.timeout(2 * GROUP_SECONDS):
+        async with asyncio.timeout(GROUP_SECONDS):
             return await groups.describe_group(admin, name)
     except TimeoutError:
         raise HttpError(503, f"group {name} cannot be read: its coordinator does not respond") from None

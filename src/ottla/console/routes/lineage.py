@@ -28,8 +28,8 @@ async def lineage(request: Request, backends: Backends) -> Any:
                 processors += await collect(getattr(backends, service))
             except HttpError as error:
                 warnings.append(error.message)
-    sample, groups = await asyncio.gather(backends.monitor.topics(), backends.monitor.groups())
-    return structs.asdict(build_graph(sample.topics, groups, processors, focus)) | {"warnings": warnings}
+    sample = await backends.monitor.sample()
+    return structs.asdict(build_graph(sample.topics, sample.groups, processors, focus)) | {"warnings": warnings}
 
 
 async def _connectors(connect: RestClient) -> list[Processor]:

@@ -49,7 +49,7 @@ class Trim(Input, frozen=True, kw_only=True):
 
 
 async def list_topics(request: Request, backends: Backends) -> Any:
-    wanted, sample = parameters(request, TopicParameters), await backends.monitor.topics()
+    wanted, sample = parameters(request, TopicParameters), await backends.monitor.sample()
     rows = (topic for topic in sample.topics.values() if wanted.internal or not topic.internal)
     return listing(rows, attrgetter("name"), wanted)
 
@@ -57,7 +57,7 @@ async def list_topics(request: Request, backends: Backends) -> Any:
 async def describe_topic(request: Request, backends: Backends) -> Any:
     """Return current offsets and sizes. Rates are those of the last sample."""
     admin, topic = backends.admin, await existing_topic(request, backends.admin)
-    sampled = (await backends.monitor.topics()).partitions.get(topic.name, [])
+    sampled = (await backends.monitor.sample()).partitions.get(topic.name, [])
     rates = {TopicPartition(row.topic, row.partition): row.rate for row in sampled}
     sizes = await replica_sizes(admin, [TopicPartition(topic.name, number) for number in topic.partitions])
     summary, partitions = summarize(topic, await known_offsets(admin, [topic]), sizes, rates)

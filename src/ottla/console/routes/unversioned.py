@@ -7,7 +7,6 @@ from starlette.responses import StreamingResponse
 
 from ottla.client import TopicPartition
 from ottla.console.backends import Backends
-from ottla.console.monitor.groups import GroupSampler
 from ottla.console.monitor.topics import known_offsets
 from ottla.console.records.live import LiveView
 from ottla.console.routes.assets import HEADERS
@@ -69,7 +68,7 @@ async def groups(_: Request, backends: Backends) -> Any:
             "unknown": row.unknown,
             "topics": [lag.topic for lag in row.topics],
         }
-        for row in (await GroupSampler(backends.admin).sample()).values()
+        for row in (await backends.monitor.current_groups()).values()
     ]
 
 

@@ -7,22 +7,21 @@ from contextlib import asynccontextmanager
 import pytest
 
 from ottla.client import Admin, Producer, TopicPartition
-from ottla.client._probe import probe, timestamps
+from ottla.client._probe import timestamps
 from ottla.client._probe.probe import ClusterProbe
 from ottla.testing import KafkaBroker
 
 
 @asynccontextmanager
-async def lagging(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ClusterProbe]:
+async def lagging() -> AsyncIterator[ClusterProbe]:
     """Yield a probe of a group that is n + 1 large batches behind in partition n, whose timestamps are n + 1."""
-    monkeypatch.setattr(probe, "STEP_SECONDS", 60.0)
     with KafkaBroker() as kafka:
         topic = kafka.topic(partitions=3, config={"retention.ms": "-1"})
         async with Admin(kafka.bootstrap_servers) as admin, Producer(kafka.bootstrap_servers) as producer:
             for number in (0, 1, 1, 2, 2, 2):
                 await producer.send(topic, os.urandom(50_000), partition=number, timestamp_ms=number + 1)
             await admin.alter_group_offsets("g", {TopicPartition(topic, number): 0 for number in range(3)})
-        cluster = ClusterProbe({"bootstrap.servers": kafka.bootstrap_servers})
+        cluster = ClusterProbe({"bootstrap.servers": kafka.bootstrap_servers}, step_seconds=60)
         try:
             yield cluster
         finally:
@@ -33,13 +32,13 @@ async def found(cluster: ClusterProbe) -> set[int | None]:
     return set((await cluster.snapshot()).timestamps.values())
 
 
-async def test_batches_beyond_the_limit_of_a_partition_are_fetched_alone(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with lagging(monkeypatch) as cluster:
+async def test_batches_beyond_the_limit_of_a_partition_are_fetched_alone() -> None:
+    async with lagging() as cluster:
         assert await found(cluster) == {1, 2, 3}
 
 
 async def test_the_budget_goes_to_the_largest_lag_that_is_not_known_yet(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(timestamps, "BYTES_MAX", 1)
     monkeypatch.setattr(timestamps, "PARTITIONS_PER_FETCH", 1)
-    async with lagging(monkeypatch) as cluster:
+    async with lagging() as cluster:
         assert [await found(cluster) for _ in range(3)] == [{3}, {2, 3}, {1, 2, 3}]

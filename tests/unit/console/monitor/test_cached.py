@@ -1,6 +1,7 @@
 """Serving the last value while the next one loads."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
@@ -50,3 +51,22 @@ async def test_a_failure_is_reported_instead_of_an_old_value() -> None:
         await source.cached.get()
     source.cached.invalidate()
     assert await source.cached.get() == 3
+
+
+async def test_a_preload_spares_the_reader_the_wait_and_hides_no_failure() -> None:
+    source = Source(seconds=60)
+    source.outcomes.put_nowait(ConnectionError("gone"))
+    await source.cached.preload(60)
+    await source.cached.preload(60)
+    assert source.loads == 1
+    with pytest.raises(ConnectionError, match="gone"):
+        await source.cached.get()
+
+
+async def test_the_first_reader_after_a_pause_gets_a_new_value(monkeypatch: pytest.MonkeyPatch) -> None:
+    source, now = Source(seconds=5), 0.0
+    monkeypatch.setattr("ottla.console.monitor.cached.time", SimpleNamespace(monotonic=lambda: now))
+    for value in (1, 2):
+        source.outcomes.put_nowait(value)
+        assert await source.cached.get() == value
+        now += 11

@@ -20,8 +20,6 @@ class Cluster:
     """Answers as an ``Admin`` does. Partition 1 of `half` has no leader; `gone` is deleted while it is looked at."""
 
     def __init__(self) -> None:
-        self.asked = self.asked_at_once = 0
-        """Groups that wait for their offsets now, and the most that did."""
         self.stuck = ""
         """A group whose coordinator does not answer."""
 
@@ -35,12 +33,6 @@ class Cluster:
     async def describe_topics(self, names: list[str]) -> list[Any]:
         return [topic for topic in await self.list_topics(internal=True) if topic.name in names]
 
-    async def list_groups(self) -> list[Any]:
-        return [
-            SimpleNamespace(group_id=f"g{n}", protocol_type="consumer", type="classic", state="Empty")
-            for n in range(40)
-        ]
-
     async def describe_groups(self, names: list[str]) -> dict[str, Any]:
         group = SimpleNamespace(members=[], state="Empty", type="classic", assignor="", coordinator=1, epoch=-1)
         return dict.fromkeys(names, group)
@@ -48,10 +40,6 @@ class Cluster:
     async def group_offsets(self, name: str) -> dict[TopicPartition, Any]:
         if name == self.stuck:
             await asyncio.sleep(60)
-        self.asked += 1
-        self.asked_at_once = max(self.asked, self.asked_at_once)
-        await asyncio.sleep(0)
-        self.asked -= 1
         places = [TopicPartition(*place) for place in (("whole", 0), ("half", 0), ("half", 1), ("deleted", 0))]
         return {place: SimpleNamespace(offset=4) for place in places}
 
@@ -91,20 +79,9 @@ def test_a_partition_that_is_offline_is_shown_with_what_is_known() -> None:
     }
 
 
-def test_many_groups_are_asked_at_once_but_not_all() -> None:
-    cluster = Cluster()
-    groups = ask("/api/groups", cluster)
-    assert len(groups) == 40
-    assert {(group["lag"], group["unknown"]) for group in groups} == {(6, 1)}
-    assert 1 < cluster.asked_at_once < 40
-
-
-def test_a_coordinator_that_does_not_answer_hides_no_other_group(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ottla.console.monitor.groups.GROUP_SECONDS", 0.1)
+def test_a_coordinator_that_does_not_answer_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ottla.console.routes.groups.GROUP_SECONDS", 0.1)
     cluster = Cluster()
     cluster.stuck = "g7"
-    lags = {group["name"]: group["lag"] for group in ask("/api/groups", cluster)}
-    assert (lags.pop("g7"), set(lags.values())) == (None, {6})
     with pytest.raises(HttpError, match=r"group g7 cannot be read: .*its coordinator does not respond"):
         ask("/api/groups/{group}", cluster, group="g7")
