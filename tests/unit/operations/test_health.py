@@ -103,6 +103,9 @@ class Cluster:
     async def describe_cluster(self, *, fenced: bool = False) -> ClusterDescription:
         return ClusterDescription(cluster_id="c", controller=self.controller, brokers=tuple(self.brokers.values()))
 
+    async def describe_topics(self, names: set[str]) -> list[TopicMetadata]:
+        return [found for found in await self.list_topics(internal=True) if found.name in names]
+
     async def list_topics(self, *, internal: bool) -> list[TopicMetadata]:
         assert internal
         return self.topics

@@ -26,6 +26,8 @@ from ottla.wire.messages.list_offsets_request import ListOffsetsPartition, ListO
 log = get_logger(__name__)
 
 STEP_SECONDS: Final = 3.0
+PARTITIONS_PER_REQUEST: Final = 1_000
+"""Keeps each request short, because the broker serves its clients between them."""
 LATEST, EARLIEST = -1, -2
 
 
@@ -121,7 +123,11 @@ async def _read_groups(snapshot: ClusterSnapshot, peer: Peer, _: list[TopicParti
 
 
 async def _read_offsets(snapshot: ClusterSnapshot, peer: Peer, partitions: list[TopicPartition]) -> None:
-    numbers_by_topic = by_topic(partitions)
+    for first in range(0, len(partitions), PARTITIONS_PER_REQUEST):
+        await _list_offsets(snapshot, peer, by_topic(partitions[first : first + PARTITIONS_PER_REQUEST]))
+
+
+async def _list_offsets(snapshot: ClusterSnapshot, peer: Peer, numbers_by_topic: Mapping[str, list[int]]) -> None:
     for timestamp, offsets in ((EARLIEST, snapshot.start_offsets), (LATEST, snapshot.end_offsets)):
         topics = [
             ListOffsetsTopic(

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from ottla.client import Admin, Producer, TopicPartition
-from ottla.client._probe import timestamps
+from ottla.client._probe import probe, timestamps
 from ottla.client._probe.probe import ClusterProbe
 from ottla.testing import KafkaBroker
 
@@ -35,6 +35,14 @@ async def found(cluster: ClusterProbe) -> set[int | None]:
 async def test_batches_beyond_the_limit_of_a_partition_are_fetched_alone() -> None:
     async with lagging() as cluster:
         assert await found(cluster) == {1, 2, 3}
+
+
+async def test_offsets_are_listed_in_several_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(probe, "PARTITIONS_PER_REQUEST", 2)
+    async with lagging() as cluster:
+        snapshot = await cluster.snapshot(timestamps=False)
+    assert [snapshot.end_offsets[partition] for partition in sorted(snapshot.groups["g"].offsets)] == [1, 2, 3]
+    assert snapshot.timestamps == {}
 
 
 async def test_the_budget_goes_to_the_largest_lag_that_is_not_known_yet(monkeypatch: pytest.MonkeyPatch) -> None:
