@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import json
+import os
+import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any, NamedTuple
 from urllib.request import urlopen
 
 import pytest
 
 from harness import clusters, names
 from harness.browser import WAIT_MS, ConsolePage, console_page, expect
-from harness.processes import end
+from harness.processes import end, wait_until
 from harness.services import Service, serving
 from harness.started import started
-from ottla.client import NewTopic, TopicPartition
+from ottla.client import ConfigResource, NewTopic, TopicPartition
 from ottla.client.sync import Admin, Consumer, Producer
 from ottla.formats.avro import AvroSerializer
 from ottla.formats.registry_client import RegistryClient
@@ -99,6 +102,34 @@ def test_old_records_are_paged_searched_and_downloaded(tab: ConsolePage, produce
     expect(tab.page.locator(VALUES)).to_have_text(["4998", "4999"])
 
 
+def test_records_are_decoded_as_chosen_and_follow_a_trim(
+    tab: ConsolePage, producer: Producer, admin: Admin, topic: str
+) -> None:
+    producer.send(topic, json.dumps(["Zürich"]).encode(), key=(42).to_bytes(4))
+    producer.send(topic, b"other")
+    tab.open(f"topics/{topic}")
+    tab.page.get_by_label("Decode keys").select_option("integer")
+    expect(tab.page.locator("tr.record .key")).to_have_text(["null", "42"])
+    tab.fill(q="zürich")
+    tab.click("Search")
+    expect(tab.page.locator(VALUES)).to_have_text(['["Zürich"]'])
+    tab.page.go_back()
+    expect(tab.page.locator(VALUES)).to_have_text(["other", '["Zürich"]'])
+    tab.row("Zürich").click()
+    with tab.page.expect_download() as download:
+        tab.page.get_by_role("link", name="Download").click()
+    assert json.loads(Path(download.value.path()).read_text())["offset"] == 0
+    admin.delete_records({TopicPartition(topic, 0): 1})
+    expect(tab.page.locator(VALUES)).to_have_text(["other"])
+
+
+def test_a_long_name_leaves_room_for_the_other_columns(tab: ConsolePage, admin: Admin) -> None:
+    name = admin.create_topic(names.unique("long").ljust(200, "x"), partitions=1).name
+    tab.open(f"topics?q={name[:40]}")
+    last = tab.row(name).locator("td").last.bounding_box()
+    assert last["x"] + last["width"] <= tab.page.viewport_size["width"]
+
+
 def test_the_life_of_a_topic(tab: ConsolePage, admin: Admin) -> None:
     name = names.unique("created")
     tab.open("topics")
@@ -174,7 +205,7 @@ def test_the_pages_of_the_cluster(tab: ConsolePage, topic: str) -> None:
         f"topics/{topic}?tab=partitions": "End offset",
         "groups?q=nowhere": "Nothing matches.",
         "groups/nowhere": "group nowhere does not exist",
-        "tiers": "No topic has remote.storage.enable=true.",
+        "tiers": "No topic uses tiered storage",
         "sql": "-c ottla.console.sql.url=URL",
         "reassignments": "No reassignment is in progress.",
     }
@@ -233,25 +264,130 @@ def test_a_read_only_console_offers_no_change(tab: ConsolePage, tmp_path: Path) 
         assert page.request.post(f"{addresses['console']}/api/v1/topics", data={"name": "new"}).status == 403
 
 
-def test_replicas_are_reassigned_after_a_preview(tab: ConsolePage, tmp_path: Path) -> None:
+def test_a_broker_setting_is_changed_and_reset(tab: ConsolePage, admin: Admin) -> None:
+    name, broker = "log.cleaner.backoff.ms", ConfigResource("broker", "1")
+    tab.open(f"brokers/1?q={name}")
+    tab.click("Edit")
+    tab.fill(value="soon")
+    tab.click("Save")
+    expect(tab.dialog.get_by_role("alert")).to_contain_text(name)
+    tab.fill(value="15001")
+    tab.confirm("Save")
+    expect(tab.row(name).locator("td")).to_contain_text([name, "15001", "broker"])
+    assert [entry.value for entry in admin.describe_configs([broker], names=[name])[broker]] == ["15001"]
+    tab.click("Reset")
+    expect(tab.row(name).get_by_role("button")).to_have_text(["Edit"])
+    expect(tab.row(name)).not_to_contain_text("15001")
+
+
+def test_a_search_is_stopped_and_continued(tab: ConsolePage, producer: Producer, topic: str) -> None:
+    producer.send_many(topic, [b"needle", b"hay"])
+    producer.flush()
+    tab.open(f"topics/{topic}")
+    expect(tab.page.locator(VALUES)).to_have_count(2)
+    held: list[Any] = []
+    tab.page.route(re.compile("contains=needle"), lambda route: held.append(route))  # noqa: PLW0108 - no builtin
+    tab.fill(q="needle")
+    with tab.page.expect_request(re.compile("contains=needle")):
+        tab.click("Search")
+    with tab.page.expect_event("requestfailed", lambda request: "contains=needle" in request.url):
+        tab.click("Stop")
+    tab.shows("The search was stopped before it found a match.")
+    expect(tab.page.get_by_role("button", name="Resume")).to_be_visible()
+    for route in held:
+        route.abort()
+    tab.page.unroute_all()
+    tab.click("Continue search")
+    expect(tab.page.locator(VALUES)).to_have_text(["needle"])
+
+
+class Pair(NamedTuple):
+    """Two brokers and their console. The topic `tiered` has three segments with one record each."""
+
+    tab: ConsolePage
+    admin: Admin
+    producer: Producer
+
+
+@pytest.fixture(scope="module")
+def pair(tab: ConsolePage, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+    settings = (
+        f"-cottla.remote.storage.url={tmp_path_factory.mktemp('bucket').as_uri()}",
+        "-cremote.log.manager.task.interval.ms=100",
+        "-crlmm.config.remote.log.metadata.topic.num.partitions=1",
+        "-cauto.leader.rebalance.enable=false",
+    )
+    options = ("--brokers", "2", "--services", "console", *settings)
     with (
-        started(tmp_path, "--brokers", "2", "--services", "console", lines=2) as (_, addresses),
+        started(tmp_path_factory.mktemp("pair"), *options, lines=2) as (_, addresses),
         Admin(addresses["bootstrap"]) as admin,
-        tab.page.context.browser.new_page() as page,
+        Producer(addresses["bootstrap"]) as producer,
+        tab.page.context.browser.new_page(reduced_motion="reduce") as page,
     ):
-        admin.create_topics([NewTopic(name="moved", assignment={0: [1]})])
         page.set_default_timeout(WAIT_MS)
-        other = ConsolePage(page, addresses["console"])
-        other.open("partitions?q=moved")
-        expect(other.row("moved").locator(".badge")).to_have_text(["ok", "1"])
-        other.open("reassignments")
-        other.click("Reassign partitions")
-        other.fill(goal="drain", number="1", topic="moved", throttle="10")
-        other.click("Preview")
-        expect(other.dialog.locator("tbody td")).to_have_text(["moved-0", "1 → 2", "0 B"])
-        other.confirm("Start")
-        other.open("partitions?q=moved")
-        expect(other.row("moved").locator(".badge")).to_have_text(["ok", "2"])
+        config = {"remote.storage.enable": "true", "segment.bytes": "1048576"}
+        admin.create_topic("tiered", partitions=1, replication_factor=1, config=config)
+        for _ in range(3):
+            producer.send("tiered", os.urandom(600_000))
+        yield Pair(ConsolePage(page, addresses["console"]), admin, producer)
+
+
+def test_replicas_are_reassigned_after_a_preview(pair: Pair) -> None:
+    tab = pair.tab
+    pair.admin.create_topics([NewTopic(name="moved", assignment={0: [1]})])
+    tab.open("partitions?q=moved")
+    expect(tab.row("moved").locator(".badge")).to_have_text(["ok", "1"])
+    tab.open("reassignments")
+    tab.click("Reassign partitions")
+    tab.fill(goal="drain", number="1", topic="moved", throttle="10")
+    tab.click("Preview")
+    expect(tab.dialog.locator("tbody td")).to_have_text(["moved-0", "1 → 2", "0 B"])
+    tab.confirm("Start")
+    tab.open("partitions?q=moved")
+    expect(tab.row("moved").locator(".badge")).to_have_text(["ok", "2"])
+
+
+def test_a_reassignment_is_cancelled(pair: Pair) -> None:
+    tab = pair.tab
+    pair.admin.create_topics([NewTopic(name="slow", assignment={0: [1]})])
+    pair.producer.send_many("slow", [os.urandom(900_000) for _ in range(20)])
+    pair.producer.flush()
+    # This throttle allows one record in each quota window of 11 s.
+    moves = {"partitions": [{"topic": "slow", "partition": 0, "replicas": [2]}], "throttle": 1}
+    assert tab.page.request.post(f"{tab.url}/api/v1/reassignments", data=moves).ok
+    throttles = "brokers/1?q=leader.replication.throttled.rate&changed=true"
+    tab.open(throttles)
+    expect(tab.row("throttled.rate").locator("code")).to_have_text("1")
+    tab.open("reassignments")
+    expect(tab.row("slow").locator("td")).to_contain_text(["slow", "0", "2", "1", "MiB"])
+    tab.click("Cancel all")
+    tab.confirm("Confirm")
+    tab.shows("No reassignment is in progress.")
+    wait_until(
+        lambda: pair.admin.describe_topics(["slow"])[0].partitions[0].replicas == (1,),
+        seconds=60,
+        what="the previous replicas",
+    )
+    tab.open(throttles)
+    tab.shows("Nothing matches.")
+
+
+def test_preferred_leaders_are_elected(pair: Pair) -> None:
+    tab = pair.tab
+    pair.admin.create_topics([NewTopic(name="swapped", assignment={0: [1, 2]})])
+    pair.admin.alter_reassignments({TopicPartition("swapped", 0): [2, 1]})
+    tab.open("partitions?q=swapped")
+    expect(tab.row("swapped").locator("td")).to_contain_text(["swapped", "0", "not-preferred", "1"])
+    tab.click("Elect preferred leaders")
+    expect(tab.page.get_by_text(re.compile(r"Elected \d+ preferred leader"))).to_be_visible()
+    expect(tab.row("swapped").locator("td")).to_contain_text(["swapped", "0", "ok", "2"])
+
+
+def test_the_tiers_of_a_partition(pair: Pair) -> None:
+    pair.tab.open("tiers")
+    expect(pair.tab.page.locator("main tbody td")).to_have_text(
+        ["tiered", "0", "", "0 to 1", "1.1 MiB", "0 to 2", "1.7 MiB"]
+    )
 
 
 def test_records_begin_in_order_of_time(console: Service, cluster: clusters.Cluster) -> None:

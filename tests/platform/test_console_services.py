@@ -82,7 +82,10 @@ def test_a_connector_is_created_from_its_form(tab: ConsolePage, bootstrap: str, 
     fill_topic(bootstrap, "lines", ["a", "b"])
     tab.open("connectors?new=true")
     tab.page.get_by_label("Plugin").select_option(label="FileStreamSinkConnector (sink)")
+    labels = tab.page.get_by_label("Plugin").locator("option").all_text_contents()
+    assert len(labels) == len(set(labels))
     tab.page.locator("summary").first.wait_for()
+    assert "`" not in tab.page.locator("main").text_content()
     tab.page.locator("details").evaluate_all("groups => groups.forEach(group => group.open = true)")
     converter = {"value.converter": "org.apache.kafka.connect.storage.StringConverter", "tasks.max": "many"}
     tab.fill(name="archive", topics="lines", file=str(tmp_path / "lines"), **converter)
@@ -97,9 +100,25 @@ def test_a_connector_is_created_from_its_form(tab: ConsolePage, bootstrap: str, 
         seconds=60,
         what="the sink",
     )
+    group = f"{tab.url}/api/v1/groups/connect-archive"
+    for refused in (tab.page.request.post(f"{group}/reset", data={"to": "start"}), tab.page.request.delete(group)):
+        assert (refused.status, "belongs to the connector archive" in refused.text()) == (409, True)
     tab.click("Stop")
     tab.open("connectors/archive?tab=offsets")
     tab.shows('{"kafka_offset":2}')
+    tab.page.get_by_role("button", name="Edit").wait_for()
+    assert tab.page.request.post(f"{group}/reset", data={"to": "start", "dry_run": True}).ok
+    tab.click("Edit")
+    offsets = tab.dialog.locator("[name=offsets]").input_value()
+    tab.fill(offsets=offsets[:-1])
+    tab.click("Save")
+    expect(tab.dialog.get_by_role("alert")).to_contain_text("not valid JSON")
+    tab.fill(offsets=offsets.replace('"kafka_offset": 2', '"kafka_offset": 9007199254740993'))
+    tab.confirm("Save")
+    tab.shows('{"kafka_offset":9007199254740993}')
+    tab.click("Reset")
+    tab.confirm("Reset offsets")
+    tab.shows("No offsets have been committed yet.")
     tab.open("connectors")
     expect(tab.row("archive")).to_contain_text("stopped")
 

@@ -22,6 +22,8 @@ T = TypeVar("T")
 
 REGISTRY_DEFAULTS: Final = {"max.retries": 0}
 """A page shows bytes rather than wait, and asks again later."""
+PRODUCER_TIMEOUTS: Final = {"delivery.timeout.ms": 30_000, "request.timeout.ms": 15_000}
+"""An HTTP client that gives up and retries would duplicate the records that were written. They depend on each other."""
 THREADS_MAX: Final = 16
 
 
@@ -90,7 +92,8 @@ class Backends:
         """Return the shared producer, which starts with its first use."""
         async with self._starting_producer:
             if self._producer is None:
-                producer = Producer.from_config(self.client_config, dialect="java", create_topics=False)
+                timeouts = {} if PRODUCER_TIMEOUTS.keys() & self.client_config else PRODUCER_TIMEOUTS
+                producer = Producer.from_config({**timeouts, **self.client_config}, dialect="java", create_topics=False)
                 await producer.start()
                 self._producer = producer
             return self._producer

@@ -108,7 +108,8 @@ def _links(
         for names, is_input in ((inputs, True), (outputs, False)):
             for name in names:
                 if name in topics:
-                    keys[topic := ("topic", name)] = None
+                    topic: Key = ("topic", name)
+                    keys[topic] = None
                     links.append((topic, key) if is_input else (key, topic))
 
     for processor in processors:

@@ -22,6 +22,10 @@ export function Json({ text }: { text: string }) {
   );
 }
 
+/** Formats the parts of a sentence that are in backticks. */
+export const withCode = (text: string) =>
+  text.split("`").map((part, index) => (index % 2 ? <code>{part}</code> : part));
+
 /** A block of text, which is indented and coloured if it is JSON. */
 export const Code = ({ text, json = /^\s*[[{]/.test(text) }: { text: string; json?: boolean }) => (
   <pre class="code" tabIndex={0}>

@@ -2,6 +2,7 @@
 
 import type { ComponentChildren, InputHTMLAttributes, TextareaHTMLAttributes } from "preact";
 import { setParams, useRoute } from "../lib/router";
+import { withCode } from "./code";
 
 export type Fields = Record<string, string | undefined>;
 
@@ -24,7 +25,7 @@ export function Field({ label, hint, children }: Labelled & { children: Componen
         <span>{label}</span>
         {children}
       </label>
-      {hint && <small>{hint}</small>}
+      {hint && <small>{typeof hint === "string" ? withCode(hint) : hint}</small>}
     </div>
   );
 }

@@ -18,6 +18,8 @@ export function bytes(value: Long | null | undefined): string {
   return `${+(Number(value) / 1024 ** power).toFixed(power ? 1 : 0)} ${BYTE_UNITS[power]}`;
 }
 
+export const ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+
 /** Formats a timestamp in the browser's time zone, as `2026-01-31 23:59:59.123`. */
 export function time(timestampMs: Long): string {
   const date = new Date(Number(timestampMs));

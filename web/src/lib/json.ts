@@ -21,8 +21,14 @@ const verbatimNumbers: Reviver = (_, value, context) =>
 
 export const parse = <T>(text: string): T => JSON.parse(text, largeIntegers);
 
-/** Parses user data, whose numbers `stringify` then writes with the same digits. */
-export const parseVerbatim = <T>(text: string): T => JSON.parse(text, verbatimNumbers);
+/** Parses user data, whose numbers `stringify` then writes with the same digits. An error has `name`. */
+export function parseVerbatim<T>(text: string, name = "text"): T {
+  try {
+    return JSON.parse(text, verbatimNumbers);
+  } catch (error) {
+    throw new Error(`The ${name} is not valid JSON: ${(error as Error).message}`);
+  }
+}
 
 export const stringify = (value: unknown): string =>
   JSON.stringify(value, (_, item) => (typeof item === "bigint" ? JSON.rawJSON(String(item)) : item));

@@ -39,9 +39,9 @@ export function navigate(target: string) {
   location.hash = target;
 }
 
-/** Changes parameters of the current page, without a new entry in the browser's history. */
-export function setParams(changes: Params) {
+/** Changes parameters of the current page, by default without a new entry in the browser's history. */
+export function setParams(changes: Params, { isNewEntry = false } = {}) {
   const [target, params] = split();
-  history.replaceState(null, "", withParams(`#/${target}`, { ...params, ...changes }));
+  history[isNewEntry ? "pushState" : "replaceState"](null, "", withParams(`#/${target}`, { ...params, ...changes }));
   dispatchEvent(new HashChangeEvent("hashchange"));
 }

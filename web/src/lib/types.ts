@@ -52,6 +52,8 @@ export interface TopicDetail {
   topic: Topic;
   partitions: Partition[];
   rate: Series;
+  /** The service that keeps its state in the topic. */
+  state_of: string | null;
 }
 
 export interface Group {

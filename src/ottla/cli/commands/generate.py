@@ -8,10 +8,12 @@ import click
 
 from ottla.cli.connection import Connection
 from ottla.cli.options import HELP_NAMES, Number, settings_options
+from ottla.cli.output.printing import say
 from ottla.cli.output.yaml import to_yaml
 
 DURATION: Final = r"(?=.)([0-9]+h)?([0-9]+m)?([0-9]+s)?([0-9]+ms)?"
 TARGET: Final = r"(?:(https?)://)?((?:[\w.-]+|\[[0-9a-fA-F:.]+\]):[0-9]{1,5})(?:/|/metrics)?"
+INTERVAL_SECONDS_MIN: Final = 5
 FILE: Final = click.Path(dir_okay=False, readable=False)
 """Prometheus may run on another machine, so the file need not exist here."""
 
@@ -20,6 +22,11 @@ def _duration(_context: click.Context, _parameter: click.Parameter, text: str) -
     if not re.fullmatch(DURATION, text):
         raise click.BadParameter(f"{text!r} is not a duration, such as 500ms, 15s or 1m30s")
     return text
+
+
+def _seconds(duration: str) -> float:
+    units = {"h": 3600, "m": 60, "s": 1, "ms": 0.001}
+    return sum(int(number) * units[unit] for number, unit in re.findall(r"([0-9]+)([a-z]+)", duration))
 
 
 def _targets(_context: click.Context, _parameter: click.Parameter, texts: tuple[str, ...]) -> dict[str, str | None]:
@@ -68,6 +75,8 @@ def prometheus_config(
     from ottla.cli.scrape_targets import AccessOptions, group_by_access
     from ottla.monitoring.prometheus import scrape_config
 
+    if _seconds(interval) < INTERVAL_SECONDS_MIN:
+        say(f"warning: with less than {INTERVAL_SECONDS_MIN}s, a broker that hangs makes the console's scrape time out")
     grouped = group_by_access(targets, AccessOptions(**access), connection.config)
     click.echo(to_yaml(scrape_config(grouped, interval=interval, rule_files=rules)), nl=False)
 

@@ -16,6 +16,8 @@ EXPIRY_SECONDS: Final = 120.0
 """An older value is not served."""
 REST_FACTOR: Final = 3
 """The pause after a load is at least this many times its duration, which bounds the load on a large cluster."""
+DURATION_PER_CPU_MAX: Final = 2
+"""The brokers' work is similar to the console's. The rest of a longer load is a wait for a broker that hangs."""
 
 
 class Cached(Generic[T]):
@@ -58,12 +60,13 @@ class Cached(Generic[T]):
         self._invalid = True
 
     async def _refresh(self) -> None:
-        started_at, self._invalid = time.monotonic(), False
+        started_at, cpu_before, self._invalid = time.monotonic(), time.process_time(), False
         try:
             self._outcome = (await self._load(),)
         except Exception as error:
             self._outcome = error
         self._loading = None
         self._loaded_at = time.monotonic()
-        rest = 0 if isinstance(self._outcome, Exception) else REST_FACTOR * (self._loaded_at - started_at)
+        duration = min(self._loaded_at - started_at, DURATION_PER_CPU_MAX * (time.process_time() - cpu_before))
+        rest = 0 if isinstance(self._outcome, Exception) else REST_FACTOR * duration
         self._due_at = self._loaded_at + min(max(self._seconds, rest), EXPIRY_SECONDS / 4)

@@ -15,7 +15,7 @@ from ottla.client.sync._portal import Portal
 from ottla.console.monitor.cached import EXPIRY_SECONDS, Cached
 from ottla.console.monitor.groups import GroupSummary
 from ottla.console.monitor.history import TOTAL, History
-from ottla.console.monitor.sample import Sample, Sampler
+from ottla.console.monitor.sample import BROKER_SECONDS, Sample, Sampler
 from ottla.console.monitor.tiers import sample_tiers
 from ottla.operations.cluster import cluster_info, log_directories
 from ottla.operations.health import judge_cluster
@@ -36,7 +36,7 @@ class Monitor:
 
     def __init__(self, config: Mapping[str, Any]) -> None:
         """``config`` has the settings of an admin client."""
-        self._admin = admin = Admin.from_config(config)
+        self._admin = admin = Admin.from_config({"request.timeout.ms": int(BROKER_SECONDS * 1000), **config})
         self._portal = Portal("console monitor")
         self._sampler = Sampler(admin, config)
         self.rate_history, self.size_history, self.lag_history = History(), History(), History()
@@ -48,6 +48,7 @@ class Monitor:
         self._supervisor: Supervisor | None = None
         self._lingering: asyncio.Task[None] | None = None
         self._used_at = 0.0
+        self._is_sampled = False
 
     async def sample(self) -> Sample:
         """Return the last sample of topics and groups."""
@@ -78,7 +79,9 @@ class Monitor:
     async def _take_sample(self) -> Sample:
         sample, now = await self._load(self._sampler.sample), time.time()
         total = sum(topic.rate for topic in sample.topics.values() if not topic.internal)
-        self.rate_history.record(now, {name: row.rate for name, row in sample.topics.items()} | {TOTAL: total})
+        if self._is_sampled:  # A rate needs two samples.
+            self.rate_history.record(now, {name: row.rate for name, row in sample.topics.items()} | {TOTAL: total})
+        self._is_sampled = True
         self.size_history.record(now, {TOTAL: sum(sample.broker_sizes.values())})
         lags = {name: group.lag or 0 for name, group in sample.groups.items()}
         self.lag_history.record(now, lags | {TOTAL: sum(lags.values())})

@@ -40,7 +40,7 @@ class Sampler:
         self._probe.close()
 
     async def sample(self) -> Sample:
-        snapshot, sizes = await asyncio.gather(self._snapshot(), self._sizes())
+        snapshot, sizes = await asyncio.gather(self._snapshot(), replica_sizes(self._admin))
         now, starts = time.monotonic(), snapshot.start_offsets
         groups = summarize_groups(snapshot, self._consumed.update(now, committed_offsets(snapshot)))
         rates = self._produced.update(now, snapshot.end_offsets)
@@ -61,10 +61,3 @@ class Sampler:
             return await self._probe.snapshot(timestamps=False)
         except TimeoutError:
             raise ConnectionError("no broker returns the metadata in time") from None
-
-    async def _sizes(self) -> dict[tuple[TopicPartition, int], int]:
-        try:
-            async with asyncio.timeout(BROKER_SECONDS):
-                return await replica_sizes(self._admin)
-        except TimeoutError:
-            return {}

@@ -42,6 +42,15 @@ class PartitionSummary(Struct, frozen=True, kw_only=True, gc=False):
     rate: float
 
 
+def state_owner(topic: TopicMetadata) -> str | None:
+    """Return the part of the platform that keeps its state in a topic. Services' topics are known by default names."""
+    if topic.internal:
+        return "the cluster"
+    if topic.name.startswith("_confluent-ksql-") and topic.name.endswith("_command_topic"):
+        return "the SQL service"
+    return "Connect" if topic.name in CONNECT_TOPICS else "the schema registry" if topic.name == "_schemas" else None
+
+
 async def known_offsets(
     admin: Admin, topics: Iterable[TopicMetadata], *, read_committed: bool = False
 ) -> dict[TopicPartition, tuple[int, int]]:

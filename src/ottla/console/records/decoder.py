@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from ottla.client import ConsumerRecord
 from ottla.console.records.masking import masked
-from ottla.console.records.rendering import TEXT_MAX, Rendered, show
+from ottla.console.records.rendering import TEXT_MAX, Decoding, Rendered, show, show_as, without_escapes
 from ottla.formats.framing import Part
 
 if TYPE_CHECKING:
@@ -37,7 +37,16 @@ class DecodedRecord(Struct, frozen=True, kw_only=True):
 class RecordDecoder:
     """Decodes and searches records, after ``prepare`` has seen them."""
 
-    def __init__(self, topic: str, registered: "RegisteredValues | None", encoding: Encoding) -> None:
+    def __init__(
+        self,
+        topic: str,
+        registered: "RegisteredValues | None",
+        encoding: Encoding,
+        *,
+        key_as: Decoding = "auto",
+        value_as: Decoding = "auto",
+    ) -> None:
+        self._decodings: dict[Part, Decoding] = {"key": key_as, "value": value_as}
         self._topic = topic
         self._registered = registered
         self._encoding = encoding
@@ -76,7 +85,10 @@ class RecordDecoder:
 
     def contains(self, record: Record, needle: str, scope: Scope) -> bool:
         """Return True if the decoded text of a record contains ``needle``, which is in lower case."""
-        return any(needle in text.lower() for text in self._texts(record, scope))
+        return any(
+            needle in text.lower() or ("\\" in text and needle in without_escapes(text).lower())
+            for text in self._texts(record, scope)
+        )
 
     def _texts(self, record: Record, scope: Scope) -> Iterator[str]:
         if scope in ("all", "key") and record.key:
@@ -88,6 +100,8 @@ class RecordDecoder:
                 yield f"{name}: {(data or b'').decode(errors='replace')}"
 
     def _text(self, part: Part, data: bytes, record: Record) -> str:
+        if self._decodings[part] != "auto":
+            return show_as(data, self._decodings[part], sys.maxsize).text
         if part in self._with_schema or len(data) == NUMBER_BYTES:
             rendered = self._render(part, data, record, sys.maxsize)
             if rendered is not None and rendered.form not in ("bytes", "schema"):
@@ -95,6 +109,8 @@ class RecordDecoder:
         return data.decode(errors="replace")
 
     def _render(self, part: Part, data: bytes | None, record: Record, characters_max: int) -> Rendered | None:
+        if data is not None and self._decodings[part] != "auto":
+            return show_as(data, self._decodings[part], characters_max)
         decoded = None
         if self._registered is not None and data is not None and part in self._with_schema:
             decoded = self._registered.show(self._topic, part, data, record.headers, characters_max)

@@ -27,6 +27,8 @@ def ndjson_lines(records: Iterable[DecodedRecord]) -> bytes:
             "key": _text(record.key),
             "value": _text(record.value),
             "headers": _headers(record),
+            "key_form": record.key and record.key.form,
+            "value_form": record.value and record.value.form,
         }
         for record in records
     )

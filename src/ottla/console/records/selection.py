@@ -13,7 +13,8 @@ from ottla.client import Admin, TopicPartition
 from ottla.console.monitor.topics import known_offsets
 from ottla.console.records.decoder import Encoding, Scope
 from ottla.console.records.pages import Order, Ranges
-from ottla.operations.groups import committed_offsets
+from ottla.console.records.rendering import Decoding
+from ottla.operations import groups
 from ottla.operations.positions import parse_position, resolve
 from ottla.services.http import HttpError
 
@@ -34,6 +35,12 @@ class Selection(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     scope: Scope = field(default="all", name="in")
     isolation: Literal["read_uncommitted", "read_committed"] = "read_uncommitted"
     encoding: Encoding = "text"
+    key_as: Decoding = "auto"
+    value_as: Decoding = "auto"
+
+    def __post_init__(self) -> None:
+        if self.encoding == "base64" and (self.key_as, self.value_as) != ("auto", "auto"):
+            raise ValueError("key_as and value_as cannot be combined with encoding=base64")
 
 
 class Selected(Struct, frozen=True, kw_only=True):
@@ -53,6 +60,10 @@ async def select(admin: Admin, topic: str, selection: Selection) -> Selected:
     known = await known_offsets(admin, [metadata], read_committed=selection.isolation == "read_committed")
     bounds = {partition: offsets for partition, offsets in known.items() if partition.partition in numbers}
     begin, until = await _beginning(admin, topic, selection, bounds), parse_cursor(selection.until)
+    if selection.order == "oldest":
+        # With read_committed, an offset can be beyond the last stable offset and still be valid.
+        ahead = {key: begin[key.partition] for key, (_, end) in bounds.items() if begin.get(key.partition, 0) > end}
+        await refuse_beyond_end(admin, ahead)
     lower, upper = (begin, until) if selection.order == "oldest" else (until, begin)
     ranges = {}
     for (_, number), (start, end) in bounds.items():
@@ -60,6 +71,15 @@ async def select(admin: Admin, topic: str, selection: Selection) -> Selected:
         ranges[number] = range(first, max(first, min(end, upper.get(number, end))))
     ends = {partition.partition: end for partition, (_, end) in bounds.items()}
     return Selected(ranges=ranges, ends=ends, leaderless=[number for number in numbers if number not in ranges])
+
+
+async def refuse_beyond_end(admin: Admin, offsets: Mapping[TopicPartition, int]) -> None:
+    """Raise 416 for an offset beyond the end of its partition, from which a consumer would skip the next records."""
+    _, ends = await groups.bounds(admin, offsets) if offsets else ({}, {})
+    for partition, end in sorted(ends.items()):
+        if offsets[partition] > end:
+            reason = f"offset {offsets[partition]} is beyond the end of {partition}, which is {end}"
+            raise HttpError(416, f"{reason}: the topic may have been recreated or truncated")
 
 
 async def _beginning(
@@ -74,7 +94,7 @@ async def _beginning(
         starts, ends = ({partition: offsets[side] for partition, offsets in bounds.items()} for side in (0, 1))
         offsets = await resolve(admin, position, bounds, starts, ends)
     if selection.group:
-        offsets |= await committed_offsets(admin, selection.group)
+        offsets |= await groups.committed_offsets(admin, selection.group)
     numbered = {partition.partition: offset for partition, offset in offsets.items() if partition.topic == topic}
     return numbered | parse_cursor(selection.cursor)
 

@@ -8,8 +8,9 @@ from starlette.requests import Request
 
 from ottla.client import Admin, ErrorCode, KafkaError, TopicPartition
 from ottla.console.backends import Backends
-from ottla.console.records.selection import parse_cursor
+from ottla.console.records.selection import parse_cursor, refuse_beyond_end
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
+from ottla.console.routes.lineage import connectors
 from ottla.console.routes.listing import ListParameters, listing
 from ottla.console.routes.topics import Offset
 from ottla.operations import groups, offset_reset
@@ -54,16 +55,16 @@ async def list_groups(request: Request, backends: Backends) -> Any:
 
 
 async def describe_group(request: Request, backends: Backends) -> Any:
-    group = await existing_group(request, backends.admin)
-    await backends.monitor.sample()
+    group, _ = await asyncio.gather(existing_group(request, backends.admin), backends.monitor.sample())
     return {"group": group, "lag": backends.monitor.lag_history.series(group.group)}
 
 
 async def delete_group(request: Request, backends: Backends) -> Any:
     parameters(request, Input)
     name = path_value(request, "group")
+    warnings = await _refuse_running_sink(backends, name)
     raise_first(await backends.admin.delete_groups([name]))
-    return {"name": name}
+    return {"name": name, "warnings": warnings}
 
 
 async def reset_offsets(request: Request, backends: Backends) -> Any:
@@ -78,7 +79,7 @@ async def reset_offsets(request: Request, backends: Backends) -> Any:
         target = offset_reset.ResetTarget(
             offsets={TopicPartition(row.topic, row.partition): row.offset for row in wanted.offsets}
         )
-    warnings: list[str] = []
+    warnings = await _refuse_running_sink(backends, name)
     rows = await offset_reset.plan(
         backends.admin, name, target, offset_reset.parse_chosen(wanted.topics), warnings.append
     )
@@ -94,6 +95,7 @@ async def reset_offsets(request: Request, backends: Backends) -> Any:
 async def commit_cursor(request: Request, backends: Backends) -> Any:
     commit = await body(request, Commit)
     offsets = {TopicPartition(commit.topic, number): offset for number, offset in parse_cursor(commit.cursor).items()}
+    await refuse_beyond_end(backends.admin, offsets)
     await _commit(backends.admin, path_value(request, "group"), offsets)
     return commit
 
@@ -110,6 +112,22 @@ async def existing_group(request: Request, admin: Admin) -> GroupDescription:
         if error.code is ErrorCode.GROUP_ID_NOT_FOUND:
             raise HttpError(404, f"group {name} does not exist") from None
         raise
+
+
+async def _refuse_running_sink(backends: Backends, name: str) -> list[str]:
+    """Raise 409 for the group of a sink connector that is not stopped. Return a warning if Connect cannot be asked.
+
+    Ottla's sink tasks do not join their group. So Kafka accepts a change, and the tasks' next commit reverts it.
+    """
+    try:
+        known = await connectors(backends.connect) if "connect" in backends.services else []
+    except HttpError as error:
+        unchecked = f"If this is the group of a running connector, it will revert the change: {error.message}"
+        return [unchecked] if name.startswith("connect-") else []
+    for connector in known:
+        if connector.kind == "sink" and connector.group == name and connector.state != "STOPPED":
+            raise HttpError(409, f"group {name} belongs to the connector {connector.name}: stop the connector first")
+    return []
 
 
 async def _commit(admin: Admin, name: str, offsets: dict[TopicPartition, int]) -> None:

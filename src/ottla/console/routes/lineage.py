@@ -22,7 +22,7 @@ async def lineage(request: Request, backends: Backends) -> Any:
     focus = parameters(request, LineageParameters).focus
     processors: list[Processor] = []
     warnings = []
-    for service, collect in (("connect", _connectors), ("sql", _queries)):
+    for service, collect in (("connect", connectors), ("sql", _queries)):
         if service in backends.services:
             try:
                 processors += await collect(getattr(backends, service))
@@ -32,7 +32,9 @@ async def lineage(request: Request, backends: Backends) -> Any:
     return structs.asdict(build_graph(sample.topics, sample.groups, processors, focus)) | {"warnings": warnings}
 
 
-async def _connectors(connect: RestClient) -> list[Processor]:
+async def connectors(connect: RestClient) -> list[Processor]:
+    """Return the connectors with their topics."""
+
     async def describe(name: str, connector: dict[str, Any]) -> Processor:
         status, config = connector["status"], connector["info"]["config"]
         try:

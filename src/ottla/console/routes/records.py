@@ -55,7 +55,7 @@ async def consume(request: Request, backends: Backends) -> Any:
         # The cursor pins a relative position such as the end.
         wanted = structs.replace(wanted, cursor=next_cursor(wanted, selected.ranges), position="", group="")
         selected = await select(backends.admin, topic, wanted)
-    decoder = RecordDecoder(topic, backends.registered_values, wanted.encoding)
+    decoder = _decoder(backends, topic, wanted)
     page = Page([], selected.ranges)
     if any(selected.ranges.values()):
         async with _reader(backends, topic, wanted, decoder) as reader:
@@ -78,7 +78,7 @@ async def download(request: Request, backends: Backends) -> Any:
     selected = await select(backends.admin, topic, wanted)
     if selected.leaderless:
         raise HttpError(503, f"these partitions have no leader: {', '.join(map(str, selected.leaderless))}")
-    decoder = RecordDecoder(topic, backends.registered_values, wanted.encoding)
+    decoder = _decoder(backends, topic, wanted)
     is_csv = wanted.format == "csv"
 
     async def chunks() -> AsyncIterator[bytes]:
@@ -113,6 +113,8 @@ async def produce(request: Request, backends: Backends) -> Any:
     for index, record in enumerate(wanted.records):
         if record.partition is not None and record.partition not in topic.partitions:
             raise HttpError(400, f"records[{index}]: topic {topic.name} has no partition {record.partition}")
+        if record.partition is not None and topic.partitions[record.partition].leader < 0:
+            raise HttpError(503, f"records[{index}]: partition {record.partition} has no leader; nothing was written")
     encoded = await backends.in_thread(partial(encode_records, wanted, topic.name, lambda: backends.registry))
     producer = await backends.producer()
     receipts: list[Receipt | KafkaError] = []
@@ -138,6 +140,11 @@ async def _result(receipt: Receipt | KafkaError) -> dict[str, Any]:
     except KafkaError as error:
         return {"error": str(error)}
     return {"partition": written.partition, "offset": written.offset, "timestamp": written.timestamp}
+
+
+def _decoder(backends: Backends, topic: str, wanted: Selection) -> RecordDecoder:
+    registered = backends.registered_values
+    return RecordDecoder(topic, registered, wanted.encoding, key_as=wanted.key_as, value_as=wanted.value_as)
 
 
 @asynccontextmanager

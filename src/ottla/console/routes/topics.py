@@ -1,5 +1,6 @@
 """Topics: list, describe, create, configure, extend, trim and delete."""
 
+import asyncio
 from operator import attrgetter
 from typing import Annotated, Any, Final
 
@@ -8,7 +9,7 @@ from starlette.requests import Request
 
 from ottla.client import Admin, ErrorCode, KafkaError, TopicMetadata, TopicPartition
 from ottla.console.backends import Backends
-from ottla.console.monitor.topics import known_offsets, summarize
+from ottla.console.monitor.topics import known_offsets, state_owner, summarize
 from ottla.console.routes.cluster import ConfigChanges
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
 from ottla.console.routes.listing import ListParameters, listing
@@ -57,11 +58,15 @@ async def list_topics(request: Request, backends: Backends) -> Any:
 async def describe_topic(request: Request, backends: Backends) -> Any:
     """Return current offsets and sizes. Rates are those of the last sample."""
     admin, topic = backends.admin, await existing_topic(request, backends.admin)
-    sampled = (await backends.monitor.sample()).partitions.get(topic.name, [])
-    rates = {TopicPartition(row.topic, row.partition): row.rate for row in sampled}
-    sizes = await replica_sizes(admin, [TopicPartition(topic.name, number) for number in topic.partitions])
-    summary, partitions = summarize(topic, await known_offsets(admin, [topic]), sizes, rates)
-    return {"topic": summary, "partitions": partitions, "rate": backends.monitor.rate_history.series(topic.name)}
+    sample, bounds, sizes = await asyncio.gather(
+        backends.monitor.sample(),
+        known_offsets(admin, [topic]),
+        replica_sizes(admin, [TopicPartition(topic.name, number) for number in topic.partitions]),
+    )
+    rates = {TopicPartition(row.topic, row.partition): row.rate for row in sample.partitions.get(topic.name, [])}
+    summary, partitions = summarize(topic, bounds, sizes, rates)
+    rate = backends.monitor.rate_history.series(topic.name)
+    return {"topic": summary, "partitions": partitions, "rate": rate, "state_of": state_owner(topic)}
 
 
 async def create_topic(request: Request, backends: Backends) -> Any:
@@ -76,8 +81,7 @@ async def create_topic(request: Request, backends: Backends) -> Any:
 async def delete_topic(request: Request, backends: Backends) -> Any:
     parameters(request, Input)
     topic = await existing_topic(request, backends.admin)
-    if topic.internal:
-        raise HttpError(400, f"topic {topic.name} holds the state of the cluster and cannot be deleted here")
+    _refuse_state_topic(topic, "deleted")
     await protect_metadata_topic(backends.admin, [topic.name], "delete")
     raise_first(await backends.admin.delete_topics([topic.name]))
     return {"name": topic.name}
@@ -104,6 +108,7 @@ async def trim(request: Request, backends: Backends) -> Any:
     """Delete the records before a position."""
     admin, wanted = backends.admin, await body(request, Trim)
     topic = await existing_topic(request, admin)
+    _refuse_state_topic(topic, "trimmed")
     await protect_metadata_topic(admin, [topic.name], "trim")
     bounds = await known_offsets(admin, [topic])
     starts, ends = ({partition: offsets[side] for partition, offsets in bounds.items()} for side in (0, 1))
@@ -145,6 +150,11 @@ async def existing_topic(request: Request, admin: Admin) -> TopicMetadata:
             raise HttpError(404, f"topic {name} does not exist") from None
         raise
     return topic
+
+
+def _refuse_state_topic(topic: TopicMetadata, action: str) -> None:
+    if (owner := state_owner(topic)) is not None:
+        raise HttpError(400, f"topic {topic.name} holds the state of {owner} and cannot be {action} in the console")
 
 
 ENDPOINTS: Final = (

@@ -76,3 +76,9 @@ def test_invalid_arguments_are_named(arguments: list[str], message: str, capsys:
     assert run(["generate", *arguments]) == 2
     error = capsys.readouterr().err
     assert (message in error, "hunter2" in error) == (True, False)
+
+
+@pytest.mark.parametrize(("interval", "warns"), [("4s999ms", True), ("5s", False), ("1m", False)])
+def test_a_short_interval_gets_a_warning(interval: str, warns: bool, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["generate", "prometheus-config", "--interval", interval]) == 0
+    assert ("time out" in capsys.readouterr().err) == warns

@@ -65,8 +65,25 @@ async def test_a_preload_spares_the_reader_the_wait_and_hides_no_failure() -> No
 
 async def test_the_first_reader_after_a_pause_gets_a_new_value(monkeypatch: pytest.MonkeyPatch) -> None:
     source, now = Source(seconds=5), 0.0
-    monkeypatch.setattr("ottla.console.monitor.cached.time", SimpleNamespace(monotonic=lambda: now))
+    monkeypatch.setattr("ottla.console.monitor.cached.time", SimpleNamespace(monotonic=lambda: now, process_time=float))
     for value in (1, 2):
         source.outcomes.put_nowait(value)
         assert await source.cached.get() == value
         now += 11
+
+
+@pytest.mark.parametrize(("cpu_seconds", "loads"), [(0, 2), (5, 1)])
+async def test_only_work_lengthens_the_pause(monkeypatch: pytest.MonkeyPatch, cpu_seconds: float, loads: int) -> None:
+    """A load that has waited for a broker that hangs must be followed by another soon."""
+    clock, finished = SimpleNamespace(monotonic=float, process_time=float), []
+
+    async def load() -> None:
+        clock.monotonic, clock.process_time = lambda: 10.0, lambda: cpu_seconds
+        finished.append(True)
+
+    monkeypatch.setattr("ottla.console.monitor.cached.time", clock)
+    cached = Cached(load, asyncio.create_task, seconds=1)
+    await cached.get()
+    clock.monotonic = lambda: 12.0
+    await cached.preload(0)
+    assert len(finished) == loads

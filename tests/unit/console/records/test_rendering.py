@@ -21,6 +21,8 @@ def test_text_with_unusual_characters_is_shown_as_text(text: str) -> None:
         (b"\x00\x00\x00\x00\x07\x02a", "schema", "schema 7: 02 61"),
         (b'{"id":9007199254740993}', "json", '{"id":9007199254740993}'),
         (b"", "text", ""),
+        (b"\x00\x01\x00\x01g\x00", "bytes", "00 01 00 01 67 00"),
+        (b"tea" + (1_767_225_600_000).to_bytes(8), "windowed", "tea @ 2026-01-01T00:00:00.000Z"),
     ],
 )
 def test_forms(data: bytes, form: str, text: str) -> None:

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from harness.console_api import ConsoleApi
+from harness.console_api import ConsoleApi, console_api
 from ottla.client.sync import Consumer
 from ottla.testing import KafkaBroker
 
@@ -91,3 +91,22 @@ def test_the_offsets_of_an_active_group_are_not_reset(api: ConsoleApi, broker: K
 def test_an_impossible_reassignment_has_no_plan(api: ConsoleApi, broker: KafkaBroker, query: Any, error: str) -> None:
     broker.topic()
     assert api.error("GET", "reassignments/plan", **query).startswith(error)
+
+
+@pytest.mark.parametrize(
+    ("name", "owner"), [("connect-configs", "Connect"), ("_confluent-ksql-a_command_topic", "the SQL service")]
+)
+def test_the_state_of_a_service_is_neither_deleted_nor_trimmed(api: ConsoleApi, name: str, owner: str) -> None:
+    api.send("POST", "topics", {"name": name})
+    refusal = f"400 topic {name} holds the state of {owner}"
+    assert api.error("DELETE", f"topics/{name}").startswith(refusal)
+    assert api.error("POST", f"topics/{name}/trim", {"before": "end"}).startswith(refusal)
+    assert api.get(f"topics/{name}")["state_of"] == owner
+
+
+def test_checks_that_a_user_may_not_run_do_not_make_the_cluster_unhealthy() -> None:
+    with KafkaBroker(security_protocol="SASL_PLAINTEXT") as secured, console_api(secured.user("alice")) as api:
+        health = api.get("health", deep="true")
+    findings = {row["check"]: row["finding"] for row in health["checks"]}
+    assert health["healthy"], findings
+    assert findings["log directories"].startswith("not checked: ")

@@ -3,14 +3,17 @@
 import csv
 import io
 import json
+import struct
 from base64 import b64decode
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from harness.console_api import ConsoleApi
 from ottla.client.sync import Producer
 from ottla.console.records import pages
+from ottla.console.routes.topics import existing_topic
 from ottla.testing import KafkaBroker
 
 COUNT = 60
@@ -181,3 +184,49 @@ def test_downloads_keep_contents_as_text(api: ConsoleApi, broker: KafkaBroker) -
     lines = api.get(f"topics/{topic}/download").splitlines()
     assert [json.loads(line)["value"] for line in lines] == risky + plain
     assert len(api.get(f"topics/{topic}/download", contains="a", limit=2).splitlines()) == 2
+
+
+def test_a_search_sees_through_json_escapes(api: ConsoleApi, broker: KafkaBroker) -> None:
+    topic = broker.topic()
+    escaped = json.dumps({"city": "Zürich 🙂", "path": "C:\\u00e4"})
+    produce(api, topic, {"value": escaped})
+    found = [values(api.get(f"topics/{topic}/records", contains=text)) for text in ("ZÜRICH 🙂", "u00fc", "ä")]
+    assert found == [[escaped], [escaped], []]
+
+
+def test_the_decoding_can_be_chosen_and_a_download_names_it(api: ConsoleApi, broker: KafkaBroker) -> None:
+    topic = broker.topic()
+    with Producer(broker.bootstrap_servers) as producer:
+        producer.send(topic, struct.pack(">d", 3.14), key=struct.pack(">i", -42))
+        producer.send(topic, "Müller".encode("latin-1"))
+    path = f"topics/{topic}/records"
+    assert values(api.get(path, value_as="float")) == ["3.14", "4d fc 6c 6c 65 72"]
+    assert values(api.get(path, value_as="text", contains="ller")) == ["M\\xfcller"]
+    assert values(api.get(path, key_as="integer", value_as="hex", contains="-42")) == ["40 09 1e b8 51 eb 85 1f"]
+    lines = map(json.loads, api.get(f"topics/{topic}/download", key_as="integer").splitlines())
+    assert [(line["key_form"], line["value_form"]) for line in lines] == [("number", "number"), (None, "bytes")]
+    assert "cannot be combined" in api.error("GET", path, encoding="base64", key_as="hex")
+
+
+def test_a_cursor_beyond_the_end_is_rejected(api: ConsoleApi, broker: KafkaBroker) -> None:
+    topic = broker.topic()
+    path, expected = f"topics/{topic}/records", f"416 offset 2 is beyond the end of {topic}-0, which is 1"
+    with Producer(broker.bootstrap_servers, transactional_id=topic) as producer, producer.transaction():
+        producer.send(topic, b"open")
+        assert api.get(path, cursor="0:1", isolation="read_committed")["cursor"] == "0:1"
+        assert api.error("GET", path, cursor="0:2").startswith(expected)
+        assert api.error("POST", f"groups/{topic}/commit", {"topic": topic, "cursor": "0:2"}).startswith(expected)
+
+
+def test_nothing_is_produced_if_a_chosen_partition_has_no_leader(
+    api: ConsoleApi, broker: KafkaBroker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def half_offline(request: Any, admin: Any) -> Any:
+        topic = await existing_topic(request, admin)
+        return replace(topic, partitions={**topic.partitions, 1: replace(topic.partitions[1], leader=-1)})
+
+    path = f"topics/{broker.topic(partitions=2)}/records"
+    monkeypatch.setattr("ottla.console.routes.records.existing_topic", half_offline)
+    records = [{"value": "a", "partition": 0}, {"value": "b", "partition": 1}]
+    assert api.error("POST", path, {"records": records}).startswith("503 records[1]: partition 1 has no leader")
+    assert api.get(path)["records"] == []

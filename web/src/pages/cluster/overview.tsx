@@ -1,4 +1,5 @@
 import { Chart } from "../../components/chart";
+import { withCode } from "../../components/code";
 import { ParamCheckbox } from "../../components/fields";
 import { Card, Header, Loaded, State, Stats } from "../../components/layout";
 import { Table } from "../../components/table";
@@ -10,7 +11,7 @@ import { GROUP_COLUMNS } from "../groups/list";
 import { TOPIC_COLUMNS } from "../topics/list";
 
 interface Summary {
-  cluster: { cluster_id: string; brokers: Broker[]; under_replicated: number; offline: number };
+  cluster: { cluster_id: string; brokers: Broker[]; under_replicated: number; offline: number; partitions: number };
   topics: number;
   partitions: number;
   groups: number;
@@ -25,9 +26,6 @@ interface Health {
   healthy: boolean;
   checks: { check: string; severity: string; finding: string; fix: string | null }[];
 }
-
-/** Formats the commands in a finding, which are in backticks. */
-const withCode = (text: string) => text.split("`").map((part, index) => (index % 2 ? <code>{part}</code> : part));
 
 export function Overview() {
   const { deep } = useRoute().params;
@@ -74,6 +72,7 @@ export function Overview() {
 
 function Activity(summary: Summary) {
   const { brokers, under_replicated, offline } = summary.cluster;
+  const internal = summary.cluster.partitions - summary.partitions;
   const alarming = (value: number) => <span class={value ? "bad" : undefined}>{count(value)}</span>;
   const { name, records, rate: topicRate } = TOPIC_COLUMNS;
   return (
@@ -82,7 +81,11 @@ function Activity(summary: Summary) {
         values={{
           "Brokers online": `${brokers.filter((broker) => !broker.fenced).length} of ${brokers.length}`,
           Topics: count(summary.topics),
-          Partitions: count(summary.partitions),
+          Partitions: (
+            <>
+              {count(summary.partitions)} {internal > 0 && <small class="muted">+ {count(internal)} internal</small>}
+            </>
+          ),
           "Consumer groups": count(summary.groups),
           "Under-replicated": alarming(under_replicated),
           "Offline partitions": alarming(offline),

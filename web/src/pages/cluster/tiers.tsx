@@ -23,7 +23,7 @@ export const Tiers = () => (
     <Header title="Storage tiers" />
     <ServerList<TieredPartition>
       source="tiers"
-      empty="No topic has remote.storage.enable=true."
+      empty="No topic uses tiered storage (remote.storage.enable=true)."
       rowKey={(row) => `${row.topic}-${row.partition}`}
       columns={[
         {

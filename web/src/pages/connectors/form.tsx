@@ -34,6 +34,9 @@ const NAME: Definition = {
 
 export const shortName = (className: string) => className.split(".").at(-1)!;
 
+const distinctName = (className: string, plugins: { class: string }[]) =>
+  plugins.filter((row) => shortName(row.class) === shortName(className)).length > 1 ? className : shortName(className);
+
 export function NewConnector() {
   const { plugin } = useRoute().params;
   return (
@@ -47,7 +50,7 @@ export function NewConnector() {
               param="plugin"
               options={[
                 ["", "Choose a plugin"],
-                ...plugins.map((row) => [row.class, `${shortName(row.class)} (${row.type})`] as const),
+                ...plugins.map((row) => [row.class, `${distinctName(row.class, plugins)} (${row.type})`] as const),
               ]}
             />
           </div>

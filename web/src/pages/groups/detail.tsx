@@ -54,7 +54,9 @@ export function GroupPage({ name }: { name: string }) {
           <>
             <Stats
               values={{
-                Lag: count(group.lag),
+                Lag:
+                  (group.partitions.some((row) => row.committed !== null && row.lag === null) ? "≥ " : "") +
+                  count(group.lag),
                 Members: group.members.length,
                 Protocol: group.type,
                 Assignor: group.assignor || UNKNOWN,

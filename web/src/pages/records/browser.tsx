@@ -2,37 +2,46 @@ import { useContext, useLayoutEffect, useState } from "preact/hooks";
 import { fieldsOf, OptionList, ParamCheckbox, ParamSelect } from "../../components/fields";
 import { Card, Notice } from "../../components/layout";
 import { apiUrl, type Params, path, withParams } from "../../lib/api";
-import { count, counted, time } from "../../lib/format";
+import { count, counted, time, ZONE } from "../../lib/format";
 import { type Route, setParams, useRoute } from "../../lib/router";
-import { AboutContext } from "../../lib/types";
-import { useReading } from "./reading";
+import { AboutContext, type Partition } from "../../lib/types";
+import { type Reading, useReading } from "./reading";
 import { RecordRow } from "./row";
 
 const ORIGINS = { "": "Newest first", start: "Oldest first", time: "From a time", offset: "From an offset" };
 const SCOPES = { all: "Text anywhere", key: "Text in key", value: "Text in value", headers: "Text in headers" };
 
+const decodings = (parts: string) => ({
+  "": `${parts}: automatic`,
+  text: `${parts} as text`,
+  hex: `${parts} as hex`,
+  integer: `${parts} as integers`,
+  float: `${parts} as floats`,
+});
+
 /** Translates the state of the page to parameters of the API. In both, a time is in milliseconds. */
-function selectionOf({ from, at, partition, q, in: scope, committed }: Route["params"]): Params {
+function selectionOf({ from, at, partition, q, in: scope, committed, key_as, value_as }: Route["params"]): Params {
   return {
     order: from ? "oldest" : "newest",
     from: at && (from === "time" ? `@${at}` : from === "offset" ? at : ""),
     partition,
-    ...(scope !== "sql" && { contains: q, in: scope }),
+    ...(scope !== "sql" && { contains: q, in: scope, key_as, value_as }),
     isolation: committed && "read_committed",
   };
 }
 
-export function RecordBrowser({ topic, partitions }: { topic: string; partitions: number }) {
+export function RecordBrowser({ topic, partitions }: { topic: string; partitions: Partition[] }) {
   const { params } = useRoute();
   const selection = selectionOf(params);
   const where = (params.in === "sql" && params.q) || "";
   const canFollow = !params.from && !where;
   const isLive = canFollow && !params.paused;
   const reading = useReading(topic, selection, where, isLive);
-  const { records, isBusy, scanned, remaining, leaderless, skipped } = reading;
+  const records = reading.records.filter((record) => record.offset >= (partitions[record.partition]?.start ?? 0));
+  const { isBusy, isStopped, scanned, remaining, leaderless, skipped } = reading;
   const total = Number(scanned) + Number(remaining);
   const pause = () => canFollow && setParams({ paused: true });
-  const download = (format: string) => apiUrl(withParams(path`topics/${topic}/download`, { ...selection, format }));
+  const download = (params: Params) => apiUrl(withParams(path`topics/${topic}/download`, { ...selection, ...params }));
   return (
     <Card>
       <div class="toolbar">
@@ -42,7 +51,7 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
           param="partition"
           options={[
             ["", "All partitions"],
-            ...Array.from({ length: partitions }, (_, number) => [`${number}`, `Partition ${number}`] as const),
+            ...partitions.map((_, number) => [`${number}`, `Partition ${number}`] as const),
           ]}
         />
         <Search />
@@ -65,15 +74,25 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
           )}
           {skipped > 0 && ` · ${count(skipped)} arrived too fast to be shown`}
         </span>
-        {params.q && isBusy && <button onClick={reading.stop}>Stop</button>}
+        {params.q && isBusy && <button onClick={() => (pause(), reading.stop())}>Stop</button>}
+        {!where && <ParamSelect label="Decode keys" param="key_as" options={decodings("Keys")} />}
+        {!where && <ParamSelect label="Decode values" param="value_as" options={decodings("Values")} />}
         {!where && (
           <span>
             Download {params.q ? "matches" : "all"} as{" "}
-            <a href={download("ndjson")} download>
+            <a href={download({ format: "ndjson" })} download>
               NDJSON
+            </a>
+            ,{" "}
+            <a
+              href={download({ encoding: "base64", key_as: "", value_as: "" })}
+              download
+              title="NDJSON with the exact bytes"
+            >
+              Base64
             </a>{" "}
             or{" "}
-            <a href={download("csv")} download>
+            <a href={download({ format: "csv" })} download>
               CSV
             </a>
           </span>
@@ -87,7 +106,7 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
         <table class="records">
           <thead>
             <tr>
-              <th>Timestamp</th>
+              <th title={ZONE}>Timestamp (local)</th>
               <th class="numeric">Partition</th>
               <th class="numeric">Offset</th>
               <th>Key</th>
@@ -101,19 +120,9 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
           </tbody>
         </table>
       ) : (
-        !reading.error && (
-          <p class="empty">
-            {isBusy
-              ? "Reading…"
-              : params.q
-                ? "No record matches."
-                : isLive
-                  ? "No records yet. New ones appear here."
-                  : "No records."}
-          </p>
-        )
+        !reading.error && <p class="empty">{emptyText(reading, Boolean(params.q), isLive)}</p>
       )}
-      {!isBusy && remaining > 0 && (
+      {!isBusy && (isStopped || remaining > 0) && (
         <footer class="toolbar">
           {where ? (
             <span class="muted">The search ended before the end of the topic.</span>
@@ -124,6 +133,13 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
       )}
     </Card>
   );
+}
+
+function emptyText({ isBusy, isStopped }: Reading, isSearch: boolean, isLive: boolean): string {
+  if (isBusy) return "Reading…";
+  if (isStopped) return "The search was stopped before it found a match.";
+  if (isSearch) return "No record matches.";
+  return isLive ? "No records yet. New ones appear here." : "No records.";
 }
 
 function Origin() {
@@ -160,7 +176,10 @@ function Search() {
   useLayoutEffect(() => setText(q), [q]);
   const hasSql = useContext(AboutContext).services.includes("sql");
   return (
-    <form class="search grow" onSubmit={(event) => (event.preventDefault(), setParams(fieldsOf(event.currentTarget)))}>
+    <form
+      class="search grow"
+      onSubmit={(event) => (event.preventDefault(), setParams(fieldsOf(event.currentTarget), { isNewEntry: true }))}
+    >
       <select name="in" aria-label="Search by">
         <OptionList options={hasSql ? { ...SCOPES, sql: "SQL condition" } : SCOPES} selected={scope} />
       </select>

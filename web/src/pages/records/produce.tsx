@@ -16,12 +16,8 @@ type Result = { partition: number; offset: Long } | { error: string };
 function encoded(part: string, format = "text", text = ""): [string, unknown] {
   if (format === "null" || (part === "key" && !text)) return ["text", null];
   if (format !== "json" && format !== "schema") return [format, text];
-  try {
-    const value = parseVerbatim(text);
-    return format === "json" ? ["text", text] : [format, value];
-  } catch (error) {
-    throw new Error(`The ${part} is not valid JSON: ${(error as Error).message}`);
-  }
+  const value = parseVerbatim(text, part);
+  return format === "json" ? ["text", text] : [format, value];
 }
 
 async function produce(fields: Fields) {

@@ -11,7 +11,7 @@ const LIVE_POLL_MS = 700;
 
 export interface Content {
   text: string;
-  form: "json" | "text" | "bytes" | "number" | "schema" | "base64";
+  form: "json" | "text" | "bytes" | "number" | "schema" | "base64" | "float" | "windowed";
   size: number;
   cut: boolean;
 }
@@ -39,6 +39,7 @@ export interface RecordPage extends Progress {
 
 export interface Reading extends RecordPage {
   isBusy: boolean;
+  isStopped: boolean;
   /** New offsets that the live view has not read, because they arrived too fast. */
   skipped: number;
   error?: string;
@@ -52,6 +53,7 @@ const START: Reading = {
   end: "",
   leaderless: [],
   isBusy: true,
+  isStopped: false,
   skipped: 0,
 };
 
@@ -100,13 +102,13 @@ export function useReading(topic: string, selection: Params, where: string, isLi
   async function more() {
     scan.current.abort();
     const { signal } = (scan.current = new AbortController());
-    update({ isBusy: true, error: undefined }, signal);
+    update({ isBusy: true, isStopped: false, error: undefined }, signal);
     const error = await (where ? searchBySql : scanPages)(signal).catch(messageOf);
     update({ isBusy: false, error: error || undefined }, signal);
   }
 
   function stop() {
-    update({ isBusy: false }, scan.current.signal);
+    update({ isBusy: false, isStopped: true }, scan.current.signal);
     scan.current.abort();
   }
 
@@ -141,7 +143,7 @@ export function useReading(topic: string, selection: Params, where: string, isLi
 /** Puts new records on top. The cursor moves up over those that drop out, so that they can be loaded again. */
 function withNewRecords(reading: Reading, page: RecordPage): Partial<Reading> {
   const { end, leaderless } = page;
-  if (!reading.end) return { ...page, error: undefined };
+  if (!reading.end) return { ...page, isStopped: false, error: undefined };
   const records = [...page.records, ...reading.records];
   const dropped = page.records.length ? records.splice(LIVE_RECORDS_MAX) : [];
   const cursor = new Map(

@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 import { Code, Json } from "../../components/code";
+import { apiUrl, path, withParams } from "../../lib/api";
 import { bytes, count, time } from "../../lib/format";
 import { href } from "../../lib/router";
 import { Produce } from "./produce";
@@ -10,14 +11,25 @@ const FORMS = {
   json: "JSON",
   text: "text",
   bytes: "binary",
-  number: "64-bit integer",
+  number: "integer",
+  float: "floating-point number",
+  windowed: "key and start of its window",
   schema: "unknown schema",
   base64: "Base64",
 };
 
+/** Replaces the escapes of non-ASCII characters in JSON, which Python's producers write by default. */
+const readable = ({ text, form }: Content) =>
+  form === "json"
+    ? text.replace(/\\(?:u([0-9a-fA-F]{4})|.)/g, (escape, digits?: string) => {
+        const code = parseInt(digits ?? "0", 16);
+        return code > 0xa0 ? String.fromCharCode(code) : escape;
+      })
+    : text;
+
 function Summary({ content }: { content: Content | null }) {
   if (!content) return <i class="muted">null</i>;
-  const text = content.text.slice(0, SUMMARY_CHARACTERS);
+  const text = readable(content).slice(0, SUMMARY_CHARACTERS);
   return content.form === "json" ? <Json text={text} /> : <>{text}</>;
 }
 
@@ -30,7 +42,7 @@ function Part({ title, content }: { title: string; content: Content | null }) {
       <h3>
         {title} <span class="muted">{details}</span>
       </h3>
-      {content && <Code text={content.text} json={content.form === "json"} />}
+      {content && <Code text={readable(content)} json={content.form === "json"} />}
     </div>
   );
 }
@@ -78,6 +90,18 @@ export function RecordRow({ topic, record, onOpen }: { topic: string; record: Ka
                 <Produce topic={topic} label="Produce again" original={record} />
                 <a href={href(["topics", topic], { from: "offset", at: String(offset), partition })}>
                   Link to this record
+                </a>
+                <a
+                  href={apiUrl(
+                    withParams(path`topics/${topic}/download`, {
+                      partition,
+                      from: String(offset),
+                      until: `${partition}:${BigInt(offset) + 1n}`,
+                    }),
+                  )}
+                  download
+                >
+                  Download
                 </a>
               </div>
             </div>

@@ -19,13 +19,14 @@ export function TopicPage({ name }: { name: string }) {
   return (
     <>
       <Header parent="Topics" title={name} badge={topic && topicFault(topic)}>
-        {topic && (
+        {query.data?.state_of && <span class="muted">Holds the state of {query.data.state_of}</span>}
+        {topic && !query.data?.state_of && (
           <>
             <Trim topic={name} />
             <DeleteTopic topic={topic} />
-            <Produce topic={name} label="Produce" />
           </>
         )}
+        {topic && <Produce topic={name} label="Produce" />}
       </Header>
       <Loaded query={query}>{(detail) => <Sections {...detail} />}</Loaded>
     </>
@@ -54,7 +55,7 @@ function Sections({ topic, partitions, rate: history }: TopicDetail) {
       />
       <Tabs
         tabs={{
-          records: ["Records", <RecordBrowser topic={topic.name} partitions={topic.partitions} />],
+          records: ["Records", <RecordBrowser topic={topic.name} partitions={partitions} />],
           partitions: ["Partitions", partitionsTab],
           groups: ["Consumers", <GroupList topic={topic.name} />],
           config: ["Configuration", <Configuration kind="topic" source={path`topics/${topic.name}/config`} />],
