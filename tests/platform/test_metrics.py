@@ -200,7 +200,8 @@ def test_prometheus_scrapes_a_secured_cluster(tmp_path: Path, monkeypatch: pytes
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     options = ("--secure", "--services", "console", "-c", "ottla.metrics.listener=127.0.0.1:0")
     with started(tmp_path, *options, lines=3) as (_, addresses):
-        wait_until((tmp_path / "ottla" / "profiles.toml").exists, seconds=60, what="the profile")
+        profile = tmp_path / "ottla" / "profiles.toml"
+        wait_until(lambda: profile.exists() and addresses["console"] in profile.read_text(), seconds=60, what="the URL")
         targets = (addresses["console"].removeprefix("https://"), addresses["metrics"])
         config = generate(tmp_path / "prometheus.yml", "prometheus-config", *targets, "--interval", "2s")
         assert (tmp_path / "data" / "admin.password").read_text().strip() not in config.read_text()

@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 
 CONNECT_URL: Final = "ottla.connect.url"
 SQL_URL: Final = "ottla.sql.url"
-_URL_KEYS: Final = (CONNECT_URL, SQL_URL, "schema.registry.url")
+METRICS_URL: Final = "ottla.metrics.url"
+"""The console, which has the metrics of the whole platform."""
+_URL_KEYS: Final = (CONNECT_URL, SQL_URL, METRICS_URL, "schema.registry.url")
 
 
 class ServiceLogin(Struct, frozen=True):

@@ -13,6 +13,7 @@ from ottla.cli.output.yaml import to_yaml
 
 DURATION: Final = r"(?=.)([0-9]+h)?([0-9]+m)?([0-9]+s)?([0-9]+ms)?"
 TARGET: Final = r"(?:(https?)://)?((?:[\w.-]+|\[[0-9a-fA-F:.]+\]):[0-9]{1,5})(?:/|/metrics)?"
+DEFAULT_TARGET: Final = "127.0.0.1:8080"
 INTERVAL_SECONDS_MIN: Final = 5
 FILE: Final = click.Path(dir_okay=False, readable=False)
 """Prometheus may run on another machine, so the file need not exist here."""
@@ -29,10 +30,10 @@ def _seconds(duration: str) -> float:
     return sum(int(number) * units[unit] for number, unit in re.findall(r"([0-9]+)([a-z]+)", duration))
 
 
-def _targets(_context: click.Context, _parameter: click.Parameter, texts: tuple[str, ...]) -> dict[str, str | None]:
+def _parse_targets(texts: tuple[str, ...]) -> dict[str, str | None]:
     """Return the scheme of each address, if it has one."""
     targets: dict[str, str | None] = {}
-    for text in ",".join(texts or ("127.0.0.1:8080",)).split(","):
+    for text in ",".join(texts).split(","):
         if "@" in text:
             raise click.BadParameter("a target cannot have credentials: pass --user and --password-file")
         if (match := re.fullmatch(TARGET, text, re.ASCII)) is None:
@@ -47,7 +48,7 @@ def command() -> None:
 
 
 @command.command(name="prometheus-config")
-@click.argument("targets", metavar="[HOST:PORT]...", nargs=-1, callback=_targets)
+@click.argument("targets", metavar="[HOST:PORT]...", nargs=-1)
 @click.option(
     "--interval", default="15s", show_default=True, callback=_duration, metavar="DURATION", help="Time between scrapes."
 )
@@ -60,7 +61,7 @@ def command() -> None:
 @settings_options
 def prometheus_config(
     *,
-    targets: dict[str, str | None],
+    targets: tuple[str, ...],
     interval: str,
     rules: tuple[str, ...],
     connection: Connection,
@@ -68,16 +69,18 @@ def prometheus_config(
 ) -> None:
     """Print a prometheus.yml that scrapes consoles, nodes, services or streams applications.
 
-    The default target is the console of `ottla start`, 127.0.0.1:8080, which has the metrics of the whole platform.
-    Targets on the hosts of the profile's cluster get its TLS settings and its user, so `ottla start --secure` needs no
-    option. The output never contains a password.
+    The default target is ottla.metrics.url of the profile, else 127.0.0.1:8080: the console of `ottla start`, which has
+    the metrics of the whole platform. The services of the profile's cluster get its TLS settings and its user, so
+    `ottla start --secure` needs no option. The output never contains a password.
     """
     from ottla.cli.scrape_targets import AccessOptions, group_by_access
+    from ottla.cli.service_login import METRICS_URL
     from ottla.monitoring.prometheus import scrape_config
 
     if _seconds(interval) < INTERVAL_SECONDS_MIN:
         say(f"warning: with less than {INTERVAL_SECONDS_MIN}s, a broker that hangs makes the console's scrape time out")
-    grouped = group_by_access(targets, AccessOptions(**access), connection.config)
+    schemes = _parse_targets(targets or (connection.config.get(METRICS_URL, DEFAULT_TARGET),))
+    grouped = group_by_access(schemes, AccessOptions(**access), connection.config)
     click.echo(to_yaml(scrape_config(grouped, interval=interval, rule_files=rules)), nl=False)
 
 

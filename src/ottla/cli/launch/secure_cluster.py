@@ -23,7 +23,7 @@ from ottla.cli.launch.node_directories import node_directory
 from ottla.cli.launch.services_process import REGISTRY_URL
 from ottla.cli.launch.start_settings import SECURE, SECURE_LISTENERS, SECURED_MARK
 from ottla.cli.output.printing import say
-from ottla.cli.service_login import CONNECT_URL, SQL_URL
+from ottla.cli.service_login import CONNECT_URL, METRICS_URL, SQL_URL
 from ottla.config.addresses import LOCAL_ADDRESSES
 from ottla.config.broker import BrokerConfig
 from ottla.config.local_security import ADMIN, PASSWORD_FILE, PLAIN_LOGIN, client_settings, node_settings
@@ -39,7 +39,7 @@ PROPERTIES_FILE: Final = "admin.properties"
 PROFILE: Final = "secure"
 _PASSWORD: Final = re.compile(r"[!#-\[\]-~]+")
 """Printable ASCII that needs no quoting in a JAAS entry."""
-_URL_KEYS: Final = {"registry": REGISTRY_URL, "connect": CONNECT_URL, "sql": SQL_URL}
+_URL_KEYS: Final = {"registry": REGISTRY_URL, "connect": CONNECT_URL, "sql": SQL_URL, "console": METRICS_URL}
 _DIRECTORY_KEYS: Final = ("log.dirs", "log.dir", "metadata.log.dir")
 
 

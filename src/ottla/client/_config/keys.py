@@ -319,7 +319,7 @@ REGISTRY_PREFIXES: Final = (
 """The settings of a schema registry's client, in a file that it shares with Kafka's clients."""
 COMPANIONS: Final = (
     *(*REGISTRY_PREFIXES, "confluent.", "auto.register.schemas"),
-    *("ottla.connect.url", "ottla.sql.url", "ottla.own.addresses.only"),
+    *("ottla.connect.url", "ottla.sql.url", "ottla.metrics.url", "ottla.own.addresses.only"),
 )
 """The first parts of names that belong to clients of schema registries and to vendors' tools, which use the same
 files.

@@ -52,6 +52,17 @@ def test_only_the_services_of_the_cluster_get_its_login(home: Path, capsys: pyte
     )
 
 
+def test_a_profile_for_its_own_addresses_names_the_console(capsys: pytest.CaptureFixture[str]) -> None:
+    own = {"ottla.own.addresses.only": "true", "ottla.metrics.url": "https://127.0.0.1:1234"}
+    settings = profiles.load().named("secure") | own
+    profiles.write(profiles.user_file(), profiles.Profiles(current="secure", profiles={"secure": settings}))
+    assert run(["generate", "prometheus-config"]) == 0
+    output = capsys.readouterr().out
+    assert ("127.0.0.1:1234" in output, "admin.password" in output) == (True, True)
+    assert run(["generate", "prometheus-config", "https://127.0.0.1:4321"]) == 0
+    assert "admin" not in capsys.readouterr().out
+
+
 def test_options_replace_the_profile(capsys: pytest.CaptureFixture[str]) -> None:
     options = ("--user", "scraper", "--password-file", "/etc/password", "--ca-file", "/etc/ca.pem")
     assert run(["generate", "prometheus-config", "--profile", "secure", *options]) == 0
