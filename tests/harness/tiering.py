@@ -80,7 +80,7 @@ class Tiered:
         self._ports = {node_id: free_port() for node_id in range(1, count + 1)}
         if count > 1:
             self.settings["controller.quorum.voters"] = ",".join(f"{n}@127.0.0.1:{free_port()}" for n in self._ports)
-            self.settings["replica.fetch.backoff.ms"] = "50"
+            self.settings.setdefault("replica.fetch.backoff.ms", "50")
 
     @property
     def bootstrap(self) -> str:

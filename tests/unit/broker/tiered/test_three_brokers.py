@@ -6,8 +6,11 @@ import pytest
 
 from harness.tiering import FIRST_MS, PARTITION, TOPIC, Tiered, eventually, tiered, value_of
 from ottla.broker.coordinators.machine_driver import ProducerMarker
+from ottla.broker.replicas.follower_log import Follower
+from ottla.broker.tiered.follower import TieredFollowers
 from ottla.records.builder import build_batch
 from ottla.records.control import EndTransaction
+from ottla.tiering.lineage import RemoteSegment
 
 pytestmark = pytest.mark.slow
 
@@ -53,6 +56,30 @@ async def test_a_new_replica_copies_only_the_tail_and_can_lead(tmp_path: Path, s
         assert await cluster.produce(idempotent) == 3, "the producer's state comes from the remote snapshot"
         await cluster.assert_readable(0, 33)
         await cluster.assert_readable(0, 30, node_id=2)
+
+
+async def test_a_new_replica_does_not_back_off_while_the_leaders_tail_moves_on(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A backoff that doubles with each of these moves would last for minutes.
+    later_starts, find_segment = list(range(10, 80, 5)), TieredFollowers._segment_up_to
+
+    async def find_outdated_segment(followers: TieredFollowers, follower: Follower, offset: int) -> RemoteSegment:
+        segment = await find_segment(followers, follower, offset)
+        if later_starts:
+            start = later_starts.pop(0)
+            await cluster.fill(start - 4, start + 1)
+            await eventually(lambda: cluster.replica(1).log.local_start_offset == start)
+        return segment
+
+    async with tiered(tmp_path, {"replica.fetch.backoff.ms": "600000"}, count=3) as cluster:
+        await cluster.create(replicas=1)
+        await lead(cluster, 1)
+        await cluster.fill(0, 6)
+        await cluster.wait_tiered()
+        monkeypatch.setattr(TieredFollowers, "_segment_up_to", find_outdated_segment)
+        await lead(cluster, 1, 2)
+        assert (cluster.replica(2).log.local_start_offset, later_starts) == (75, [])
 
 
 async def test_a_wiped_replica_recovers_and_the_topic_is_deleted_from_the_bucket(tmp_path: Path) -> None:
