@@ -30,7 +30,7 @@ from ottla.services import http
 from ottla.services.metrics import Neighbours
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.security import logins, routes
-from ottla.services.security.authenticator import Authenticator, _principal_of
+from ottla.services.security.authenticator import CREDENTIALS_LENGTH_MAX, Authenticator, _principal_of
 from ottla.services.security.callers import Caller, topic
 from ottla.services.security.routes import HttpRoute, authenticated, caller_of, public
 from ottla.services.security.settings import SecuritySettings, split_security
@@ -114,6 +114,9 @@ def test_malformed_credentials_are_refused(tmp_path: Path) -> None:
         async with serving(tmp_path) as site:
             assert (await site.ask(basic_auth("alice", ALICE))).text == "User:alice"
             assert [(await site.ask(header)).status for header in headers] == [401] * len(headers)
+            # Without HTTP, whose own limit of a header depends on how it is read.
+            with pytest.raises(http.HttpError, match="malformed"):
+                await site.authenticator.client_settings(basic_auth("alice", "x" * CREDENTIALS_LENGTH_MAX))
 
     asyncio.run(scenario())
 
