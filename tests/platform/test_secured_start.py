@@ -244,6 +244,9 @@ def test_subjects_have_the_acls_of_their_topics(platform: Platform) -> None:
     assert bob.ask(url, "/subjects/shop-carts-value/versions", SCHEMA).status == 403
     assert alice.ask(url, "/subjects/shop-carts-value", method="DELETE").status == 403
     assert alice.ask(url, "/config", {"compatibility": "NONE"}, method="PUT").status == 403
+    for name, needs in (("payroll", "Describe"), ("shop-carts", "AlterConfigs")):
+        refusal = alice.ask(url, f"/config/{name}-value", {"compatibility": "NONE"}, method="PUT")
+        assert (refusal.status, f"needs {needs} on Topic:{name}" in refusal.text) == (403, True)
     assert admin.ask(url, "/config/shop-alias-value", {"alias": "payroll-value"}, method="PUT").json
     for path in (
         *("/subjects/payroll-value/versions/1", "/contexts/./subjects/payroll-value/versions", "/config/payroll-value"),

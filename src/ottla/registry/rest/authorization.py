@@ -95,7 +95,9 @@ class SubjectAccess:
         await self._require(caller, Operation.DESCRIBE, {reference.subject for reference in references})
 
     async def _settings(self, operation: Operation, caller: Caller, request: Request) -> None:
-        await self._require(caller, operation, {owner_of(request) or ""})
+        # AlterConfigs does not imply Describe, without which a broker reports no permission on a topic.
+        for required in dict.fromkeys((Operation.DESCRIBE, operation)):
+            await self._require(caller, required, {owner_of(request) or ""})
 
     async def _new_config(self, caller: Caller, request: Request) -> None:
         await self._settings(Operation.ALTER_CONFIGS, caller, request)
