@@ -43,6 +43,8 @@ TIERED: Final = {
 }
 SECONDS: Final = 180
 FAILURE_SHARE: Final = 0.1
+UNANSWERED_RECORDS_MAX: Final = 5 * 7
+"""Five batches of one partition."""
 
 Records = dict[TopicPartition, dict[int, bytes]]
 
@@ -194,6 +196,7 @@ def test_acknowledged_records_survive_in_both_tiers(
                     lambda: _is_settled(nemesis, s3.store(prefix)), seconds=SECONDS, what="the bucket", pause=0.2
                 )
                 tiers = {TopicPartition(tiers.topic, tiers.partition): tiers for tiers in nemesis.tiers()}
+                epoch_bumps = _producer_epoch(admin, TopicPartition(KEPT, 0))
             with ThreadPoolExecutor(1) as pool:
                 java = pool.submit(_read_with_java, cluster.bootstrap, tmp_path)
                 by_librdkafka = _read_with_librdkafka(cluster.bootstrap)
@@ -203,9 +206,9 @@ def test_acknowledged_records_survive_in_both_tiers(
             print(cluster.log_text()[-20_000:])
     assert by_java == by_librdkafka
     for partition in PARTITIONS:
-        _check(
-            partition, acknowledged[partition], by_java[partition], tiers[partition], nemesis.trimmed.get(partition, 0)
-        )
+        read, trimmed = by_java[partition], nemesis.trimmed.get(partition, 0)
+        resent = {} if partition.topic == TRANSACTIONAL else _resent(acknowledged[partition], read, epoch_bumps)
+        _check(partition, acknowledged[partition] | resent, read, tiers[partition], trimmed)
     stored = {meta["path"]: meta["size"] for meta in s3.store(prefix).list().collect() if meta["path"].endswith(".log")}
     assert segments == {key: f"{size} COPY_SEGMENT_FINISHED" for key, size in stored.items()}
     records = sum(map(len, acknowledged.values()))
@@ -283,6 +286,23 @@ def _is_settled(nemesis: Nemesis, store: Any) -> bool:
         and all(partition.local_bytes == 0 and not partition.is_busy for partition in tiers)
         and len(keys) == sum(3 * partition.remote_segments + bool(partition.remote_segments) for partition in tiers)
     )
+
+
+def _producer_epoch(admin: Admin, partition: TopicPartition) -> int:
+    producers = admin.describe_producers([partition])[partition]
+    assert isinstance(producers, list), producers
+    return max(producer.producer_epoch for producer in producers)
+
+
+def _resent(acknowledged: dict[int, bytes], read: dict[int, bytes], epoch_bumps: int) -> dict[int, bytes]:
+    """Return the first copies of the records that librdkafka has sent again in a new epoch.
+
+    It bumps its epoch if a broker becomes leader between two of its requests. No broker can recognize the retries then.
+    """
+    offsets = {value: offset for offset, value in acknowledged.items()}
+    resent = {offset: value for offset, value in read.items() if offset < offsets.get(value, -1)}
+    assert len(resent) <= epoch_bumps * UNANSWERED_RECORDS_MAX, f"duplicates at {list(resent)}"
+    return resent
 
 
 def _check(
