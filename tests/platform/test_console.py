@@ -123,8 +123,9 @@ def test_records_are_decoded_as_chosen_and_follow_a_trim(
     expect(tab.page.locator(VALUES)).to_have_text(["other"])
 
 
-def test_a_long_name_leaves_room_for_the_other_columns(tab: ConsolePage, admin: Admin) -> None:
-    name = admin.create_topic(names.unique("long").ljust(200, "x"), partitions=1).name
+def test_a_long_name_leaves_room_for_the_other_columns(tab: ConsolePage, console: Service) -> None:
+    name = names.unique("long").ljust(200, "x")
+    assert console.ask("/api/v1/topics", {"name": name, "partitions": 1})[0] == 201
     tab.open(f"topics?q={name[:40]}")
     last = tab.row(name).locator("td").last.bounding_box()
     assert last["x"] + last["width"] <= tab.page.viewport_size["width"]

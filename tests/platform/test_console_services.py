@@ -168,6 +168,10 @@ def test_a_topic_is_searched_by_a_sql_condition(tab: ConsolePage, bootstrap: str
     tab.fill(q="price > 1")
     tab.click("Search")
     expect(tab.page.get_by_role("alert")).to_contain_text("PRICE")
+    for condition, error in (("fare >", "the condition is incomplete: expected"), ("fare > > 1", "column 8: expected")):
+        tab.fill(q=condition)
+        tab.click("Search")
+        expect(tab.page.get_by_role("alert")).to_contain_text(error)
 
 
 def test_users_and_their_acls(tab: ConsolePage) -> None:

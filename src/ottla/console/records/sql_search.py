@@ -4,6 +4,7 @@ Besides the matches, the query selects every ``CHECKPOINT_OFFSETS``-th record. T
 """
 
 import asyncio
+import re
 from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Final
 
@@ -19,6 +20,7 @@ from ottla.services.http import HttpError
 DELIMITED: Final = "application/vnd.ksqlapi.delimited.v1"
 CHECKPOINT_OFFSETS: Final = 10_000
 REPORT_SECONDS: Final = 0.2
+_BEFORE_CONDITION: Final = "SELECT ROWPARTITION, ROWOFFSET, "
 
 
 class SearchProgress(Struct, frozen=True, kw_only=True):
@@ -71,11 +73,23 @@ async def search(
         yield await report()
 
 
+def in_condition(message: str, condition: str) -> str:
+    """Return an error of the SQL server with a position in the condition instead of one in the generated query."""
+    found = re.match(r"line (\d+):(\d+): ", message)
+    if found is None or "\n" in condition:
+        return message
+    column = int(found[2]) - len(_BEFORE_CONDITION) - 1
+    place = f"column {column}: " if found[1] == "1" and column > 0 else ""
+    if (found[1], found[2]) == ("2", "1"):
+        return "the condition is incomplete: " + message[found.end() :].removesuffix(", found ')'")
+    return place + message[found.end() :]
+
+
 def _query(topic: str, condition: str) -> str:
     # The line break ends a comment in the condition. A topic that exists has no quote in its name.
     matches = f"({condition}\n)"
     return (
-        f"SELECT ROWPARTITION, ROWOFFSET, {matches} AS IS_MATCH FROM TOPIC '{topic}' "  # noqa: S608 - the user's own SQL
+        f"{_BEFORE_CONDITION}{matches} AS IS_MATCH FROM TOPIC '{topic}' "
         f"WHERE ROWOFFSET % {CHECKPOINT_OFFSETS} = 0 OR {matches};"
     )
 

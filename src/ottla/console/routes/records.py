@@ -100,9 +100,12 @@ async def download(request: Request, backends: Backends) -> Any:
 async def search_by_sql(message: bytes, backends: Backends) -> AsyncGenerator[Any, None]:
     wanted = decode(message, SqlSearch)
     reports = sql_search.search(backends, wanted.topic, wanted.where, partition=wanted.partition, limit=wanted.limit)
-    async with aclosing(reports):
-        async for report in reports:
-            yield report
+    try:
+        async with aclosing(reports):
+            async for report in reports:
+                yield report
+    except HttpError as error:
+        raise HttpError(error.status, sql_search.in_condition(error.message, wanted.where)) from None
 
 
 async def produce(request: Request, backends: Backends) -> Any:
