@@ -9,6 +9,12 @@ const SPAN_SECONDS_MIN = 30;
 const POWERS_OF_TWO = Array.from({ length: 60 }, (_, exponent) => 2 ** exponent);
 const clock = (seconds: number) => new Date(seconds * 1000).toLocaleTimeString("en-GB");
 
+/** uPlot's own limits are arbitrary for fewer than two samples. */
+function timeSpan(times: ArrayLike<number>): [number, number] {
+  const last = times[times.length - 1] ?? Date.now() / 1000;
+  return [Math.min(times[0] ?? last, last - SPAN_SECONDS_MIN), last];
+}
+
 /** A time series, with its latest value or the one under the pointer. */
 export function Chart({ title, series, format }: { title: string; series: Series; format: (value: number) => string }) {
   const container = useRef<HTMLDivElement>(null);
@@ -28,7 +34,7 @@ export function Chart({ title, series, format }: { title: string; series: Series
       cursor: { y: false, drag: { x: false } },
       hooks: { setCursor: [(chart) => setHovered(chart.cursor.idx ?? null)] },
       scales: {
-        x: { range: (_, min, max) => [Math.min(min, max - SPAN_SECONDS_MIN), max] },
+        x: { range: (chart) => timeSpan(chart.data[0]) },
         y: { range: (_, __, max) => [0, Math.max(max * 1.15, 4)] },
       },
       axes: [
