@@ -85,6 +85,8 @@ class ConfigChange(NamedTuple):
     value: str | None = None
 
 
+RESOURCES_PER_REQUEST: Final = 200
+"""A topic has about 40 settings, and a broker serves its other clients between the requests."""
 _OPERATIONS: Final = {"set": 0, "delete": 1, "append": 2, "subtract": 3}
 
 
@@ -92,7 +94,12 @@ async def describe_configs(
     cluster: Cluster, resources: Iterable[ConfigResource], *, names: Sequence[str] | None, documentation: bool
 ) -> dict[ConfigResource, list[ConfigValue] | KafkaError]:
     found: dict[ConfigResource, list[ConfigValue] | KafkaError] = {}
-    for node_id, part in _by_broker(resources).items():
+    parts = [
+        (node_id, own[first : first + RESOURCES_PER_REQUEST])
+        for node_id, own in _by_broker(resources).items()
+        for first in range(0, len(own), RESOURCES_PER_REQUEST)
+    ]
+    for node_id, part in parts:
         wanted = [
             DescribeConfigsResource(
                 resource_type=NUMBERS[resource.kind],
