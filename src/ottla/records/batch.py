@@ -16,8 +16,9 @@ big-endian::
 
 import struct
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from enum import IntEnum
+from itertools import accumulate
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -46,6 +47,7 @@ __all__ = [
     "stamp",
     "stamp_timestamp",
     "verify_crc",
+    "whole_batches",
 ]
 
 BATCH_OVERHEAD: Final = 61
@@ -220,6 +222,37 @@ def last_header(buf: Buffer) -> BatchHeader | None:
             break
         last, position = position, following
     return None if last < 0 else read_header(buf, last)
+
+
+def whole_batches(buffers: Sequence[memoryview]) -> tuple[BatchHeader, BatchHeader, int]:
+    """Return the first and the last header of the whole batches in consecutive buffers, and the size of these batches.
+
+    Raises ``CorruptRecord``, also if there is no whole batch.
+    """
+    starts = [0, *accumulate(map(len, buffers))]
+
+    def head(position: int) -> bytes:
+        return b"".join(
+            buffer[max(0, position - start) : max(0, position + BATCH_OVERHEAD - start)]
+            for buffer, start in zip(buffers, starts, strict=False)
+        )
+
+    position, last, index = 0, -1, 0
+    while position + BATCH_OVERHEAD <= starts[-1]:
+        while starts[index + 1] <= position:
+            index += 1
+        if position + BATCH_OVERHEAD <= starts[index + 1]:
+            length, magic = _unpack_length(buffers[index], position - starts[index] + LENGTH_POSITION)
+        else:
+            length, magic = _unpack_length(head(position), LENGTH_POSITION)
+        if magic != MAGIC or length < BATCH_OVERHEAD - LENGTH_OVERHEAD:
+            raise CorruptRecord(f"no batch begins at position {position}")
+        if position + length + LENGTH_OVERHEAD > starts[-1]:
+            break
+        last, position = position, position + length + LENGTH_OVERHEAD
+    if last < 0:
+        raise CorruptRecord(f"{starts[-1]} bytes hold no whole batch")
+    return read_header(head(0)), read_header(head(last)), position
 
 
 def verify_crc(buf: Buffer, position: int, header: BatchHeader) -> None:

@@ -21,7 +21,7 @@ from ottla.records.crc import crc32c
 from ottla.tiering.lineage import Epochs, Lineage, RemoteSegment
 
 CHUNK_BYTES: Final = 2 * 1024 * 1024
-"""A ``.log`` object is downloaded, verified and cached in ranges of this size."""
+"""A ``.log`` object has a checksum for each chunk of this size. Downloads consist of whole chunks."""
 DESCRIPTOR: Final = "partition.json"
 MANIFEST_SUFFIX: Final = ".json"
 

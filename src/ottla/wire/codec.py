@@ -44,6 +44,34 @@ class Region(Protocol):
     def __len__(self) -> int: ...
 
 
+class Gathered:
+    """A region that consists of several buffers. They must not change until they are sent."""
+
+    __slots__ = ("buffers",)
+
+    def __init__(self, buffers: list[memoryview]) -> None:
+        self.buffers = buffers
+
+    @classmethod
+    def of(cls, content: bytes | bytearray) -> "Gathered":
+        return cls([memoryview(content)])
+
+    def __len__(self) -> int:
+        return sum(map(len, self.buffers))
+
+    def __bytes__(self) -> bytes:
+        return b"".join(self.buffers)
+
+    def prefix(self, size: int) -> "Gathered":
+        """Return the first ``size`` bytes."""
+        kept = []
+        for buffer in self.buffers:
+            if size > 0:
+                kept.append(buffer[:size])
+            size -= len(buffer)
+        return Gathered(kept)
+
+
 class Message(Protocol):
     """The interface of all generated messages."""
 
@@ -89,7 +117,7 @@ class Writer:
             self.out += content
         elif len(content):
             self.segments.append(bytes(self.out))
-            self.segments.append(content)
+            self.segments += content.buffers if type(content) is Gathered else (content,)
             self.out = bytearray()
         return self.out
 

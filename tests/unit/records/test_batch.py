@@ -1,6 +1,7 @@
 """Batch headers: reading, iterating, checksums, stamping in place."""
 
 import re
+from itertools import pairwise
 from struct import pack_into
 
 import pytest
@@ -19,6 +20,7 @@ from ottla.records.batch import (
     stamp,
     stamp_timestamp,
     verify_crc,
+    whole_batches,
 )
 from ottla.records.builder import build_batch
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -102,6 +104,31 @@ def test_the_last_header_is_the_last_that_iterating_finds(
             last_header(data)
     else:
         assert last_header(data) == expected
+
+
+@given(
+    counts=st.lists(st.integers(1, 5), max_size=4),
+    cut=st.integers(0, 90),
+    splits=st.lists(st.integers(0, 400), max_size=4),
+    damage=st.none() | st.tuples(st.integers(0, 1000), st.integers(0, 255)),
+)
+def test_whole_batches_do_not_depend_on_the_buffers(
+    counts: list[int], cut: int, splits: list[int], damage: tuple[int, int] | None
+) -> None:
+    raw = b"".join(batch(count, base_offset=number * 10) for number, count in enumerate(counts))
+    data = bytearray(raw[: max(0, len(raw) - cut)])
+    if damage is not None and data:
+        data[damage[0] % len(data)] = damage[1]
+    buffers = [memoryview(data)[start:end] for start, end in pairwise([0, *sorted(splits), len(data) + 400])]
+    try:
+        headers = [header for _, header in iter_headers(data, partial_tail=True)]
+    except CorruptRecord:
+        headers = []
+    if headers:
+        assert whole_batches(buffers) == (headers[0], headers[-1], sum(header.size for header in headers))
+    else:
+        with pytest.raises(CorruptRecord):
+            whole_batches(buffers)
 
 
 @pytest.mark.parametrize("length", [-1, 0, 48])

@@ -14,11 +14,12 @@ from ottla.broker.replicas.timeouts import Timeouts
 from ottla.model import Uuid
 from ottla.net.deferred import Deferred
 from ottla.storage.segments.file_region import FileRegion
+from ottla.wire import Region
 from ottla.wire.errors import ErrorCode, KafkaError
 
 UNKNOWN_OFFSET = -1
 
-ReadRemote = Callable[[Partition, int, int, bool], tuple[bytes, list[tuple[int, int]]]]
+ReadRemote = Callable[[Partition, int, int, bool], tuple[Region, list[tuple[int, int]]]]
 """Gets a partition, an offset, a maximum size and whether one batch may exceed it. Returns batches and their aborted
 transactions. While the batches are being downloaded it returns none, and wakes the partition's fetches afterwards."""
 
@@ -84,7 +85,7 @@ class FetchedPartition(Struct, kw_only=True):
     preferred_replica: int = -1
     """The follower from which the consumer should read instead."""
     region: FileRegion | None = None
-    remote_records: bytes = b""
+    remote_records: Region = b""
     aborted: list[tuple[int, int]] | None = None
     throttled: bool = False
     """True if the bytes count towards the quota of throttled replicas."""

@@ -14,13 +14,18 @@ from ottla.broker.tiered.parts import ConcurrencyLimit, Quota, TieredParts
 from ottla.records.crc import crc32c
 from ottla.runtime.object_store import ObjectNotFoundError, ObjectStoreError
 from ottla.tiering.layout import Indexes, Manifest, SegmentKeys, decode_document, parse_segment_key
+from ottla.wire.codec import Gathered
 
+BLOCK_CHUNKS: Final = 2
+PARALLEL_BLOCKS_MIN: Final = 4
+"""A read-ahead downloads blocks instead of single chunks if it is long enough for this many parallel requests."""
 DAMAGED_MAX: Final = 20
 ENTRY_OVERHEAD_BYTES: Final = 1024
 
 T = TypeVar("T")
-_Range: TypeAlias = tuple[str, tuple[int, int] | None]
-"""The key of an object, and a range of its bytes or None for all."""
+_Span: TypeAlias = tuple[int, int]
+_Range: TypeAlias = tuple[str, _Span | None]
+"""The key of an object, and the start and end of its bytes or None for all."""
 
 
 class DamagedObjectError(ObjectStoreError):
@@ -57,21 +62,42 @@ class Downloads:
     async def indexes(self, keys: SegmentKeys, manifest: Manifest) -> Indexes:
         return await self._get((keys.indexes, None), partial(Indexes.split, manifest=manifest))
 
-    async def read(self, keys: SegmentKeys, manifest: Manifest, start: int, end: int) -> bytes:
-        """Return the bytes ``[start, end)`` of a ``.log`` object, as far as it has them."""
-        size = manifest.chunk_bytes
-        self.read_ahead(keys, manifest, start, end)
+    async def read(self, keys: SegmentKeys, manifest: Manifest, start: int, end: int) -> Gathered:
+        """Return the bytes ``[start, end)`` of a ``.log`` object, as far as it has them, without copying them."""
         parts = []
-        for number in _chunks(manifest, start, end):
-            chunk = await self._get(_range(keys, manifest, number), partial(_verified, manifest, number))
-            parts.append(chunk[max(0, start - number * size) : end - number * size])
-        return b"".join(parts)
+        for span in self.read_ahead(keys, manifest, start, end):
+            data = await self._get((keys.log, span), partial(_verified, manifest, span))
+            parts.append(data[max(0, start - span[0]) : end - span[0]])
+        return Gathered(parts)
 
-    def read_ahead(self, keys: SegmentKeys, manifest: Manifest, start: int, end: int) -> None:
-        """Begin to download the bytes ``[start, end)`` of a ``.log`` object."""
-        for number in _chunks(manifest, start, end):
-            if (wanted := _range(keys, manifest, number)) not in self._cached:
-                self._task(wanted, partial(_verified, manifest, number))
+    def read_ahead(self, keys: SegmentKeys, manifest: Manifest, start: int, end: int) -> list[_Span]:
+        """Begin to download the bytes ``[start, end)`` of a ``.log`` object. Return the ranges that have them."""
+        spans = self._spans(keys, manifest, start, end)
+        for span in spans:
+            if (keys.log, span) not in self._cached:
+                self._task((keys.log, span), partial(_verified, manifest, span))
+        return spans
+
+    def evict(self, keys: SegmentKeys, manifest: Manifest, start: int, end: int) -> None:
+        """Remove the ranges of a ``.log`` object that end in ``(start, end]`` from the cache."""
+        for span in self._spans(keys, manifest, start, end):
+            if span[1] <= end and (keys.log, span) in self._cached:
+                self.cached_bytes -= self._cached.pop((keys.log, span))[1]
+
+    def _spans(self, keys: SegmentKeys, manifest: Manifest, start: int, end: int) -> list[_Span]:
+        """Return the ranges that cover ``[start, end)``, preferring those that are cached or being downloaded."""
+        chunk_bytes, block_bytes = manifest.chunk_bytes, manifest.chunk_bytes * BLOCK_CHUNKS
+        in_blocks, spans = end - start >= PARALLEL_BLOCKS_MIN * block_bytes, []
+        while start < min(end, manifest.size):
+            span, block = _span(manifest, start, chunk_bytes), _span(manifest, start, block_bytes)
+            if self._has((keys.log, block)) or (in_blocks and block[0] == span[0] and not self._has((keys.log, span))):
+                span = block
+            spans.append(span)
+            start = span[1]
+        return spans
+
+    def _has(self, wanted: _Range) -> bool:
+        return wanted in self._cached or wanted in self._running
 
     async def _get(self, wanted: _Range, parse: Callable[[memoryview], T]) -> T:
         if wanted in self._cached:
@@ -122,17 +148,14 @@ class Downloads:
         return DamagedObjectError(message)
 
 
-def _chunks(manifest: Manifest, start: int, end: int) -> range:
-    end = min(end, manifest.size)
-    return range(start // manifest.chunk_bytes, -(-end // manifest.chunk_bytes)) if start < end else range(0)
+def _span(manifest: Manifest, position: int, size: int) -> _Span:
+    start = position - position % size
+    return start, min(start + size, manifest.size)
 
 
-def _range(keys: SegmentKeys, manifest: Manifest, number: int) -> _Range:
-    start = number * manifest.chunk_bytes
-    return keys.log, (start, min(start + manifest.chunk_bytes, manifest.size))
-
-
-def _verified(manifest: Manifest, number: int, chunk: memoryview) -> memoryview:
-    if crc32c(chunk) != manifest.chunk_checksums[number]:
-        raise ValueError(f"the chunk at position {number * manifest.chunk_bytes} has a wrong checksum")
-    return chunk
+def _verified(manifest: Manifest, span: _Span, data: memoryview) -> memoryview:
+    size = manifest.chunk_bytes
+    for position in range(*span, size):
+        if crc32c(data[position - span[0] :][:size]) != manifest.chunk_checksums[position // size]:
+            raise ValueError(f"the chunk at position {position} has a wrong checksum")
+    return data

@@ -18,12 +18,12 @@ from ottla.broker.tiered.downloads import DamagedObjectError, Downloads
 from ottla.broker.tiered.parts import FAILURES, TieredParts, id_of, lineage_of, reason_of
 from ottla.broker.tiered.segment_reader import RemoteBatches, SegmentReader
 from ottla.model import TopicIdPartition
-from ottla.records.batch import last_header, read_header
 from ottla.runtime.logging import get_logger
 from ottla.runtime.object_store import ObjectStoreError
 from ottla.storage.errors import storage_error
 from ottla.tiering.layout import CHUNK_BYTES
 from ottla.tiering.remote_log import Piece
+from ottla.wire.codec import Gathered, Region
 from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)
@@ -52,7 +52,9 @@ class RemoteFetches:
         self._reads: dict[_Key, _Read] = {}
         self._opening: set[Piece] = set()
 
-    def read(self, partition: Partition, offset: int, max_bytes: int, at_least_one: bool) -> RemoteBatches:
+    def read(
+        self, partition: Partition, offset: int, max_bytes: int, at_least_one: bool
+    ) -> tuple[Region, list[tuple[int, int]]]:
         """Implements ``ReadRemote``. Raises ``KafkaError``: CORRUPT_MESSAGE, or the retriable KAFKA_STORAGE_ERROR."""
         key, reads_max = (partition, partition.leader_epoch, offset), self._parts.config().reads_max
         read = self._reads.get(key)
@@ -61,39 +63,42 @@ class RemoteFetches:
                 self.drop_unclaimed()
             if len(self._reads) < reads_max:
                 self._begin(key, max_bytes, is_awaited=True)
-            return RemoteBatches(b"", [])
+            return b"", []
         read.is_awaited = True
         if isinstance(read.outcome, KafkaError):
             del self._reads[key]
             raise read.outcome
-        if read.outcome is None:
-            return RemoteBatches(b"", [])
-        records, aborted = read.outcome
-        first = read_header(records)
-        if first.size > max_bytes and not at_least_one:
-            return RemoteBatches(b"", [])
+        batches = read.outcome
+        if batches is None or (batches.first_size > max_bytes and not at_least_one):
+            return b"", []
         del self._reads[key]
-        records = records[: max(max_bytes, first.size)]
-        following = partition, partition.leader_epoch, (last_header(records) or first).next_offset
+        if len(batches.records) > (size := max(max_bytes, batches.first_size)):
+            batches = RemoteBatches.of(batches.records.prefix(size), batches.aborted)
+        if batches.rest is not None and not any(other is partition and at < offset for other, _, at in self._reads):
+            # No consumer follows this one. A replay that fills the cache is slower, and displaces useful entries.
+            batches.rest.evict_previous(len(batches.records))
+        following = partition, partition.leader_epoch, batches.next_offset
         has_room = len(self._reads) < reads_max // 2
         if has_room and following[2] < partition.log.local_start_offset and following not in self._reads:
-            self._begin(following, max_bytes, is_awaited=False)
-        return RemoteBatches(records, aborted)
+            self._begin(following, max_bytes, is_awaited=False, reader=batches.rest)
+        return batches.records, batches.aborted
 
     def drop_unclaimed(self) -> None:
         """Drop the results of consumers that have gone away."""
         limit = self._parts.clock.monotonic() - UNCLAIMED_SECONDS
         self._reads = {key: read for key, read in self._reads.items() if read.outcome is None or read.ended > limit}
 
-    def _begin(self, key: _Key, max_bytes: int, *, is_awaited: bool) -> None:
+    def _begin(self, key: _Key, max_bytes: int, *, is_awaited: bool, reader: SegmentReader | None = None) -> None:
         config = self._parts.config()
         size = max(READ_BYTES_MIN, min(max_bytes, config.cache_bytes // config.reads_max))
         read = self._reads[key] = _Read(is_awaited=is_awaited)
-        self._parts.supervisor.spawn(self._run(read, key[0], key[2], size), name="remote read")
+        self._parts.supervisor.spawn(self._run(read, key[0], key[2], size, reader), name="remote read")
 
-    async def _run(self, read: _Read, partition: Partition, offset: int, max_bytes: int) -> None:
+    async def _run(
+        self, read: _Read, partition: Partition, offset: int, max_bytes: int, reader: SegmentReader | None
+    ) -> None:
         try:
-            read.outcome = await self._batches(partition, offset, max_bytes)
+            read.outcome = await self._batches(partition, offset, max_bytes, reader)
         except FAILURES as error:
             if offset >= partition.log.log_start_offset:
                 log.error("remote read failed", partition=partition.topic_partition, offset=offset, reason=error)
@@ -104,23 +109,27 @@ class RemoteFetches:
         if read.is_awaited:
             partition.data_waiters.notify_changed()
 
-    async def _batches(self, partition: Partition, offset: int, max_bytes: int) -> RemoteBatches:
+    async def _batches(
+        self, partition: Partition, offset: int, max_bytes: int, reader: SegmentReader | None
+    ) -> RemoteBatches:
         # A piece has no batch only if the topic was compacted before it was tiered.
         while offset < partition.log.local_start_offset:
-            piece = await piece_at(self._parts, partition, offset)
-            reader = await SegmentReader.open(self._downloads, id_of(partition), piece)
+            if reader is None:
+                piece = await piece_at(self._parts, partition, offset)
+                reader = await SegmentReader.open(self._downloads, id_of(partition), piece)
             # All reads share half of the cache, so that a chunk is not evicted before its use.
             share = self._parts.config().cache_bytes // (2 * len(self._reads)) - CHUNK_BYTES
             batches, beyond = await reader.read(max_bytes, max(0, min(READ_AHEAD_BYTES, share)))
             if beyond:
-                self._read_ahead(partition, piece.end, beyond)
+                self._read_ahead(partition, reader.piece.end, beyond)
             if batches is not None:
-                return batches
-            offset = piece.end
+                # Records keep their two chunks in memory, which so many reads cannot afford.
+                return batches if share > 0 else batches._replace(records=Gathered.of(bytes(batches.records)))
+            offset, reader = reader.piece.end, None
         region = partition.read(offset, max_bytes, isolation=Isolation.LAST_STABLE, at_least_one=True)
         if region is None:
             raise storage_error(f"{partition.topic_partition} has no committed record from offset {offset} on")
-        return RemoteBatches(region.pread(), partition.aborted_transactions(offset, region))
+        return RemoteBatches.of(Gathered.of(region.pread()), partition.aborted_transactions(offset, region))
 
     def _read_ahead(self, partition: Partition, offset: int, size: int) -> None:
         """Begin to download the first ``size`` bytes of the segment with ``offset``."""
