@@ -7,6 +7,7 @@ import os
 import re
 import time
 from collections.abc import Iterator
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.request import urlopen
@@ -34,7 +35,9 @@ def console(cluster: clusters.Cluster, tmp_path_factory: pytest.TempPathFactory)
 
 @pytest.fixture(scope="module")
 def tab(console: Service) -> Iterator[ConsolePage]:
-    with console_page(console.url) as opened:
+    with console_page(
+        console.url, timezone_id="Asia/Kolkata", permissions=["clipboard-read", "clipboard-write"]
+    ) as opened:
         yield opened
 
 
@@ -57,10 +60,13 @@ def topic(admin: Admin) -> str:
 
 def test_records_appear_as_they_arrive_and_stay_text(tab: ConsolePage, producer: Producer, topic: str) -> None:
     value = '{"note":"<script>alert(1)</script><img src=x>","big":9007199254740993}'
-    producer.send(topic, value.encode(), key=b"<b>old</b>", headers=[("trace", b"<u>7</u>")])
+    now = datetime.now(timezone(timedelta(hours=5, minutes=30))).replace(microsecond=0)
+    headers, now_ms = [("trace", b"<u>7</u>")], int(now.timestamp()) * 1000
+    producer.send(topic, value.encode(), key=b"<b>old</b>", headers=headers, timestamp_ms=now_ms)
     tab.open(f"topics?q={topic}")
     tab.page.get_by_role("link", name=topic).click()
     expect(tab.page.locator(VALUES)).to_have_text([value])
+    expect(tab.page.locator("tr.record button")).to_have_text(f"{now:%Y-%m-%d %H:%M:%S}.000 +05:30")
     producer.send(topic, (12345).to_bytes(8), key=b"new")
     producer.send(topic, None, key=b"gone")
     expect(tab.page.locator(VALUES)).to_have_text(["null", "12345", value])
@@ -72,6 +78,20 @@ def test_records_appear_as_they_arrive_and_stay_text(tab: ConsolePage, producer:
     tab.page.set_viewport_size({"width": 400, "height": 800})
     assert tab.page.locator(VALUES).first.bounding_box()["width"] > 250, "a value is squeezed into a narrow column"
     tab.page.set_viewport_size(size)
+
+    def copied(name: str) -> str:
+        tab.click(f"Copy {name}")
+        expect(tab.page.locator(".toast")).to_have_text(f"Copied the {name}.")
+        return str(tab.page.evaluate("navigator.clipboard.readText()"))
+
+    long = "<b>long</b> " * 6_000
+    producer.send(topic, long.encode(), key=b"\x00\x07")
+    tab.open(f"topics/{topic}?from=offset&at=3&key_as=integer")
+    tab.row("long").click()
+    tab.shows("truncated")
+    assert (copied("key"), copied("value")) == ("7", long)
+    record = json.loads(copied("record"))
+    assert (record["offset"], record["key"], record["value"]) == (3, "7", long)
 
 
 def test_a_pause_loses_no_record_and_shows_none_twice(tab: ConsolePage, producer: Producer, topic: str) -> None:
@@ -125,8 +145,10 @@ def test_records_are_decoded_as_chosen_and_follow_a_trim(
 
 def test_a_long_name_leaves_room_for_the_other_columns(tab: ConsolePage, console: Service) -> None:
     name = names.unique("long").ljust(200, "x")
-    assert console.ask("/api/v1/topics", {"name": name, "partitions": 1})[0] == 201
+    assert console.ask("/api/v1/topics", {"name": name, "config": {"cleanup.policy": "compact"}})[0] == 201
+    assert console.ask("/api/v1/topics?cleanup_policy=true&size=1001")[0] == 400
     tab.open(f"topics?q={name[:40]}")
+    expect(tab.row(name).locator("td").nth(1)).to_have_text("compact")
     last = tab.row(name).locator("td").last.bounding_box()
     assert last["x"] + last["width"] <= tab.page.viewport_size["width"]
 
@@ -154,7 +176,10 @@ def test_the_life_of_a_topic(tab: ConsolePage, admin: Admin) -> None:
     tab.row("segment.ms").get_by_role("button", name="Edit").click()
     tab.fill(value="3600000")
     tab.confirm("Save")
-    expect(tab.row("segment.ms")).to_contain_text("3600000")
+    expect(tab.row("segment.ms")).to_contain_text("3600000 (1 hour)")
+    tab.open(f"topics/{name}?tab=config&q=bytes")
+    for text in ("index.interval.bytes4096 (4 KiB)", "retention.bytes-1 (unlimited)"):
+        tab.shows(text)
 
     tab.click("Trim")
     tab.fill(kind="back", at="1")
@@ -201,7 +226,7 @@ def test_the_pages_of_the_cluster(tab: ConsolePage, topic: str) -> None:
     pages = {
         "overview": "1 of 1",
         "brokers": "free of",
-        "brokers/1?q=log.retention.hours": "168",
+        "brokers/1?q=log.retention.hours": "168 (7 days)",
         f"partitions?q={topic}": topic,
         f"topics/{topic}?tab=partitions": "End offset",
         "groups?q=nowhere": "Nothing matches.",
@@ -274,7 +299,7 @@ def test_a_broker_setting_is_changed_and_reset(tab: ConsolePage, admin: Admin) -
     expect(tab.dialog.get_by_role("alert")).to_contain_text(name)
     tab.fill(value="15001")
     tab.confirm("Save")
-    expect(tab.row(name).locator("td")).to_contain_text([name, "15001", "broker"])
+    expect(tab.row(name).locator("td")).to_contain_text([name, "15001 (≈ 15 seconds)", "broker"])
     assert [entry.value for entry in admin.describe_configs([broker], names=[name])[broker]] == ["15001"]
     tab.click("Reset")
     expect(tab.row(name).get_by_role("button")).to_have_text(["Edit"])

@@ -14,12 +14,23 @@ from harness.browser import ConsolePage, console_page, expect
 from harness.processes import wait_until
 from harness.services import serving
 from harness.started import ask
+from ottla.client import TopicPartition
 from ottla.client.sync import Admin, Producer
 
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
 }
+OVERLAPPED_LABELS = """graph => {
+    const labels = [...graph.querySelectorAll(".edge text")].map(label => [label.textContent, label.getBBox()]);
+    const points = [...graph.querySelectorAll(".edge path")].flatMap(path =>
+        Array.from({length: 100}, (_, step) => path.getPointAtLength(path.getTotalLength() * step / 100)));
+    const meets = (box, {x, y, width = 0, height = 0}) =>
+        // The box of a text has space above and below the letters, which depends on the font.
+        x < box.x + box.width && box.x < x + width && y < box.y + box.height - 3 && box.y + 3 < y + height;
+    const shapes = [...points, ...labels.map(([, box]) => box)];
+    return labels.filter(([, box]) => shapes.some(shape => shape !== box && meets(box, shape))).map(([text]) => text);
+}"""
 
 
 @pytest.fixture(scope="module")
@@ -125,8 +136,21 @@ def test_a_connector_is_created_from_its_form(tab: ConsolePage, bootstrap: str, 
 
 def test_sql_is_completed_run_live_and_shown_in_the_lineage(tab: ConsolePage, bootstrap: str) -> None:
     fill_topic(bootstrap, "rides", ['{"id": 9007199254740993, "city": "<b>Oslo</b>"}'])
+    fill_topic(bootstrap, "walks", ['{"steps": 4711}'])
+    with Admin(bootstrap) as admin:
+        for number in range(6):
+            admin.alter_group_offsets(f"app-{number}", {TopicPartition(name, 0): 0 for name in ("rides", "walks")})
+    wait_until(lambda: ask(f"{tab.url}/api/v1/topics?q=walks")["total"], seconds=60, what="a sample with the topic")
     tab.open("sql")
     editor = tab.page.get_by_role("textbox", name="SQL")
+    editor.fill("SELECT steps FROM walks;")
+    editor.press("Control+Enter")
+    tab.shows("walks is a topic. Query it with FROM TOPIC 'walks'.")
+    tab.click("walks")
+    editor.press("Control+Enter")
+    expect(tab.page.locator("main tbody td").last).to_have_text("4711")
+    editor.press("Control+a")
+    editor.press("Backspace")
     editor.fill(
         "-- a comment; with a semicolon\n"
         "CREATE STREAM rides (id BIGINT, city STRING) WITH (KAFKA_TOPIC='rides', VALUE_FORMAT='JSON');\n"
@@ -156,6 +180,9 @@ def test_sql_is_completed_run_live_and_shown_in_the_lineage(tab: ConsolePage, bo
     tab.open("sql?tab=queries")
     tab.page.get_by_role("link", name="CSAS_NAMED").click()
     expect(tab.page.locator(".node .name")).to_contain_text(["CSAS_NAMED", "NAMED", "rides"])
+    tab.open("lineage")
+    tab.page.locator(".edge .lag").nth(11).wait_for()
+    assert tab.page.locator(".lineage").evaluate(OVERLAPPED_LABELS) == []
 
 
 def test_a_topic_is_searched_by_a_sql_condition(tab: ConsolePage, bootstrap: str) -> None:

@@ -1,4 +1,5 @@
 import { request, useQuery } from "../lib/api";
+import { inUnits } from "../lib/format";
 import { Action, QuickAction } from "./action";
 import { Input, ParamCheckbox } from "./fields";
 import { Loaded } from "./layout";
@@ -13,6 +14,15 @@ interface Entry {
   read_only: boolean;
   sensitive: boolean;
   documentation: string | null;
+}
+
+function Value({ name, value, sensitive }: Entry) {
+  const readable = !sensitive && inUnits(name, value ?? "");
+  return (
+    <>
+      <code>{sensitive ? "[hidden]" : value}</code> {readable && <span class="muted">({readable})</span>}
+    </>
+  );
 }
 
 /** The configuration of a topic or a broker. The settings that it overrides come first. */
@@ -52,7 +62,7 @@ export function Configuration({ source, kind }: { source: string; kind: "topic" 
           empty="All settings have their defaults."
           columns={[
             { title: "Setting", cell: (entry) => (isOwn(entry) ? <strong>{entry.name}</strong> : entry.name) },
-            { title: "Value", cell: (entry) => <code>{entry.sensitive ? "[hidden]" : entry.value}</code> },
+            { title: "Value", cell: (entry) => <Value {...entry} /> },
             { title: "Source", cell: (entry) => <span class="muted">{entry.source}</span> },
             { title: "", cell: (entry) => !entry.read_only && actions(entry) },
           ]}

@@ -24,13 +24,16 @@ export const apiUrl = (target: string) => ROOT + target;
 
 export const messageOf = (error: unknown) => (error instanceof Error ? error.message : String(error));
 
-export async function request<T>(method: string, target: string, body?: unknown, signal?: AbortSignal): Promise<T> {
+export const request = async <T>(method: string, target: string, body?: unknown, signal?: AbortSignal) =>
+  parse<T>(await requestText(method, target, body, signal));
+
+export async function requestText(method: string, target: string, body?: unknown, signal?: AbortSignal) {
   const content = body === undefined ? {} : { body: stringify(body), headers: { "Content-Type": "application/json" } };
   const response = await fetch(apiUrl(target), { method, signal, ...content }).catch((error) => {
     throw signal?.aborted ? error : new Error("The console's server is not reachable.");
   });
   const text = await response.text();
-  if (response.ok) return parse<T>(text);
+  if (response.ok) return text;
   const isJson = response.headers.get("Content-Type")?.includes("json");
   throw new Error(isJson ? parse<{ error: string }>(text).error : `${response.status} ${response.statusText}`);
 }

@@ -1,14 +1,14 @@
-import { graphlib, layout } from "@dagrejs/dagre";
 import { useMemo } from "preact/hooks";
 import { ParamCheckbox } from "../components/fields";
 import { Card, Header, Loaded, Notice, toneOf } from "../components/layout";
 import { useQuery, withParams } from "../lib/api";
 import { compact, counted, rate } from "../lib/format";
+import { arrange, NODE_HEIGHT, NODE_WIDTH, type Place } from "../lib/graph";
 import type { Long } from "../lib/json";
 import { href, setParams, useRoute } from "../lib/router";
 import type { Warnings } from "../lib/types";
 
-const [WIDTH, HEIGHT, NAME_CHARACTERS] = [168, 62, 21];
+const NAME_CHARACTERS = 21;
 
 const KINDS = {
   topic: { label: "Topic", link: (name: string) => href(["topics", name]) },
@@ -31,11 +31,6 @@ interface Graph extends Warnings {
   nodes: Node[];
   edges: { source: string; target: string; rate: number | null; lag: Long | null }[];
   omitted: number;
-}
-
-interface Point {
-  x: number;
-  y: number;
 }
 
 export function Lineage() {
@@ -84,36 +79,16 @@ export const LineageGraph = ({ focus, isFullSize }: { focus?: string; isFullSize
   </Loaded>
 );
 
-function arrange({ nodes, edges }: Graph) {
-  const arranged = new graphlib.Graph().setGraph({ rankdir: "LR", ranksep: 28, nodesep: 36, marginx: 20, marginy: 24 });
-  for (const { id } of nodes) arranged.setNode(id, { width: WIDTH, height: HEIGHT });
-  for (const { source, target } of edges) arranged.setEdge(source, target, { width: 48, height: 16, labelpos: "c" });
-  layout(arranged);
-  return arranged;
-}
-
-/** Returns a path through the points that is horizontal at each of them. */
-const curve = (points: Point[]) =>
-  points
-    .map(({ x, y }, index) => {
-      const previous = points[index - 1];
-      return previous ? `C${(previous.x + x) / 2},${previous.y} ${(previous.x + x) / 2},${y} ${x},${y}` : `M${x},${y}`;
-    })
-    .join("");
-
 function Drawing({ graph, focus, isFullSize }: { graph: Graph; focus?: string; isFullSize?: boolean }) {
   // Rates change with each poll, the layout only with the structure.
-  const structure = JSON.stringify([
-    graph.nodes.map(({ id }) => id),
-    graph.edges.map(({ source, target }) => [source, target]),
-  ]);
-  const arranged = useMemo(() => arrange(graph), [structure]);
-  const { width, height } = arranged.graph();
+  const ids = graph.nodes.map(({ id }) => id);
+  const structure = JSON.stringify([ids, graph.edges.map(({ source, target }) => [source, target])]);
+  const { places, routes, left, width, height } = useMemo(() => arrange(ids, graph.edges), [structure]);
   return (
     <div class="scroll">
       <svg
         class="lineage"
-        viewBox={`0 0 ${width} ${height}`}
+        viewBox={`${left} 0 ${width} ${height}`}
         style={{ maxWidth: `${width}px`, minWidth: `${width * (isFullSize ? 1 : 0.65)}px` }}
         role="group"
         aria-label="Lineage graph"
@@ -121,24 +96,18 @@ function Drawing({ graph, focus, isFullSize }: { graph: Graph; focus?: string; i
         <marker id="arrow" viewBox="0 0 8 8" refX={8} refY={4} markerWidth={5} markerHeight={5} orient="auto">
           <path d="M0 0l8 4-8 4z" />
         </marker>
-        {graph.edges.map((edge) => {
-          const [from, to, route] = [
-            arranged.node(edge.source),
-            arranged.node(edge.target),
-            arranged.edge(edge.source, edge.target),
-          ];
-          const side = (Math.sign(to.x - from.x) * WIDTH) / 2;
-          const points = [{ x: from.x + side, y: from.y }, ...route.points.slice(1, -1), { x: to.x - side, y: to.y }];
+        {graph.edges.map((edge, index) => {
+          const { path, label } = routes[index]!;
           return (
             <g key={`${edge.source} ${edge.target}`} class={edge.rate ? "edge flowing" : "edge"}>
-              <path d={curve(points)} marker-end="url(#arrow)" />
+              <path d={path} marker-end="url(#arrow)" />
               {edge.rate !== null && (
-                <text x={route.x} y={route.y - 7}>
+                <text x={label.x - 10} y={label.y - 5}>
                   {rate(edge.rate)}
                 </text>
               )}
               {edge.lag ? (
-                <text class="lag" x={route.x} y={route.y + 15}>
+                <text class="lag" x={label.x - 10} y={label.y + 13}>
                   lag {compact(edge.lag)}
                 </text>
               ) : null}
@@ -146,14 +115,14 @@ function Drawing({ graph, focus, isFullSize }: { graph: Graph; focus?: string; i
           );
         })}
         {graph.nodes.map((node) => (
-          <Box key={node.id} node={node} center={arranged.node(node.id)} isFocus={node.name === focus} />
+          <Box key={node.id} node={node} place={places.get(node.id)!} isFocus={node.name === focus} />
         ))}
       </svg>
     </div>
   );
 }
 
-function Box({ node, center, isFocus }: { node: Node; center: Point; isFocus: boolean }) {
+function Box({ node, place, isFocus }: { node: Node; place: Place; isFocus: boolean }) {
   const { label, link } = KINDS[node.kind];
   const details = [
     node.state.toLowerCase(),
@@ -167,8 +136,8 @@ function Box({ node, center, isFocus }: { node: Node; center: Point; isFocus: bo
       aria-label={`${label} ${node.name}`}
     >
       <title>{node.name}</title>
-      <g transform={`translate(${center.x - WIDTH / 2} ${center.y - HEIGHT / 2})`}>
-        <rect width={WIDTH} height={HEIGHT} rx={8} />
+      <g transform={`translate(${place.x} ${place.y - NODE_HEIGHT / 2})`}>
+        <rect y={(NODE_HEIGHT - place.height) / 2} width={NODE_WIDTH} height={place.height} rx={8} />
         <text class="kind" x={12} y={17}>
           {label}
         </text>
@@ -178,7 +147,7 @@ function Box({ node, center, isFocus }: { node: Node; center: Point; isFocus: bo
         <text class="details" x={12} y={52}>
           {details.filter(Boolean).join(" · ")}
         </text>
-        {node.state && <circle class={toneOf(node.state)} cx={WIDTH - 13} cy={13} r={4} />}
+        {node.state && <circle class={toneOf(node.state)} cx={NODE_WIDTH - 13} cy={13} r={4} />}
       </g>
     </a>
   );

@@ -1,13 +1,14 @@
 """Topics: list, describe, create, configure, extend, trim and delete."""
 
 import asyncio
+from contextlib import suppress
 from operator import attrgetter
 from typing import Annotated, Any, Final
 
-from msgspec import Meta
+from msgspec import Meta, structs
 from starlette.requests import Request
 
-from ottla.client import Admin, ErrorCode, KafkaError, TopicMetadata, TopicPartition
+from ottla.client import Admin, ConfigResource, ErrorCode, KafkaError, TopicMetadata, TopicPartition
 from ottla.console.backends import Backends
 from ottla.console.monitor.topics import known_offsets, state_owner, summarize
 from ottla.console.routes.cluster import ConfigChanges
@@ -20,12 +21,19 @@ from ottla.operations.positions import parse_position, resolve
 from ottla.operations.tiered_topics import protect_metadata_topic
 from ottla.services.http import HttpError, json_response, path_value
 
+POLICY_ROWS_MAX: Final = 1_000
+POLICY_SECONDS: Final = 2.0
+"""A broker that does not respond delays the topic list by this long."""
+
 PartitionCount = Annotated[int, Meta(ge=1, le=2**31 - 1)]
 Offset = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 
 
 class TopicParameters(ListParameters, frozen=True, kw_only=True):
+    """``cleanup_policy`` adds that setting to the rows. It costs a request, for the topics of the page only."""
+
     internal: bool = False
+    cleanup_policy: bool = False
 
 
 class NewTopic(Input, frozen=True, kw_only=True):
@@ -52,7 +60,28 @@ class Trim(Input, frozen=True, kw_only=True):
 async def list_topics(request: Request, backends: Backends) -> Any:
     wanted, sample = parameters(request, TopicParameters), await backends.monitor.sample()
     rows = (topic for topic in sample.topics.values() if wanted.internal or not topic.internal)
-    return listing(rows, attrgetter("name"), wanted)
+    page = listing(rows, attrgetter("name"), wanted)
+    if wanted.cleanup_policy:
+        if wanted.size > POLICY_ROWS_MAX:
+            raise HttpError(400, f"with cleanup_policy, size is at most {POLICY_ROWS_MAX}")
+        policies = await _cleanup_policies(backends.admin, [row.name for row in page["rows"]])
+        page["rows"] = [structs.asdict(row) | {"cleanup_policy": policies.get(row.name)} for row in page["rows"]]
+    return page
+
+
+async def _cleanup_policies(admin: Admin, topics: list[str]) -> dict[str, str | None]:
+    """Return the policies by topic, except those that the user may not read or that no broker returns in time."""
+    resources = {ConfigResource("topic", topic): topic for topic in topics}
+    with suppress(TimeoutError, ConnectionError, KafkaError):
+        async with asyncio.timeout(POLICY_SECONDS):
+            configs = await admin.describe_configs(resources, names=["cleanup.policy"]) if resources else {}
+        return {
+            resources[resource]: entry.value
+            for resource, entries in configs.items()
+            if not isinstance(entries, KafkaError)
+            for entry in entries
+        }
+    return {}
 
 
 async def describe_topic(request: Request, backends: Backends) -> Any:

@@ -33,6 +33,7 @@ function selectionOf({ from, at, partition, q, in: scope, committed, key_as, val
 export function RecordBrowser({ topic, partitions }: { topic: string; partitions: Partition[] }) {
   const { params } = useRoute();
   const selection = selectionOf(params);
+  const decoding = { key_as: selection.key_as, value_as: selection.value_as };
   const where = (params.in === "sql" && params.q) || "";
   const canFollow = !params.from && !where;
   const isLive = canFollow && !params.paused;
@@ -106,7 +107,7 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
         <table class="records">
           <thead>
             <tr>
-              <th title={ZONE}>Timestamp (local)</th>
+              <th title={ZONE}>Timestamp</th>
               <th class="numeric">Partition</th>
               <th class="numeric">Offset</th>
               <th>Key</th>
@@ -115,7 +116,13 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
           </thead>
           <tbody>
             {records.map((record) => (
-              <RecordRow key={`${record.partition}:${record.offset}`} topic={topic} record={record} onOpen={pause} />
+              <RecordRow
+                key={`${record.partition}:${record.offset}`}
+                topic={topic}
+                record={record}
+                decoding={decoding}
+                onOpen={pause}
+              />
             ))}
           </tbody>
         </table>

@@ -1,7 +1,9 @@
 import { useState } from "preact/hooks";
 import { Code, Json } from "../../components/code";
-import { apiUrl, path, withParams } from "../../lib/api";
-import { bytes, count, time } from "../../lib/format";
+import { Copy } from "../../components/copy";
+import { apiUrl, type Params, path, requestText, withParams } from "../../lib/api";
+import { bytes, count, time, utcOffset } from "../../lib/format";
+import { parse } from "../../lib/json";
 import { href } from "../../lib/router";
 import { Produce } from "./produce";
 import type { Content, KafkaRecord } from "./reading";
@@ -47,7 +49,43 @@ function Part({ title, content }: { title: string; content: Content | null }) {
   );
 }
 
-export function RecordRow({ topic, record, onOpen }: { topic: string; record: KafkaRecord; onOpen: () => void }) {
+interface RecordProps {
+  topic: string;
+  record: KafkaRecord;
+  /** The parameters of the API with which the record was decoded. */
+  decoding: Params;
+}
+
+function RecordActions({ topic, record, decoding }: RecordProps) {
+  const { partition, offset } = record;
+  const download = withParams(path`topics/${topic}/download`, {
+    ...decoding,
+    partition,
+    from: String(offset),
+    until: `${partition}:${BigInt(offset) + 1n}`,
+  });
+  async function line() {
+    const text = (await requestText("GET", download)).trimEnd();
+    if (!text) throw new Error("The record no longer exists.");
+    return text;
+  }
+  const inFull = async (part: "key" | "value") =>
+    record[part]!.cut ? parse<Record<typeof part, string>>(await line())[part] : record[part]!.text;
+  return (
+    <div class="actions small start wrap">
+      <Produce topic={topic} label="Produce again" original={record} />
+      {record.key && <Copy name="key" text={() => inFull("key")} />}
+      {record.value && <Copy name="value" text={() => inFull("value")} />}
+      <Copy name="record" text={line} />
+      <a href={href(["topics", topic], { from: "offset", at: String(offset), partition })}>Link to this record</a>
+      <a href={apiUrl(download)} download>
+        Download
+      </a>
+    </div>
+  );
+}
+
+export function RecordRow({ topic, record, decoding, onOpen }: RecordProps & { onOpen: () => void }) {
   const [isOpen, setOpen] = useState(false);
   const { partition, offset, headers } = record;
   function toggle() {
@@ -59,7 +97,7 @@ export function RecordRow({ topic, record, onOpen }: { topic: string; record: Ka
       <tr class="record" onClick={toggle}>
         <td>
           <button class="disclosure" aria-expanded={isOpen}>
-            {time(record.timestamp)}
+            {time(record.timestamp)} <span class="muted">{utcOffset(record.timestamp)}</span>
           </button>
         </td>
         <td class="numeric">{partition}</td>
@@ -86,24 +124,7 @@ export function RecordRow({ topic, record, onOpen }: { topic: string; record: Ka
                   />
                 </div>
               )}
-              <div class="actions small start">
-                <Produce topic={topic} label="Produce again" original={record} />
-                <a href={href(["topics", topic], { from: "offset", at: String(offset), partition })}>
-                  Link to this record
-                </a>
-                <a
-                  href={apiUrl(
-                    withParams(path`topics/${topic}/download`, {
-                      partition,
-                      from: String(offset),
-                      until: `${partition}:${BigInt(offset) + 1n}`,
-                    }),
-                  )}
-                  download
-                >
-                  Download
-                </a>
-              </div>
+              <RecordActions topic={topic} record={record} decoding={decoding} />
             </div>
           </td>
         </tr>

@@ -115,19 +115,20 @@ export function createEditor(host: HTMLElement, { text, catalog, onChange, onRun
       EditorView.updateListener.of((update) => update.docChanged && onChange(update.state.doc.toString())),
     ],
   });
+  function addSelected(statement: string) {
+    const { length } = view.state.doc;
+    const insert = `${length ? "\n" : ""}${statement}`;
+    view.dispatch({ changes: { from: length, insert }, selection: { anchor: length, head: length + insert.length } });
+    view.focus();
+  }
   return {
     /** Returns the selected text, or all of it. */
     statements(): string {
       const { from, to, empty } = view.state.selection.main;
       return empty ? view.state.doc.toString() : view.state.sliceDoc(from, to);
     },
-    /** Adds a query of a relation, and selects it. */
-    addQuery(relation: string) {
-      const { length } = view.state.doc;
-      const insert = `${length ? "\n" : ""}SELECT * FROM ${identifier(relation)} EMIT CHANGES;`;
-      view.dispatch({ changes: { from: length, insert }, selection: { anchor: length, head: length + insert.length } });
-      view.focus();
-    },
+    addQuery: (relation: string) => addSelected(`SELECT * FROM ${identifier(relation)} EMIT CHANGES;`),
+    addTopicQuery: (topic: string) => addSelected(`SELECT * FROM TOPIC '${topic}' LIMIT 10;`),
     destroy: () => view.destroy(),
   };
 }

@@ -6,7 +6,7 @@ import { setParams, useRoute } from "../../lib/router";
 import type { Editor } from "./editor";
 import { Queries } from "./queries";
 import { ResultView } from "./results";
-import { type Catalog, loadCatalog, type Result, runScript } from "./statements";
+import { type Catalog, loadCatalog, mistakenTopic, type Result, runScript } from "./statements";
 
 const NO_CATALOG: Catalog = { relations: [], functions: [], topics: [] };
 const OFFSETS = { "": "Push queries read from the start", latest: "Push queries read new records" };
@@ -26,22 +26,22 @@ function Workbench() {
   const running = useRef<AbortController | null>(null);
   const [isRunning, setRunning] = useState(false);
   const [results, setResults] = useState<Result[]>([]);
-  const [error, setError] = useState("");
+  const [failure, setFailure] = useState<{ script: string; error: string }>();
+  const { topics } = catalog.data ?? NO_CATALOG;
+  const mistaken = failure && mistakenTopic(failure.script, failure.error, topics);
 
   async function run() {
     running.current?.abort();
     const controller = (running.current = new AbortController());
     const isCurrent = () => running.current === controller;
     setResults([]);
-    setError("");
+    setFailure(undefined);
     setRunning(true);
     const properties = { "auto.offset.reset": params.offset ?? "earliest" };
-    await runScript(
-      editor.current?.statements() ?? "",
-      properties,
-      controller.signal,
-      (all) => isCurrent() && setResults(all),
-    ).catch((failure) => controller.signal.aborted || setError(messageOf(failure)));
+    const script = editor.current?.statements() ?? "";
+    await runScript(script, properties, controller.signal, (all) => isCurrent() && setResults(all)).catch(
+      (error) => controller.signal.aborted || setFailure({ script, error: messageOf(error) }),
+    );
     if (isCurrent()) setRunning(false);
     refresh();
   }
@@ -79,38 +79,54 @@ function Workbench() {
             <ParamSelect label="Offset" param="offset" options={OFFSETS} />
           </footer>
         </Card>
-        <Notice>{error}</Notice>
+        <Notice>{failure?.error}</Notice>
+        <Notice tone="warning">{mistaken && `${mistaken} is a topic. Query it with FROM TOPIC '${mistaken}'.`}</Notice>
         {results.map((result) => (
           <ResultView result={result} />
         ))}
       </div>
-      <Card title="Streams and tables">
-        <Loaded query={catalog}>
-          {({ relations }) =>
-            relations.length ? (
-              relations.map(({ name, type, fields }) => (
-                <details key={name}>
-                  <summary>
-                    {name} <State value={type} />
-                  </summary>
-                  <ul class="fields">
-                    {fields.map((field) => (
-                      <li>
-                        <code>{field.name}</code> <span class="muted">{field.schema.type.toLowerCase()}</span>
-                      </li>
-                    ))}
-                  </ul>
-                  <div class="toolbar actions small start">
-                    <button onClick={() => editor.current?.addQuery(name)}>Query</button>
-                  </div>
-                </details>
-              ))
-            ) : (
-              <p class="empty">None yet. Topics can be queried without one.</p>
-            )
-          }
-        </Loaded>
-      </Card>
+      <div class="stack">
+        <Card title="Streams and tables">
+          <Loaded query={catalog}>
+            {({ relations }) =>
+              relations.length ? (
+                relations.map(({ name, type, fields }) => (
+                  <details key={name}>
+                    <summary>
+                      {name} <State value={type} />
+                    </summary>
+                    <ul class="fields">
+                      {fields.map((field) => (
+                        <li>
+                          <code>{field.name}</code> <span class="muted">{field.schema.type.toLowerCase()}</span>
+                        </li>
+                      ))}
+                    </ul>
+                    <div class="toolbar actions small start">
+                      <button onClick={() => editor.current?.addQuery(name)}>Query</button>
+                    </div>
+                  </details>
+                ))
+              ) : (
+                <p class="empty">None yet. Topics can be queried without one.</p>
+              )
+            }
+          </Loaded>
+        </Card>
+        {topics.length > 0 && (
+          <Card title="Topics">
+            <ul class="topics">
+              {topics.map((topic) => (
+                <li key={topic}>
+                  <button title={`Add a query of ${topic}`} onClick={() => editor.current?.addTopicQuery(topic)}>
+                    {topic}
+                  </button>
+                </li>
+              ))}
+            </ul>
+          </Card>
+        )}
+      </div>
     </div>
   );
 }

@@ -50,6 +50,14 @@ export async function loadCatalog(signal: AbortSignal): Promise<Catalog> {
   };
 }
 
+/** Returns the topic that a failed script names in the place of a stream or a table. */
+export function mistakenTopic(script: string, error: string, topics: string[]): string | undefined {
+  const unknown = error.match(/unknown stream or table '([^']+)'/)?.[1]?.toLowerCase();
+  // A name with a dot or a hyphen is a syntax error, whose message does not have the whole name.
+  const names = [...script.matchAll(/\b(?:FROM|JOIN)\s+(\w+[.-][\w.-]+)/gi)].map((match) => match[1]!.toLowerCase());
+  return topics.find((topic) => topic.toLowerCase() === unknown || names.includes(topic.toLowerCase()));
+}
+
 /** Splits a script at the semicolons outside of quotes and comments, and removes the comments before each statement. */
 export function split(script: string): string[] {
   const statements = script.match(/(?:'[^']*'|"[^"]*"|`[^`]*`|--.*|\/\*[^]*?\*\/|[^;])+/g) ?? [];

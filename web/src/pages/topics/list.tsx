@@ -3,7 +3,7 @@ import { type Fields, Input, optionalNumber, ParamCheckbox, TextArea } from "../
 import { Header, State, TopicLink } from "../../components/layout";
 import { type Column, ServerList } from "../../components/table";
 import { request } from "../../lib/api";
-import { bytes, count, pairs, rate } from "../../lib/format";
+import { bytes, count, pairs, rate, UNKNOWN } from "../../lib/format";
 import { href, navigate, useRoute } from "../../lib/router";
 import type { Topic } from "../../lib/types";
 
@@ -26,6 +26,15 @@ export const TOPIC_COLUMNS = {
   size: { title: "Size", sort: "size", numeric: true, cell: (row) => bytes(row.size) },
   rate: { title: "Produced", sort: "rate", numeric: true, cell: (row) => rate(row.rate) },
 } satisfies Record<string, Column<Topic>>;
+
+type ListedTopic = Topic & { cleanup_policy: string | null };
+
+const { name: NAME_COLUMN, ...NUMBER_COLUMNS } = TOPIC_COLUMNS;
+const LIST_COLUMNS: Column<ListedTopic>[] = [
+  NAME_COLUMN,
+  { title: "Cleanup", cell: (row) => row.cleanup_policy ?? UNKNOWN },
+  ...Object.values(NUMBER_COLUMNS),
+];
 
 async function create({ name = "", partitions, replicas, config }: Fields) {
   await request("POST", "topics", {
@@ -57,10 +66,10 @@ export function Topics() {
           />
         </Action>
       </Header>
-      <ServerList<Topic>
+      <ServerList<ListedTopic>
         source="topics"
-        filters={{ internal }}
-        columns={Object.values(TOPIC_COLUMNS)}
+        filters={{ internal, cleanup_policy: "true" }}
+        columns={LIST_COLUMNS}
         rowKey={(row) => row.name}
         empty="No topics yet."
       >
