@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 from starlette.types import ASGIApp
 
 from ottla.client import ConfigError
+from ottla.client._config.overrides import overridden
 from ottla.client._config.security import concerns_security
 from ottla.model.hosts import is_loopback
 from ottla.runtime.logging import get_logger
@@ -102,7 +103,7 @@ class _Queries:
 
 def _login_settings(config: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings with which the application's admin client reaches Kafka and logs in."""
-    admin = {**config, **{key.removeprefix("admin."): config[key] for key in config if key.startswith("admin.")}}
+    admin = overridden(config, {key.removeprefix("admin."): config[key] for key in config if key.startswith("admin.")})
     return {key: value for key, value in admin.items() if key == "bootstrap.servers" or concerns_security(key)}
 
 

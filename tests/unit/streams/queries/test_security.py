@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +17,10 @@ from harness.secured_services import Reply, User, on_cluster, on_topics
 from ottla.client import Admin, ConfigError, Producer
 from ottla.config.authorization import STANDARD_AUTHORIZER
 from ottla.operations.acls import create_acls, list_acls
+from ottla.runtime.http_client import basic_auth
 from ottla.security.acls.model import Operation
 from ottla.streams import App, Instance
+from ottla.streams.queries.listener import Listener
 from ottla.streams.queries.permissions import input_topics
 from ottla.streams.queries.scans import Forwarded, Scan
 
@@ -151,3 +153,10 @@ def test_a_store_is_served_to_the_readers_of_its_topics(tmp_path: Path, method: 
             assert (unknown.status, "rows" in unknown.text) == (404, False)
 
     asyncio.run(scenario())
+
+
+def test_the_admin_clients_user_replaces_the_common_one_for_forwarding() -> None:
+    own = {"admin.sasl.jaas.config": jaas("PLAIN", username="operator", password="secret")}
+    config = {"bootstrap.servers": "127.0.0.1:1", "ottla.services.authentication": "basic", **LOGIN, **own}
+    with closing(Listener("shop", 0, config)) as listener:
+        assert listener.peers.authorization() == basic_auth("operator", "secret")
