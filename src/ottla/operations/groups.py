@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterable, Mapping
 
 from ottla.client import Admin, ErrorCode, KafkaError
 from ottla.model import TopicPartition
-from ottla.operations.partitions import existing_topics
 from ottla.operations.rows import GroupDescription, GroupMember, GroupPartition, GroupRow
+from ottla.operations.topics import existing_topics
 
 Offsets = dict[TopicPartition, int]
 

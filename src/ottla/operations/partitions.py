@@ -1,6 +1,6 @@
 """The replicas of all partitions: where they are, how large they are, and which of them are moving."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
@@ -52,16 +52,6 @@ async def picture(admin: Admin) -> ClusterSnapshot:
             if partition.leader < 0
         ),
     )
-
-
-async def existing_topics(admin: Admin, names: Collection[str]) -> list[TopicMetadata]:
-    """Return those of the topics that exist and may be described. All topics are listed only if one is missing."""
-    try:
-        return await admin.describe_topics(names)
-    except KafkaError as error:
-        if isinstance(error, ConnectionError):
-            raise
-        return [topic for topic in await admin.list_topics(internal=True) if topic.name in names]
 
 
 async def moves_in_progress(admin: Admin) -> dict[TopicPartition, Reassignment]:

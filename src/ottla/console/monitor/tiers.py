@@ -7,8 +7,9 @@ from msgspec import Struct
 
 from ottla.client import Admin, ConfigResource, KafkaError, ListedOffset, TopicMetadata, TopicPartition
 from ottla.console.monitor.topics import known_offsets
-from ottla.operations.partitions import existing_topics, replica_sizes
+from ottla.operations.partitions import replica_sizes
 from ottla.operations.tiering import is_tiering_disabled
+from ottla.operations.topics import existing_topics
 from ottla.wire.tiering_status import TieringStatus
 
 ENABLED: Final = "remote.storage.enable"
