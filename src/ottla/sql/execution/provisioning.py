@@ -3,6 +3,7 @@
 Everything is checked before anything is created. All functions raise ``SqlError`` and ``KafkaError``.
 """
 
+import asyncio
 from collections.abc import Mapping
 from typing import Final
 
@@ -26,6 +27,7 @@ log = get_logger(__name__)
 
 DEFAULT_RETENTION_MS: Final = 7 * 86_400_000
 """Kafka's default. The topic of a windowed table is kept longer if its windows are."""
+LISTING_BACKOFF_SECONDS: Final = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 1.0, 2.0)
 
 
 async def provide_source(source: Relation, options: TopicOptions, cluster: Cluster) -> None:
@@ -179,6 +181,11 @@ def _stated_config(cleanup_policy: str | None, retention_ms: int | None) -> dict
 
 
 async def _create_topic(topic: NewTopic, cluster: Cluster) -> None:
+    """Create a topic, and wait until the next statement can find it: Apache Kafka responds before brokers list it."""
     result = (await cluster.admin.create_topics([topic]))[topic.name]
     if isinstance(result, KafkaError) and result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
         raise result
+    for backoff_seconds in LISTING_BACKOFF_SECONDS:
+        if topic.name in await cluster.topics():
+            return
+        await asyncio.sleep(backoff_seconds)

@@ -185,3 +185,18 @@ async def test_a_result_inherits_the_replicas_of_its_source_and_internal_topics_
     await RunningQuery(query, "q", engine.cluster)._run_once()
     replicas = {name.rpartition("-")[2]: topic.replication_factor for name, topic in engine.admin.topics.items()}
     assert replicas == {"s": source, "T": result, "changelog": internal, "repartition": internal}
+
+
+def test_a_statement_finds_the_topic_that_the_one_before_it_has_created(engine: OfflineEngine) -> None:
+    list_topics, outdated_listings = engine.admin.list_topics, 2
+
+    async def lagging(**options: Any) -> list[Any]:
+        nonlocal outdated_listings
+        is_outdated = "FRESH" in engine.admin.topics and outdated_listings > 0
+        outdated_listings -= is_outdated
+        return [topic for topic in await list_topics(**options) if not (is_outdated and topic.name == "FRESH")]
+
+    engine.admin.list_topics = lagging
+    source = "CREATE STREAM fresh (v INT) WITH (VALUE_FORMAT='JSON', PARTITIONS=1);"
+    asyncio.run(engine.run(f"{source} CREATE STREAM c AS SELECT * FROM fresh;"))
+    assert "C" in engine.admin.topics
