@@ -13,6 +13,8 @@ from functools import wraps
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 RECORD_DISK = "record-disk"
 """Not a bug, but planted in the same way: a node that records its writes, for simulated power cuts."""
 BUGS: dict[str, Callable[[], None]] = {}
@@ -65,7 +67,7 @@ def answer_with_a_wrong_offset() -> None:
     def append(self: Any, *arguments: Any, **named: Any) -> Any:
         result = original(self, *arguments, **named)
         off = int(next(calls) % 40 == 0)
-        return result._replace(base_offset=result.base_offset + off)
+        return replace(result, base_offset=result.base_offset + off)
 
     Partition.append = append
 
