@@ -11,7 +11,8 @@ from harness.streams_smoke import DURATIONS, LOOKED_TWICE, PARTITIONS, TOPICS, r
 from ottla.client import NewTopic
 from ottla.client.sync import Admin
 
-pytestmark = [pytest.mark.usefixtures("apache_kafka"), pytest.mark.timeout(400)]
+# CI runs the smoke test on one broker, in tests/interop/test_streams.py.
+pytestmark = [pytest.mark.soak, pytest.mark.usefixtures("apache_kafka"), pytest.mark.timeout(400)]
 
 SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",
