@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from harness.apache_brokers import make_brokers
+from harness.apache_brokers import bootstrap, make_brokers, start_all
 from harness.clusters import ApacheNode, OttlaNode
 from harness.exact_copy import ExactCopy
 from harness.processes import free_port, wait_until
@@ -105,25 +104,35 @@ def test_voters_of_both_kinds_elect_each_other(apache_kafka, tmp_path: Path) -> 
         },
     )
     nodes = {1: apaches[0], 2: apaches[1], 11: ottla}
+    topics: set[str] = set()
+
+    def commit(*running: int) -> int:
+        """Create a topic on these nodes, and return their leader."""
+        with Admin(bootstrap([nodes[number] for number in running])) as admin:
+            leader, name = wait_leader(admin, running), f"topic-{len(topics)}"
+            admin.create_topic(name, partitions=3, replication_factor=2)
+            topics.add(name)
+            wait_topics(admin, topics)
+        return leader
+
     try:
-        with ThreadPoolExecutor(3) as pool:
-            list(pool.map(lambda node: node.start(), nodes.values()))
-        led: list[int] = []
-        # The leader is stopped each time, so that another one takes over.
-        while len(led) < 12:
-            with Admin(",".join(node.bootstrap for node in nodes.values())) as admin:
-                led.append(wait_leader(admin, nodes))
-                admin.create_topic(f"topic-{len(led)}", partitions=3, replication_factor=2)
-                wait_topics(admin, {f"topic-{number + 1}" for number in range(len(led))})
-            if {11} < set(led):
-                break
-            nodes[led[-1]].kill()
-            if led.count(11) > 1:
-                # Ottla is back so soon that it is elected again. The first time, that is part of the test.
-                with Admin(apaches[0].bootstrap) as admin:
-                    wait_leader(admin, (1, 2))
-            nodes[led[-1]].start()
-        assert {11} < set(led), "both kinds have led"
+        start_all(apaches)
+        first = commit(1, 2)
+        (second,) = {1, 2} - {first}
+        ottla.start()
+        # In each election, one of the two running voters has missed a commit, so only the other one can win.
+        ottla.kill()
+        commit(first, second)
+        nodes[first].kill()
+        ottla.start()
+        assert commit(second, 11) == second
+        nodes[second].kill()
+        nodes[first].start()
+        assert commit(first, 11) == 11
+        # A restarted leader knows a lower high watermark than its followers, and is usually elected again.
+        ottla.kill()
+        ottla.start()
+        commit(first, 11)
     finally:
         for node in nodes.values():
             node.kill()
