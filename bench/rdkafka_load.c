@@ -163,7 +163,8 @@ static int consume(int argc, char **argv) {
     double start = now(), begin = 0, used = 0, deadline = start + 120;
     for (int p = 0; p < partitions; p++) rd_kafka_consume_start_queue(topic, p, FIRST_OFFSET, queue);
     while (got < count && now() < deadline) {
-        ssize_t n = rd_kafka_consume_batch_queue(queue, 100, messages, 10000);
+        /* The call waits for its timeout unless it gets as many messages as it asks for. */
+        ssize_t n = rd_kafka_consume_batch_queue(queue, 100, messages, count - got < 10000 ? count - got : 10000);
         for (ssize_t i = 0; i < n; i++) {
             if (!messages[i]->err) {
                 if (!got++) {
