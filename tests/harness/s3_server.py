@@ -29,8 +29,9 @@ START_SECONDS: Final = 90
 class S3Server:
     """A running server with the bucket `BUCKET`."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, pid: int) -> None:
         self.url = url
+        self.pid = pid
         self.settings = {
             "store.url": url,
             "s3.bucket.name": BUCKET,
@@ -93,7 +94,7 @@ def s3_server() -> Iterator[S3Server]:
         directory, parts = Path(name), ("master", "volume", "filer", "s3")
         ports = {f"{part}.port{kind}": free_port() for part in parts for kind in ("", ".grpc")}
         process = spawn([weed, "server", *_options(directory, ports)], stderr=directory / "log", cwd=directory)
-        server = S3Server(f"http://127.0.0.1:{ports['s3.port']}")
+        server = S3Server(f"http://127.0.0.1:{ports['s3.port']}", process.pid)
 
         def is_writable() -> bool:
             assert process.poll() is None, (directory / "log").read_text()[-2000:]
