@@ -59,6 +59,15 @@ class NativeClient:
             [str(self._program), mode, *map(str, arguments), *pairs], stdout=subprocess.PIPE, text=True
         )
 
+    def start_first_record(self, bootstrap: str, topic: str) -> subprocess.Popen[str]:
+        """Start a producer that retries one record until a broker acknowledges it.
+
+        With librdkafka's exponential backoffs, it would notice a started broker up to a second late.
+        """
+        backoffs = {"reconnect_backoff_ms": "5", "reconnect_backoff_max_ms": "10"}
+        backoffs |= {"retry_backoff_ms": "5", "retry_backoff_max_ms": "10"}
+        return self.start("first", bootstrap, topic, linger_ms="0", acks="all", **backoffs)
+
     def produce(
         self, bootstrap: str, topic: str, *, partitions: int, count: int, size: int, acks: str, **options: str
     ) -> Throughput:

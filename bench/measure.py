@@ -221,8 +221,7 @@ def start(bench: Bench, kind: str) -> Values:
             connection.create_topic("first", 1)
             retry(lambda: connection.end_offset("first", 0))
         node.stop()
-        quick = {"reconnect_backoff_ms": "5", "reconnect_backoff_max_ms": "10", "linger_ms": "0", "acks": "all"}
-        client = bench.native.start("first", node.bootstrap, "first", **quick)
+        client = bench.native.start_first_record(node.bootstrap, "first")
         begin = time.monotonic()
         node.start()
         printed, _ = client.communicate(timeout=90)

@@ -233,8 +233,7 @@ def start(clusters: Clusters, kind: str) -> Values:
             admin.create_topic("first", partitions=1, replication_factor=COUNT)
             wait_in_sync(admin, "first")
         stop()
-        quick = {"reconnect_backoff_ms": "5", "reconnect_backoff_max_ms": "10", "linger_ms": "0", "acks": "all"}
-        client = clusters.bench.native.start("first", bootstrap, "first", **quick)
+        client = clusters.bench.native.start_first_record(bootstrap, "first")
         began = time.monotonic()
         begin()
         printed, _ = client.communicate(timeout=90)
