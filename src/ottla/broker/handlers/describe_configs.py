@@ -11,7 +11,8 @@ Versions:
 - v3: the answer can contain the documentation of each key.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -43,6 +44,9 @@ from ottla.wire.messages.describe_configs_response import (
 
 KNOWN_TYPES = frozenset(int(resource_type) for resource_type in ResourceType)
 
+_Described: TypeAlias = dict[tuple[Hashable, frozenset[str]], list[DescribeConfigsResourceResult]]
+"""The results of one request by configuration and requested keys. Tools ask for thousands of mostly equal topics."""
+
 
 class DescribeConfigsHandler(Struct, frozen=True, kw_only=True):
     """``static_config`` has the broker keys from this node's configuration file and command line."""
@@ -54,29 +58,39 @@ class DescribeConfigsHandler(Struct, frozen=True, kw_only=True):
     def handle(self, context: RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse:
         if any(resource.resource_type not in KNOWN_TYPES for resource in request.resources):
             return DescribeConfigsResponse(results=[_malformed(resource) for resource in request.resources])
-        return DescribeConfigsResponse(results=[self._describe(resource, request) for resource in request.resources])
+        described: _Described = {}
+        return DescribeConfigsResponse(
+            results=[self._describe(resource, request, described) for resource in request.resources]
+        )
 
-    def _describe(self, resource: DescribeConfigsResource, request: DescribeConfigsRequest) -> DescribeConfigsResult:
+    def _describe(
+        self, resource: DescribeConfigsResource, request: DescribeConfigsRequest, described: _Described
+    ) -> DescribeConfigsResult:
         result = DescribeConfigsResult(resource_type=resource.resource_type, resource_name=resource.resource_name)
+        wanted = frozenset(resource.configuration_keys or ())
         try:
-            entries = self._entries(resource.resource_type, resource.resource_name)
+            key = self._identity(resource), wanted
+            if key not in described:
+                entries = self._entries(resource.resource_type, resource.resource_name)
+                described[key] = [_result(entry, request) for entry in entries if not wanted or entry.name in wanted]
+            result.configs = described[key]
         except KafkaError as error:
             result.error_code, result.error_message = int(error.code), error.message or ""
-            return result
         except ConfigError as error:
             result.error_code, result.error_message = int(ErrorCode.INVALID_CONFIG), str(error)
-            return result
-        wanted = resource.configuration_keys
-        result.configs = [
-            _result(entry, request) for entry in entries if wanted is None or not wanted or entry.name in wanted
-        ]
         return result
+
+    def _identity(self, resource: DescribeConfigsResource) -> Hashable:
+        """Return a value that is equal for resources with equal configurations, or raise for an unknown topic."""
+        if resource.resource_type != ResourceType.TOPIC:
+            return resource.resource_type, resource.resource_name
+        _check_topic(self.image(), resource.resource_name)
+        return frozenset(self.image().topic_config(resource.resource_name).items())
 
     def _entries(self, resource_type: int, name: str) -> Sequence[ConfigEntry]:
         image = self.image()
         match resource_type:
             case ResourceType.TOPIC:
-                _check_topic(image, name)
                 return describe_topic(image.topic_config(name), self._layers(image))
             case ResourceType.BROKER:
                 if not name:

@@ -287,6 +287,24 @@ def test_configs_are_altered_and_described(cluster: Cluster) -> None:
     assert described[2].error_code == int(ErrorCode.INVALID_REQUEST)
 
 
+def test_topics_in_one_describe_keep_their_own_settings_keys_and_errors(cluster: Cluster) -> None:
+    for name in "abc":
+        make(cluster, name)
+    changed = alter.AlterConfigsResource(
+        resource_type=2, resource_name="b", configs=[alter.AlterableConfig(name="retention.ms", value="5")]
+    )
+    alterer = AlterConfigsHandler(broker=settings_of(cluster), submit=cluster.submit)
+    ask(alterer, alter.AlterConfigsRequest(resources=[changed]), 2)
+    asked = [
+        describe.DescribeConfigsResource(resource_type=2, resource_name=name, configuration_keys=[key])
+        for name, key in [("a", "retention.ms"), ("b", "retention.ms"), ("c", "cleanup.policy"), ("d", "retention.ms")]
+    ]
+    describer = DescribeConfigsHandler(node_id=1, static_config={}, image=cluster.image)
+    results = ask(describer, describe.DescribeConfigsRequest(resources=asked), 4).results
+    assert [[config.value for config in result.configs] for result in results] == [["604800000"], ["5"], ["delete"], []]
+    assert [result.error_code for result in results] == [0, 0, 0, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
+
+
 def test_the_old_way_to_alter_resets_the_rest(cluster: Cluster) -> None:
     make(cluster, "t")
     handler = AlterConfigsHandler(broker=settings_of(cluster), submit=cluster.submit)
