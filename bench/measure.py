@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import groups
-from harness.clusters import BENCH_SERVER_FLAGS, ApacheNode, OttlaNode
+from harness.clusters import BENCH_SERVER_FLAGS, ApacheNode, OttlaNode, ottla_command
 from harness.raw import build_batch, retry
 from loads import JavaClient, NativeClient
 
@@ -60,8 +60,11 @@ class Bench:
         if kind == "apache":
             return ApacheNode(data, flags=BENCH_SERVER_FLAGS, config=INTERNAL_TOPICS)
         flush = {"ottla.flush": "never"} if kind.endswith("-never") else {}
-        launcher = [str(self.earlier)] if kind in EARLIER.values() else None
-        return OttlaNode(data, config={**INTERNAL_TOPICS, **flush}, launcher=launcher)
+        return OttlaNode(data, config={**INTERNAL_TOPICS, **flush}, launcher=self.launcher(kind))
+
+    def launcher(self, kind: str) -> list[str]:
+        """Return the `ottla` command of a kind."""
+        return [str(self.earlier)] if kind in EARLIER.values() else ottla_command()
 
     def node(self, kind: str) -> ApacheNode | OttlaNode:
         """Return the long-running node of a kind; start it at the first call."""

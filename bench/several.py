@@ -20,7 +20,7 @@ from typing import Self
 from confluent_kafka import Producer
 
 from harness.apache_brokers import make_brokers
-from harness.clusters import BENCH_SERVER_FLAGS, ApacheNode, OttlaNode, ottla_command
+from harness.clusters import BENCH_SERVER_FLAGS, ApacheNode, OttlaNode
 from harness.processes import Usage, end, first_line, free_port, spawn, usage
 from harness.several import wait_in_sync
 from measure import IDLE_SECONDS, INTERNAL_TOPICS, KINDS, PARTITIONS, WARM_UP_RECORDS, Bench, Values, touch_memory
@@ -41,7 +41,7 @@ _topics = itertools.count(1)
 class Brokers:
     """Three nodes that are started and stopped together."""
 
-    def __init__(self, directory: Path, kind: str) -> None:
+    def __init__(self, directory: Path, kind: str, launcher: list[str] | None = None) -> None:
         directory.mkdir()
         self.directory = directory
         self.nodes: dict[int, ApacheNode | OttlaNode]
@@ -51,10 +51,12 @@ class Brokers:
             return
         voters = ",".join(f"{number}@127.0.0.1:{free_port()}" for number in range(1, COUNT + 1))
         shared = {**THREE_REPLICAS, "controller.quorum.voters": voters}
-        if kind == "ottla-never":
+        if kind.endswith("-never"):
             shared["ottla.flush"] = "never"
         self.nodes = {
-            number: OttlaNode(directory / f"node-{number}", config={**shared, "node.id": str(number)})
+            number: OttlaNode(
+                directory / f"node-{number}", config={**shared, "node.id": str(number)}, launcher=launcher
+            )
             for number in range(1, COUNT + 1)
         }
 
@@ -101,7 +103,7 @@ class Clusters:
             shutil.rmtree(self._running.pop(other).directory)
         if kind not in self._running:
             directory = self.bench.scratch / f"{kind}-{next(_topics)}"
-            self._running[kind] = brokers = Brokers(directory, kind)
+            self._running[kind] = brokers = Brokers(directory, kind, self.bench.launcher(kind))
             brokers.start()
             with self.topic(kind) as topic:
                 self._produce(brokers, topic, int(WARM_UP_RECORDS * min(1.0, self.bench.scale)), 100)
@@ -226,7 +228,8 @@ class Heartbeat:
 def start(clusters: Clusters, kind: str) -> Values:
     """Return the time from process start to the first acknowledged record in an existing topic, and the idle memory."""
     directory = clusters.bench.scratch / f"start-{next(_topics)}"
-    begin, stop, processes = _ottla_start(directory) if kind != "apache" else _apache_start(directory)
+    launcher = clusters.bench.launcher(kind)
+    begin, stop, processes = _ottla_start(directory, launcher) if kind != "apache" else _apache_start(directory)
     try:
         bootstrap = begin()
         with Admin(bootstrap) as admin:
@@ -264,11 +267,11 @@ def _apache_start(directory: Path) -> Start:
     return begin, stop, lambda: [node.pid for node in brokers.nodes.values()]
 
 
-def _ottla_start(directory: Path) -> Start:
+def _ottla_start(directory: Path, launcher: list[str]) -> Start:
     """Use the command that users have: `ottla start --brokers 3`."""
     directory.mkdir()
     port, running = _ports_in_a_row(), list[Popen[bytes]]()
-    command = [*ottla_command(), "start", "--brokers", str(COUNT), "--port", str(port), "--services", "none"]
+    command = [*launcher, "start", "--brokers", str(COUNT), "--port", str(port), "--services", "none"]
 
     def begin() -> str:
         running.append(spawn([*command, "--data", str(directory / "data")], stderr=directory / "log"))
