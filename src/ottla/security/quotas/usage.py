@@ -49,16 +49,15 @@ class ClientUsage:
     def record_fetch(self, user: str, client_id: str, size: int, now_ms: float) -> tuple[bool, int]:
         """Return whether a response may be sent with its records, and the throttle time. Record it if so.
 
-        An idle client always gets its records. Otherwise a batch above the quota of a whole window could never be read.
+        As for Produce, the response that exceeds the quota is still sent. Counting it in advance, as Apache Kafka does,
+        keeps a consumer of large batches below its quota.
         """
         meter = self._meter(CONSUMER_BYTE_RATE, user, client_id, now_ms)
         if meter is None:
             return True, 0
-        throttle_ms = meter.rate.throttle_ms(meter.per_second, now_ms, planned=size)
-        may_send = throttle_ms == 0 or meter.rate.is_idle(now_ms)
-        if may_send:
-            meter.rate.record(size, now_ms)
-        return may_send, throttle_ms
+        if throttle_ms := meter.rate.throttle_ms(meter.per_second, now_ms):
+            return False, throttle_ms
+        return True, meter.rate.charge(size, meter.per_second, now_ms)
 
     def record_request_time(self, user: str, client_id: str, busy_ms: float, now_ms: float) -> int:
         """Record the time spent on a request. Return the throttle time, which is at most one sample."""

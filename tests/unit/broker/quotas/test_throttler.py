@@ -150,17 +150,19 @@ def test_pipelined_requests_stay_unread_and_a_removed_quota_ends_the_throttling(
 def test_a_throttled_fetch_has_no_records_and_its_session_delivers_them_later(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with broker_with(tmp_path, consumer_byte_rate=10_000) as broker:
-            for _ in range(2):
-                await broker.call(produce(60_000), 9)
+            for _ in range(3):
+                await broker.call(produce(51_000), 9)
             first = await broker.call(fetch(0, session_epoch=0), 12)
-            assert (records_size(first) // 1000, first.throttle_time_ms) == (60, 0), "one batch, not both"
-            withheld = await broker.call(fetch(1, session_id=first.session_id, session_epoch=1), 12)
-            assert (records_size(withheld), withheld.throttle_time_ms // 100) == (0, 20)
+            assert (records_size(first) // 1000, first.throttle_time_ms) == (51, 0), "one batch, not all"
+            exceeding = await broker.call(fetch(1, session_id=first.session_id, session_epoch=1), 12)
+            assert (records_size(exceeding) // 1000, exceeding.throttle_time_ms // 100) == (51, 2)
+            withheld = await broker.call(fetch(2, session_id=first.session_id, session_epoch=2), 12)
+            assert (records_size(withheld), withheld.throttle_time_ms // 100) == (0, 2)
             follower = await broker.call(fetch(1, replica_id=2), 12)
             assert follower.throttle_time_ms == 0
             broker.clock.seconds += 11
-            unchanged = FetchRequest(max_bytes=1 << 20, session_id=first.session_id, session_epoch=2)
-            assert records_size(await broker.call(unchanged, 12)) // 1000 == 60
+            unchanged = FetchRequest(max_bytes=1 << 20, session_id=first.session_id, session_epoch=3)
+            assert records_size(await broker.call(unchanged, 12)) // 1000 == 51
 
     in_loop(scenario)
 

@@ -53,7 +53,7 @@ def test_producers(size: int, connections: int) -> None:
 
 
 @CLIENTS
-@pytest.mark.parametrize("size", [50_000, 300_000, MEGABYTE])
+@pytest.mark.parametrize("size", [50_000, 300_000, MEGABYTE, 3 * MEGABYTE])
 def test_consumers(size: int, connections: int) -> None:
     usage = usage_with(CONSUMER_BYTE_RATE, MEGABYTE)
     assert usage.fetch_bytes_max("alice", "app") == MEGABYTE
@@ -134,7 +134,7 @@ def test_request_time_throttles_for_one_sample_at_most() -> None:
 def test_a_batch_above_a_whole_window_is_delivered_once_in_a_while() -> None:
     usage = usage_with(CONSUMER_BYTE_RATE, 1000)
     assert usage.record_fetch("alice", "app", 50_000, 0) == (True, 40_000)
-    assert usage.record_fetch("alice", "app", 50_000, 1000) == (False, 90_000)
+    assert usage.record_fetch("alice", "app", 50_000, 1000) == (False, 40_000)
 
 
 def test_rates_are_forgotten_when_idle_and_limited_in_number(monkeypatch: pytest.MonkeyPatch) -> None:
