@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 
@@ -38,6 +39,10 @@ def test_a_producer_and_a_group_survive_each_node(three: OttlaCluster) -> None:
                         record = await consumer.getone()
                         read[record.partition, record.offset] = int(record.value)
                 await asyncio.to_thread(node.start)
+            # Once it is closing, aiokafka retries its last commit forever without looking for a lost coordinator.
+            async with asyncio.timeout(SECONDS):
+                with suppress(aiokafka.errors.CommitFailedError):  # The coordinator has answered.
+                    await consumer.commit()
         return read
 
     with Admin(three.bootstrap) as admin:
