@@ -46,7 +46,10 @@ MODULES = (
     "ottla.client.sync",
     "ottla.client.telemetry",
     "ottla.client.worker_group",
+    "ottla.connect.api",
+    "ottla.connect.testing",
     "ottla.formats",
+    "ottla.sql.udf",
     "ottla.streams",
     "ottla.testing",
 )
