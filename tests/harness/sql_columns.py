@@ -3,9 +3,9 @@
 from decimal import Decimal
 from typing import Any
 
-from ottla.sql.metastore.relation import Column
 from ottla.sql.parser.statement_ast import CreateSource
 from ottla.sql.parser.statements import parse
+from ottla.sql.plan.relation import Column
 
 SCALARS = (
     "i INT, l BIGINT, d DOUBLE, b BOOLEAN, s STRING, y BYTES, n DECIMAL(38, 10), day DATE, clock TIME, t TIMESTAMP"

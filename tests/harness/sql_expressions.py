@@ -10,12 +10,12 @@ import msgspec
 
 from ottla.formats.types.model import DataType
 from ottla.sql import types
-from ottla.sql.analysis import ir
 from ottla.sql.analysis.expressions import analyze
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.errors import SqlError
 from ottla.sql.parser import ast
 from ottla.sql.parser.expressions import parse_expression
+from ottla.sql.plan import ir
 from ottla.sql.types import Dialect
 
 COLUMNS: dict[str, tuple[DataType, Any]] = {

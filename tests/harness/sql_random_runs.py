@@ -19,13 +19,13 @@ from ottla.sql.formats.internal import INTERNAL
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.formats.serdes import value_serde, writer_schemas
 from ottla.sql.metastore.options import source_relation
-from ottla.sql.metastore.relation import Relation
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.keys import internal_key, relation_key
 from ottla.sql.operators.topology import build
 from ottla.sql.parser.statements import parse
+from ottla.sql.plan.relation import Relation
+from ottla.sql.plan.steps import KeyLayout, Plan
 from ottla.sql.planner.queries import Options, plan_query
-from ottla.sql.planner.steps import KeyLayout, Plan
 from ottla.streams.batch import Output
 from ottla.streams.local import LocalRun
 from ottla.streams.task import Task

@@ -21,18 +21,17 @@ from ottla.sql.formats.layout import registered_layouts
 from ottla.sql.formats.samples import Sample
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.formats.serdes import value_serde, writer_schemas
-from ottla.sql.metastore.commands import Query
 from ottla.sql.metastore.inference import check_given_schemas, infer_columns
-from ottla.sql.metastore.machine import build_query
-from ottla.sql.metastore.relation import Column, Relation
 from ottla.sql.metastore.resolution import Request
 from ottla.sql.metastore.topic_inference import infer_topics
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.keys import relation_key
-from ottla.sql.operators.topology import Materialization
+from ottla.sql.operators.topology import Materialization, build_query
 from ottla.sql.parser.ast import Select
 from ottla.sql.parser.statement_ast import CreateSource, SetProperty
 from ottla.sql.parser.statements import parse
+from ottla.sql.plan.commands import Query
+from ottla.sql.plan.relation import Column, Relation
 from ottla.sql.planner.queries import Options, plan_query
 from ottla.sql.properties import checked_properties
 from ottla.streams.batch import Headers, Input, Output

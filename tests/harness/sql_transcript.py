@@ -17,8 +17,8 @@ from ottla.formats.registry_client import RegisteredSchema
 from ottla.sql.errors import SqlError
 from ottla.sql.formats.layout import registered_layouts
 from ottla.sql.formats.samples import Sample
-from ottla.sql.metastore.relation import Relation
-from ottla.sql.planner.steps import Join, Plan, Repartition, walk
+from ottla.sql.plan.relation import Relation
+from ottla.sql.plan.steps import Join, Plan, Repartition, walk
 from ottla.streams.batch import Headers, Output
 
 Pace = Literal["stepwise", "burst", "backlog"]

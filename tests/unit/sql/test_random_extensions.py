@@ -22,12 +22,12 @@ from harness.sql_random_queries import Query, Record, Source
 from harness.sql_random_runs import Run, feed, rows_in_sqlite
 from ottla.formats.types.model import DataType
 from ottla.sql import types
-from ottla.sql.analysis import ir
 from ottla.sql.execution import transient_run
 from ottla.sql.operators import bounded
 from ottla.sql.operators.environment import ignore
 from ottla.sql.operators.sort_keys import key_encoder
-from ottla.sql.planner.steps import SortKey
+from ottla.sql.plan import ir
+from ottla.sql.plan.steps import SortKey
 
 SEEDS = [pytest.param(seed, marks=() if seed < 5 else pytest.mark.soak) for seed in range(200)]
 Form = tuple[bool, str, str, str]

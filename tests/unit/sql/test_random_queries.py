@@ -10,8 +10,8 @@ import pytest
 from harness.sql_random_queries import Query, Record, Source, random_query
 from harness.sql_random_runs import Run, feed, rows_in_sqlite, statement_of
 from ottla.sql.metastore.options import source_relation
+from ottla.sql.plan.steps import Aggregate, walk
 from ottla.sql.planner.queries import Options, plan_query
-from ottla.sql.planner.steps import Aggregate, walk
 
 SEEDS = [pytest.param(seed, marks=() if 60 <= seed < 105 else pytest.mark.soak) for seed in range(1_000)]
 

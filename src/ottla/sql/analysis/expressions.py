@@ -6,14 +6,15 @@ from functools import cache, partial
 from typing import Final, assert_never
 
 from ottla.formats.types.model import DataType
-from ottla.sql.analysis import ir, operators
-from ottla.sql.analysis.coercion import TIMES, coerce, converted, is_string_literal, literal
+from ottla.sql.analysis import operators
 from ottla.sql.errors import SqlError, first_duplicate
 from ottla.sql.functions.catalog import functions_named, overloads_of, scalar_function_of
+from ottla.sql.functions.coercion import TIMES, coerce, converted, is_string_literal, literal
 from ottla.sql.functions.definitions import AggregateFunction, IntervalUnit
 from ottla.sql.functions.operators.casts import caster
 from ottla.sql.functions.resolution import INTERVAL_UNIT, Argument, UntypedLambda, call_of
 from ottla.sql.parser import ast
+from ottla.sql.plan import ir
 from ottla.sql.types import BIGINT, INTEGER, NULL, TIMESTAMP, UNIT_MS, Dialect
 
 __all__ = ["ANALYTIC_FUNCTIONS", "analyze", "coerce"]

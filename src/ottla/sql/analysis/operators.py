@@ -17,8 +17,8 @@ from itertools import chain
 from typing import Final
 
 from ottla.formats.types.model import INTEGER_BITS, DataType
-from ottla.sql.analysis import ir
-from ottla.sql.analysis.coercion import (
+from ottla.sql.errors import SqlError, first_duplicate, suggestion
+from ottla.sql.functions.coercion import (
     TIMES,
     adapted,
     checked_decimal,
@@ -28,9 +28,9 @@ from ottla.sql.analysis.coercion import (
     literal,
     widened,
 )
-from ottla.sql.errors import SqlError, first_duplicate, suggestion
 from ottla.sql.functions.operators.arithmetic import precision_and_scale
 from ottla.sql.functions.operators.casts import NUMBERS
+from ottla.sql.plan import ir
 from ottla.sql.types import BOOLEAN, STRING, array_type, map_type, struct_type
 
 OPERANDS_MAX: Final = 1_000

@@ -8,14 +8,14 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from ottla.sql.analysis import ir
-from ottla.sql.codegen.budget import ELEMENT_COST, ROW_BUDGET, Budget
 from ottla.sql.codegen.code import Code, and_present, distinct, variable_code
 from ottla.sql.codegen.operators import OPERATORS, compare
 from ottla.sql.codegen.source import FunctionSource
 from ottla.sql.codegen.writer import Writer, has_any_size
 from ottla.sql.errors import SqlError
+from ottla.sql.functions.budget import ELEMENT_COST, ROW_BUDGET, Budget
 from ottla.sql.functions.catalog import scalar_function_of
+from ottla.sql.plan import ir
 
 _BLOCKS_MAX: Final = 10
 _INLINE_DEPTH_MAX: Final = 8

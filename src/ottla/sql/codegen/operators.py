@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from ottla.formats.types.conversion import unchanged
 from ottla.formats.types.model import INTEGER_BITS, DataType
-from ottla.sql.analysis import ir
 from ottla.sql.analysis.operators import BINARY_COMPARISONS, EQUALITIES
 from ottla.sql.codegen.code import NULL_CODE, Code, and_present, any_null, distinct, or_null, variable_code
 from ottla.sql.codegen.writer import Writer
@@ -15,6 +14,7 @@ from ottla.sql.functions.operators import arithmetic
 from ottla.sql.functions.operators.casts import caster
 from ottla.sql.functions.operators.like import ANY_CHARACTER, like, like_cost, segments_of
 from ottla.sql.functions.scalars.ordering import sort_key
+from ottla.sql.plan import ir
 from ottla.sql.types import DOUBLE, UNIT_MS
 
 Operator = Callable[[Writer, ir.Call, Sequence[Code]], Code]

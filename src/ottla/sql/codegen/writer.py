@@ -6,9 +6,9 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ottla.formats.types.model import DataType
-from ottla.sql.codegen.budget import ELEMENT_COST, Budget, OverBudget, weight
 from ottla.sql.codegen.code import NULL_CODE, Code, NullOperand, and_present, any_null, distinct, or_null, variable_code
 from ottla.sql.codegen.source import FunctionSource, Line
+from ottla.sql.functions.budget import ELEMENT_COST, Budget, OverBudget, weight
 from ottla.sql.functions.operators.arithmetic import narrow
 
 _MESSAGE_MAX: Final = 500

@@ -13,11 +13,11 @@ from ottla.sql.errors import SqlError
 from ottla.sql.execution.cluster import Cluster
 from ottla.sql.formats.layout import registered_layouts
 from ottla.sql.metastore.catalog import Catalog
-from ottla.sql.metastore.commands import Change, Query
 from ottla.sql.metastore.options import topic_of
-from ottla.sql.metastore.relation import Relation
 from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.parser.ast import Select, all_sources
+from ottla.sql.plan.commands import Change, Query
+from ottla.sql.plan.relation import Relation
 
 
 async def require_topics(caller: Caller, operation: Operation, relations: Iterable[Relation]) -> None:

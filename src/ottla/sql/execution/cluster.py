@@ -11,7 +11,7 @@ from ottla.services.security.peers import Peers
 from ottla.sql.formats.layout import uses_registry
 from ottla.sql.formats.schemas import REGISTRY_DEFAULTS, Schemas
 from ottla.sql.functions.extensions.loading import load_extensions
-from ottla.sql.metastore.relation import Relation
+from ottla.sql.plan.relation import Relation
 from ottla.sql.server_settings import ServerSettings, server_settings
 
 

@@ -38,7 +38,6 @@ from ottla.sql.execution.query_jobs import PushSpecification
 from ottla.sql.execution.remote_queries import RemotePullQuery, RemotePushQuery
 from ottla.sql.execution.sampling import sample_topic
 from ottla.sql.formats.samples import Sample
-from ottla.sql.metastore.commands import Change, Query
 from ottla.sql.metastore.inference import infer_columns
 from ottla.sql.metastore.machine import Accepted, Metastore, with_author
 from ottla.sql.metastore.options import topic_options
@@ -49,6 +48,7 @@ from ottla.sql.operators.topology import build
 from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.parser.ast import Select, all_sources
 from ottla.sql.parser.statements import parse
+from ottla.sql.plan.commands import Change, Query
 from ottla.sql.planner.pull_queries import PullPlan, is_lookup, plan_pull_query
 from ottla.sql.planner.queries import Options, plan_query
 from ottla.sql.properties import OFFSET_RESET, STANDBY_READS, TABLE_SCANS, Properties, coalesces, collection_limits

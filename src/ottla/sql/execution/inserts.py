@@ -11,18 +11,18 @@ from msgspec import Struct
 
 from ottla.formats.java.datetimes.patterns import timestamp_parser
 from ottla.formats.types.model import DataType
-from ottla.sql.analysis import ir
-from ottla.sql.analysis.coercion import adapted, literal
 from ottla.sql.analysis.expressions import analyze, coerce
 from ottla.sql.codegen.expressions import constants
 from ottla.sql.errors import SqlError, first_duplicate, suggestion
 from ottla.sql.formats.coercion import FAILURES
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.formats.serdes import key_serde, value_serde
-from ottla.sql.metastore.relation import ROWTIME, Relation
+from ottla.sql.functions.coercion import adapted, literal
 from ottla.sql.metastore.resolution import check_writable
 from ottla.sql.parser import ast
 from ottla.sql.parser.statement_ast import InsertValues
+from ottla.sql.plan import ir
+from ottla.sql.plan.relation import ROWTIME, Relation
 from ottla.sql.types import BIGINT
 
 

@@ -7,15 +7,15 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import astuple
 
-from ottla.sql.analysis import ir
 from ottla.sql.execution.leases import leased
 from ottla.sql.execution.pull_query import selected_rows
 from ottla.sql.execution.table_reader import TableReader
 from ottla.sql.functions.catalog import functions_named, is_built_in
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build
+from ottla.sql.plan import ir
+from ottla.sql.plan.steps import Plan
 from ottla.sql.planner.pull_queries import PullPlan
-from ottla.sql.planner.steps import Plan
 from ottla.streams.errors import StoreUnavailableError
 from ottla.streams.queries.local_store import LocalPartitions
 from ottla.streams.queries.router import Router

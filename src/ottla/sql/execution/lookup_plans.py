@@ -8,9 +8,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ottla.sql.analysis import ir
-from ottla.sql.metastore.relation import Relation
 from ottla.sql.parser import ast
+from ottla.sql.plan import ir
+from ottla.sql.plan.relation import Relation
 from ottla.sql.planner.pull_queries import PullPlan
 
 PLANS_MAX: Final = 1000

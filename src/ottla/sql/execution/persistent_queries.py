@@ -13,7 +13,7 @@ from ottla.sql.execution.cluster import Cluster
 from ottla.sql.execution.query_jobs import PersistentSpecification
 from ottla.sql.execution.remote_queries import RemotePersistentQuery
 from ottla.sql.metastore.catalog import Catalog
-from ottla.sql.metastore.commands import Query
+from ottla.sql.plan.commands import Query
 from ottla.streams.runtime.settings import OWN_SETTINGS
 
 log = get_logger(__name__)

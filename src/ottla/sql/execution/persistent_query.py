@@ -18,9 +18,9 @@ from ottla.sql.execution.processing_log import ProcessingLog
 from ottla.sql.execution.provisioning import register_schemas
 from ottla.sql.execution.state_worker import StateWorker
 from ottla.sql.execution.table_reader import TableReader
-from ottla.sql.metastore.commands import Query
-from ottla.sql.metastore.machine import build_query
 from ottla.sql.operators.environment import Environment
+from ottla.sql.operators.topology import build_query
+from ottla.sql.plan.commands import Query
 from ottla.sql.properties import COMMIT_INTERVAL, GUARANTEE, OFFSET_RESET
 from ottla.streams.app import App
 from ottla.streams.queries.router import Router

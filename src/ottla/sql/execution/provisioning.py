@@ -14,13 +14,13 @@ from ottla.sql.errors import SqlError
 from ottla.sql.execution.cluster import Cluster, replicas_of
 from ottla.sql.formats.layout import registered_layouts
 from ottla.sql.formats.serdes import check_writer_schemas, writer_schemas
-from ottla.sql.metastore.commands import Query
 from ottla.sql.metastore.inference import check_given_schemas
-from ottla.sql.metastore.machine import build_query
 from ottla.sql.metastore.options import TopicOptions
-from ottla.sql.metastore.relation import Relation
 from ottla.sql.operators.environment import Environment
-from ottla.sql.planner import steps
+from ottla.sql.operators.topology import build_query
+from ottla.sql.plan import steps
+from ottla.sql.plan.commands import Query
+from ottla.sql.plan.relation import Relation
 from ottla.streams.topology import Topology
 
 log = get_logger(__name__)

@@ -18,7 +18,7 @@ from ottla.sql.execution.cluster import Cluster, fetch_schemas
 from ottla.sql.execution.processing_log import ProcessingLog
 from ottla.sql.execution.transient_run import Change, TransientRun
 from ottla.sql.operators.environment import Environment
-from ottla.sql.planner.steps import Plan
+from ottla.sql.plan.steps import Plan
 from ottla.streams.runtime.intake import input_of
 
 POLL_SECONDS: Final = 1.0

@@ -21,9 +21,9 @@ from ottla.sql.execution.processing_log import ProcessingLog
 from ottla.sql.execution.pull_query import pull
 from ottla.sql.execution.push_query import PushQuery, Start
 from ottla.sql.execution.state_worker import StateWorker
-from ottla.sql.metastore.commands import Query
+from ottla.sql.plan.commands import Query
+from ottla.sql.plan.steps import Plan
 from ottla.sql.planner.pull_queries import PullPlan
-from ottla.sql.planner.steps import Plan
 from ottla.streams.queries.scans import Forwarded
 from ottla.streams.queries.status import TaskStatus
 

@@ -13,7 +13,7 @@ from ottla.services.errors import describe
 from ottla.sql.execution.cluster import fetch_schemas
 from ottla.sql.execution.leases import Lease
 from ottla.sql.formats.schemas import Schemas
-from ottla.sql.metastore.relation import Relation
+from ottla.sql.plan.relation import Relation
 from ottla.streams.app import App
 from ottla.streams.runtime.assignor import TaskId
 from ottla.streams.worker import MISSING_SECONDS, Worker

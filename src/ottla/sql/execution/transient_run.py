@@ -11,10 +11,10 @@ from functools import partial
 from typing import Any, Final
 
 from ottla.client import TopicPartition
-from ottla.sql.metastore.relation import WINDOWEND, WINDOWSTART
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build
-from ottla.sql.planner import steps
+from ottla.sql.plan import steps
+from ottla.sql.plan.relation import WINDOWEND, WINDOWSTART
 from ottla.streams.batch import Batch, Input, Output
 from ottla.streams.directories import TemporaryState
 from ottla.streams.errors import RecordError

@@ -21,7 +21,7 @@ from ottla.formats.types.model import DataType, Kind
 from ottla.formats.types.temporal import day_milliseconds, epoch_days, epoch_milliseconds
 from ottla.formats.values.decimals import abbreviated, decimal_text, from_unscaled, to_decimal, to_unscaled
 from ottla.formats.values.json_numbers import encode_decimals
-from ottla.sql.metastore.relation import Column
+from ottla.sql.plan.relation import Column
 from ottla.sql.types import UNIT_MS
 
 FAILURES: Final = (ValueError, TypeError, ArithmeticError, RecursionError)

@@ -28,7 +28,7 @@ from ottla.sql.formats.layout import Layout, Read, Row
 from ottla.sql.formats.registered import schema_format
 from ottla.sql.formats.samples import json_type, json_values
 from ottla.sql.formats.schemas import Schemas
-from ottla.sql.metastore.relation import Column
+from ottla.sql.plan.relation import Column
 
 SCHEMAS_MAX: Final = 100
 """How many schemas a reader keeps the conversions of."""

@@ -20,7 +20,7 @@ from ottla.formats.types.model import DataType, Kind
 from ottla.formats.values.json_numbers import encode_decimals
 from ottla.sql.formats.coercion import FAILURES, column_coercer, row_coercer
 from ottla.sql.formats.layout import Layout, Read, Row, Write
-from ottla.sql.metastore.relation import Column
+from ottla.sql.plan.relation import Column
 from ottla.sql.types import UNIT_MS
 
 NAMES_MAX: Final = 1_000

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from ottla.formats.framing import Part
 from ottla.formats.types.model import DataType, struct_of
-from ottla.sql.metastore.relation import Column, Format, Relation
+from ottla.sql.plan.relation import Column, Format, Relation
 
 AVRO_NAMESPACE: Final = "io.confluent.ksql.avro_schemas"
 Row = Sequence[Any]

@@ -16,7 +16,7 @@ from ottla.sql.formats.foreign_schemas import ForeignSchema, fitter
 from ottla.sql.formats.json_rows import json_reader
 from ottla.sql.formats.layout import FORMATS, Layout, Read, Row, Write
 from ottla.sql.formats.schemas import SchemaCopy, Schemas, WriterSchema
-from ottla.sql.metastore.relation import Column
+from ottla.sql.plan.relation import Column
 
 READERS_MAX: Final = 1_000
 

@@ -20,7 +20,7 @@ from ottla.sql.formats.json_rows import ObjectReader, json_reader, json_writer
 from ottla.sql.formats.layout import Layout, registered_layouts
 from ottla.sql.formats.registered import registered_reader, registered_writer, unregistered_protobuf, writer_schema
 from ottla.sql.formats.schemas import SchemaCopy, Schemas, WriterSchema
-from ottla.sql.metastore.relation import Column, Format, Relation
+from ottla.sql.plan.relation import Column, Format, Relation
 from ottla.streams.batch import BulkSerde
 
 _KAFKA: Final[Mapping[Kind, Serde]] = {

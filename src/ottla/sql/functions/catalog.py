@@ -5,11 +5,11 @@ from functools import cache
 from importlib import import_module
 from typing import Any, Final
 
-from ottla.sql.analysis import ir
 from ottla.sql.errors import SqlError, suggestion
 from ottla.sql.functions.aggregates.failures import guarded
 from ottla.sql.functions.definitions import Accumulator, AggregateFunction, Function, ScalarFunction, TableFunction
 from ottla.sql.functions.resolution import resolve
+from ottla.sql.plan import ir
 
 FAMILIES: Final = (
     "aggregates.by_offset",

@@ -66,7 +66,7 @@ class ScalarFunction(Function, frozen=True, kw_only=True):
     takes_nulls: bool = False
     """Otherwise the result is NULL, without a call, if any argument is."""
     cost: Callable[..., int] | None = None
-    """Returns the work for these arguments (``codegen/budget``), if that or the result can be much larger than they."""
+    """Returns the work for these arguments (``functions/budget``), if it or the result can far exceed them."""
     deterministic: bool = True
 
 

@@ -12,9 +12,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.formats.types.model import INTEGER_BITS, DataType
-from ottla.sql.analysis import ir
-from ottla.sql.analysis.coercion import TIMES, converted, is_string_literal, widened
 from ottla.sql.errors import SqlError
+from ottla.sql.functions.coercion import TIMES, converted, is_string_literal, widened
 from ottla.sql.functions.definitions import (
     AggregateFunction,
     ArrayOf,
@@ -27,6 +26,7 @@ from ottla.sql.functions.definitions import (
     TypeVariable,
 )
 from ottla.sql.functions.operators.arithmetic import precision_and_scale
+from ottla.sql.plan import ir
 from ottla.sql.types import BIGINT, NULL, array_type, decimal_type, map_type
 
 INTERVAL_UNIT: Final = replace(BIGINT, name="interval unit")

@@ -2,8 +2,8 @@
 
 from ottla.formats.types.model import DataType
 from ottla.sql.errors import SqlError, quoting
-from ottla.sql.metastore.commands import Change, Definition, Query
-from ottla.sql.metastore.relation import Relation
+from ottla.sql.plan.commands import Change, Definition, Query
+from ottla.sql.plan.relation import Relation
 
 
 class Catalog:

@@ -9,11 +9,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from ottla.sql.analysis import ir
 from ottla.sql.analysis.expressions import coerce
 from ottla.sql.errors import SqlError
-from ottla.sql.metastore.relation import Column, Relation
-from ottla.sql.planner import steps
+from ottla.sql.plan import ir, steps
+from ottla.sql.plan.relation import Column, Relation
 from ottla.sql.types import NULL
 
 _Row = tuple[ir.Expression, ...]

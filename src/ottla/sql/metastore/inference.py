@@ -15,9 +15,9 @@ from ottla.sql.formats.registered import foreign_writer, schema_format
 from ottla.sql.formats.samples import Sampler, no_sample
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.metastore.options import Inferred, InferredPart, topic_of
-from ottla.sql.metastore.relation import Column, Format, Relation
 from ottla.sql.metastore.with_clause import SOURCE_PROPERTIES, Defaults, check_properties, format_of
 from ottla.sql.parser.statement_ast import CreateSource
+from ottla.sql.plan.relation import Column, Format, Relation
 
 _PARTS: Final[tuple[Part, ...]] = ("key", "value")
 _UNWRAPPED_NAMES: Final = {"key": "ROWKEY", "value": "ROWVAL"}

@@ -15,13 +15,12 @@ from ottla.services.errors import describe
 from ottla.services.topic_machine import TopicRecord
 from ottla.sql.errors import ReadOnly, SqlError
 from ottla.sql.metastore.catalog import Catalog
-from ottla.sql.metastore.commands import TEXT_VERSION, Change, Command, Query, encode_command
 from ottla.sql.metastore.resolution import CommandStatement, Needless, Request, command_id, resolve
-from ottla.sql.operators import topics
 from ottla.sql.operators.environment import Environment
-from ottla.sql.operators.topology import Built, build
+from ottla.sql.operators.topology import build_query
 from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.parser.statements import parse
+from ottla.sql.plan.commands import TEXT_VERSION, Change, Command, encode_command
 from ottla.sql.types import Dialect
 from ottla.streams.topology import Topology
 
@@ -171,11 +170,3 @@ def with_author(decision: Decision[TopicRecord, Accepted], author: str | None) -
     change = msgspec.structs.replace(command.resolved(), author=author)
     value = encode_command(command.statement, change, command.follows, command.token)
     return Decision(records=(TopicRecord(record.key, value),), response=decision.response)
-
-
-def build_query(query: Query, topology: Topology, environment: Environment) -> Built:
-    """Add a persistent query to a topology, from its sources to its sink. Raises ``SqlError``."""
-    built = build(query.plan, topology, environment)
-    if query.sink is not None:
-        topics.write(built.rows, query.sink, environment)
-    return built

@@ -13,7 +13,6 @@ from ottla.sql import types
 from ottla.sql.errors import SqlError, first_duplicate, suggestion
 from ottla.sql.formats.layout import AVRO_NAMESPACE, FORMATS
 from ottla.sql.formats.serdes import key_serde, value_serde
-from ottla.sql.metastore.relation import ROWTIME, WINDOWEND, WINDOWSTART, Column, Format, Relation
 from ottla.sql.metastore.with_clause import (
     SINK_PROPERTIES,
     SOURCE_PROPERTIES,
@@ -28,7 +27,8 @@ from ottla.sql.metastore.with_clause import (
     ttl_of,
 )
 from ottla.sql.parser.statement_ast import CreateAs, CreateSource, Options
-from ottla.sql.planner.steps import Plan
+from ottla.sql.plan.relation import ROWTIME, WINDOWEND, WINDOWSTART, Column, Format, Relation
+from ottla.sql.plan.steps import Plan
 from ottla.sql.properties import OUTPUT_PREFIX
 
 __all__ = [

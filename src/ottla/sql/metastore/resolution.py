@@ -9,15 +9,15 @@ from msgspec.structs import replace
 from ottla.sql.errors import SqlError, suggestion
 from ottla.sql.formats.serdes import check_writer_schemas
 from ottla.sql.metastore.catalog import Catalog
-from ottla.sql.metastore.commands import Change, Definition, Query, QueryKind
 from ottla.sql.metastore.compatibility import check_replaced_plan, check_replaced_relation, plan_into
 from ottla.sql.metastore.options import Inferred, check_relation, sink_relation, source_relation, topic_options
-from ottla.sql.metastore.relation import Relation, RelationKind
 from ottla.sql.metastore.with_clause import check_properties, text_option, ttl_of
 from ottla.sql.parser import ast
 from ottla.sql.parser import statement_ast as nodes
+from ottla.sql.plan.commands import Change, Definition, Query, QueryKind
+from ottla.sql.plan.relation import Relation, RelationKind
+from ottla.sql.plan.steps import Plan
 from ottla.sql.planner.queries import Options, plan_query
-from ottla.sql.planner.steps import Plan
 from ottla.sql.properties import STREAMS_PROPERTIES, Properties, coalesces, collection_limits
 from ottla.sql.types import BY_KEYWORD, Dialect
 

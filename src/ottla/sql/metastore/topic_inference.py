@@ -17,8 +17,8 @@ from ottla.sql.formats.samples import Sampler, json_type, json_values
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.metastore.inference import registered_part
 from ottla.sql.metastore.options import InferredPart
-from ottla.sql.metastore.relation import Column, Format, Relation
 from ottla.sql.parser import ast
+from ottla.sql.plan.relation import Column, Format, Relation
 
 _NAMES: Final = {"key": "ROWKEY", "value": "ROWVAL"}
 _INTEGERS: Final = {4: types.INTEGER, 8: types.BIGINT}

@@ -9,8 +9,8 @@ from msgspec import Struct
 from ottla.formats.framing import Part
 from ottla.sql.errors import SqlError, suggestion
 from ottla.sql.formats.layout import FORMATS, uses_registry
-from ottla.sql.metastore.relation import Format, KeyWindow
 from ottla.sql.parser.statement_ast import Options
+from ottla.sql.plan.relation import Format, KeyWindow
 from ottla.sql.types import UNIT_MS
 
 Defaults = Mapping[str, Any]

@@ -12,7 +12,7 @@ from ottla.sql.codegen.expressions import emit
 from ottla.sql.codegen.source import FunctionSource
 from ottla.sql.functions.catalog import accumulator_of
 from ottla.sql.operators.chains import OnError, unpack
-from ottla.sql.planner import steps
+from ottla.sql.plan import steps
 from ottla.streams.batch import Batch, Headers
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.windows.calendar import Calendar

@@ -13,7 +13,7 @@ from ottla.sql.codegen.expressions import row_function
 from ottla.sql.formats.internal import INTERNAL
 from ottla.sql.operators.chains import OnError, RowOf
 from ottla.sql.operators.sort_keys import key_encoder
-from ottla.sql.planner import steps
+from ottla.sql.plan import steps
 from ottla.streams.batch import Batch
 from ottla.streams.dsl import Stream, Table
 from ottla.streams.dsl.flow import Flow, key_value_store

@@ -14,7 +14,7 @@ from ottla.sql.formats.internal import INTERNAL
 from ottla.sql.operators.aggregates import PARTIAL_KEYS_MAX, PARTIAL_ROWS_MAX, State, States
 from ottla.sql.operators.chains import OnError
 from ottla.sql.operators.sort_keys import key_encoder
-from ottla.sql.planner import steps
+from ottla.sql.plan import steps
 from ottla.streams.batch import Batch
 from ottla.streams.dsl import Stream, Table
 from ottla.streams.dsl.flow import key_value_store

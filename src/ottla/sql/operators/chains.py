@@ -8,11 +8,10 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.sql.analysis import ir
 from ottla.sql.codegen.expressions import emit, row_function
 from ottla.sql.codegen.source import FunctionSource
 from ottla.sql.functions.catalog import table_function_of
-from ottla.sql.planner import steps
+from ottla.sql.plan import ir, steps
 from ottla.streams.batch import Batch
 from ottla.streams.operators.context import Context
 from ottla.streams.windows.keys import Windowed

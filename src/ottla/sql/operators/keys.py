@@ -8,8 +8,8 @@ from ottla.formats.serdes import Serde
 from ottla.sql.formats.internal import INTERNAL
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.formats.serdes import key_serde
-from ottla.sql.metastore.relation import KeyWindow, Relation
-from ottla.sql.planner.steps import KeyLayout
+from ottla.sql.plan.relation import KeyWindow, Relation
+from ottla.sql.plan.steps import KeyLayout
 from ottla.streams.windows.calendar import Calendar
 from ottla.streams.windows.keys import session_windowed_serde, time_windowed_serde
 

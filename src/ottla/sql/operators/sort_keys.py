@@ -14,7 +14,7 @@ from ottla.formats.values.decimals import to_unscaled
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.functions.scalars.ordering import sort_key
 from ottla.sql.operators.chains import OnError
-from ottla.sql.planner import steps
+from ottla.sql.plan import steps
 
 _INVERTED: Final = bytes(range(255, -1, -1))
 _SIGN: Final = 1 << 63

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from ottla.sql.planner import steps
+from ottla.sql.plan import steps
 from ottla.streams.batch import Batch
 from ottla.streams.dsl import Stream
 from ottla.streams.operators.context import Context

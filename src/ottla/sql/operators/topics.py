@@ -7,11 +7,11 @@ from typing import Any
 from ottla.formats.java.datetimes.patterns import timestamp_parser
 from ottla.sql.codegen.source import FunctionSource
 from ottla.sql.formats.serdes import value_serde
-from ottla.sql.metastore.relation import ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWEND, WINDOWSTART, Column, Relation
 from ottla.sql.operators.chains import Chain, tuple_of, unpack
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.keys import relation_key
-from ottla.sql.planner import steps
+from ottla.sql.plan import steps
+from ottla.sql.plan.relation import ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWEND, WINDOWSTART, Column, Relation
 from ottla.streams.batch import Batch, Headers
 from ottla.streams.dsl import Stream
 from ottla.streams.dsl.flow import add_source

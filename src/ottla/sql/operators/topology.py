@@ -20,7 +20,8 @@ from ottla.sql.operators.bounded import Ending
 from ottla.sql.operators.chains import Chain, RowOf, batch_function, row_of, unpacking
 from ottla.sql.operators.environment import Environment, ignore
 from ottla.sql.operators.keys import internal_key
-from ottla.sql.planner import steps
+from ottla.sql.plan import steps
+from ottla.sql.plan.commands import Query
 from ottla.streams.batch import Batch
 from ottla.streams.dsl import GroupedTable, Stream, Table
 from ottla.streams.dsl.stream_joins import JoinWindow, add_stream_join
@@ -59,6 +60,14 @@ class _Flow(Struct, frozen=True):
     width: int
     is_plain: bool = False
     """The records are the rows: the chain would change nothing."""
+
+
+def build_query(query: Query, topology: Topology, environment: Environment) -> Built:
+    """Add a persistent query to a topology, from its sources to its sink. Raises ``SqlError``."""
+    built = build(query.plan, topology, environment)
+    if query.sink is not None:
+        topics.write(built.rows, query.sink, environment)
+    return built
 
 
 def build(plan: steps.Plan, topology: Topology, environment: Environment) -> Built:

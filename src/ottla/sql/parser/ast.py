@@ -9,7 +9,7 @@ from msgspec.structs import astuple, replace
 
 from ottla.formats.types.model import DataType
 from ottla.sql.errors import Position
-from ottla.sql.metastore.relation import Calendar
+from ottla.sql.plan.relation import Calendar
 
 
 class Node(Struct, frozen=True, kw_only=True):

@@ -8,11 +8,11 @@ from typing import Final, cast
 from msgspec.structs import replace
 
 from ottla.sql.errors import SqlError
-from ottla.sql.metastore.relation import Calendar, CalendarUnit
 from ottla.sql.parser import ast
 from ottla.sql.parser.cursor import Cursor
 from ottla.sql.parser.expressions import expression, order_by, reject_distinct
 from ottla.sql.parser.lexer import TOKENS_MAX
+from ottla.sql.plan.relation import Calendar, CalendarUnit
 from ottla.sql.types import UNIT_MS
 
 JOINS_MAX: Final = 20

@@ -6,8 +6,8 @@ from typing import Literal
 from msgspec import Struct
 
 from ottla.formats.types.model import DataType
-from ottla.sql.metastore.relation import Column, RelationKind
 from ottla.sql.parser.ast import Expression, Select
+from ottla.sql.plan.relation import Column, RelationKind
 
 Options = dict[str, bool | int | float | Decimal | str | None]
 """A ``WITH`` clause. Names are in upper case, except the settings of a connector."""

@@ -9,7 +9,6 @@ from typing import Any, Final, cast
 
 from ottla.formats.types.model import DataType
 from ottla.sql.errors import SqlError
-from ottla.sql.metastore.relation import Column, RelationKind
 from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.parser.ast import Select
 from ottla.sql.parser.cursor import Cursor, Request, line_ends
@@ -18,6 +17,7 @@ from ottla.sql.parser.expressions import expression, literal
 from ottla.sql.parser.lexer import Token, substituted, tokenize
 from ottla.sql.parser.queries import select
 from ottla.sql.parser.statement_ast import Parsed, Statement
+from ottla.sql.plan.relation import Column, RelationKind
 from ottla.sql.types import Dialect
 
 SHOWN: Final = (

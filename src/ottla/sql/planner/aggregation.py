@@ -6,12 +6,11 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.sql.analysis import ir
 from ottla.sql.errors import SqlError
 from ottla.sql.functions.catalog import accumulator_of
-from ottla.sql.metastore.relation import KeyWindow
 from ottla.sql.parser import ast
-from ottla.sql.planner import steps
+from ottla.sql.plan import ir, steps
+from ottla.sql.plan.relation import KeyWindow
 from ottla.sql.planner.clauses import Analysis, reject_calls
 from ottla.sql.planner.scope import placed
 from ottla.sql.planner.sources import DEFAULT_GRACE_MS, FromClause, Rows, internal_key

@@ -9,12 +9,11 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.sql.analysis import ir
-from ottla.sql.analysis.coercion import common_type, converted
 from ottla.sql.analysis.expressions import ANALYTIC_FUNCTIONS
 from ottla.sql.errors import SqlError
+from ottla.sql.functions.coercion import common_type, converted
 from ottla.sql.parser import ast
-from ottla.sql.planner import steps
+from ottla.sql.plan import ir, steps
 from ottla.sql.planner.clauses import Analysis, check_key_type
 from ottla.sql.planner.naming import GENERATED
 from ottla.sql.planner.ordering import Order, placed_order, sort_keys, sorted_rows

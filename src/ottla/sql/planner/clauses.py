@@ -5,11 +5,11 @@ from collections.abc import Callable, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.sql.analysis import ir
 from ottla.sql.analysis.expressions import analyze
 from ottla.sql.errors import SqlError
-from ottla.sql.metastore.relation import Relation
 from ottla.sql.parser import ast
+from ottla.sql.plan import ir
+from ottla.sql.plan.relation import Relation
 from ottla.sql.planner.naming import Names
 from ottla.sql.planner.scope import Scope, Subquery
 from ottla.sql.types import BOOLEAN, INTEGER, NULL, Dialect

@@ -2,8 +2,9 @@
 
 from collections.abc import Sequence
 
-from ottla.sql.analysis import ir, operators
+from ottla.sql.analysis import operators
 from ottla.sql.parser import ast
+from ottla.sql.plan import ir
 from ottla.sql.types import NULL
 
 Equality = tuple[ir.Expression, ir.Expression]

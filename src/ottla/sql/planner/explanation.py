@@ -3,10 +3,9 @@
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from ottla.sql.analysis import ir
 from ottla.sql.functions.java_text import text_of
-from ottla.sql.metastore.relation import ROWTIME, WINDOWEND, WINDOWSTART, Relation
-from ottla.sql.planner import steps
+from ottla.sql.plan import ir, steps
+from ottla.sql.plan.relation import ROWTIME, WINDOWEND, WINDOWSTART, Relation
 from ottla.sql.planner.pull_queries import PullPlan
 
 NAME_LENGTH_MAX: Final = 200

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from itertools import count
 from typing import Final
 
-from ottla.sql.analysis import ir
 from ottla.sql.parser import ast
+from ottla.sql.plan import ir
 from ottla.sql.planner.scope import Scope
 from ottla.sql.types import Dialect
 

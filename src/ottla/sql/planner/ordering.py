@@ -4,10 +4,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from ottla.sql.analysis import ir
 from ottla.sql.errors import SqlError
 from ottla.sql.parser import ast
-from ottla.sql.planner import steps
+from ottla.sql.plan import ir, steps
 from ottla.sql.planner.clauses import Analysis
 from ottla.sql.planner.scope import placed
 from ottla.sql.planner.select_list import Output

@@ -6,13 +6,13 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from ottla.sql.analysis import ir
 from ottla.sql.analysis.expressions import coerce
 from ottla.sql.errors import SqlError
 from ottla.sql.functions.catalog import functions_named
 from ottla.sql.functions.definitions import AggregateFunction
-from ottla.sql.metastore.relation import ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWSTART, Column, Relation
 from ottla.sql.parser import ast
+from ottla.sql.plan import ir
+from ottla.sql.plan.relation import ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWSTART, Column, Relation
 from ottla.sql.planner.clauses import Analysis, KeyColumn, Options, reject_calls
 from ottla.sql.planner.scope import WINDOW_BOUNDS, columns_in, placed
 from ottla.sql.planner.select_list import key_outputs, outputs_of

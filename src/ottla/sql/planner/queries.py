@@ -5,11 +5,11 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from ottla.sql.analysis import ir
 from ottla.sql.errors import SqlError
-from ottla.sql.metastore.relation import Column, Relation
 from ottla.sql.parser import ast
-from ottla.sql.planner import steps, subqueries
+from ottla.sql.plan import ir, steps
+from ottla.sql.plan.relation import Column, Relation
+from ottla.sql.planner import subqueries
 from ottla.sql.planner.aggregation import Grouping, Located, aggregate
 from ottla.sql.planner.analytics import Analytics, rank_limits
 from ottla.sql.planner.clauses import Analysis, KeyColumn, Options, reject_calls

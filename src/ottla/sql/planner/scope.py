@@ -9,11 +9,10 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 
 from ottla.formats.types.model import DataType
-from ottla.sql.analysis import ir
 from ottla.sql.errors import SqlError, quoting, suggestion
-from ottla.sql.metastore.relation import ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWEND, WINDOWSTART, Relation
 from ottla.sql.parser import ast
-from ottla.sql.planner import steps
+from ottla.sql.plan import ir, steps
+from ottla.sql.plan.relation import ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWEND, WINDOWSTART, Relation
 from ottla.sql.types import BIGINT, INTEGER
 
 PSEUDO_COLUMNS = {ROWTIME: BIGINT, ROWPARTITION: INTEGER, ROWOFFSET: BIGINT}

@@ -6,11 +6,11 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.formats.types.model import DataType
-from ottla.sql.analysis import ir
 from ottla.sql.errors import SqlError
-from ottla.sql.metastore.relation import ROWTIME
 from ottla.sql.parser import ast
 from ottla.sql.parser.data_types import TYPE_DEPTH_MAX
+from ottla.sql.plan import ir
+from ottla.sql.plan.relation import ROWTIME
 from ottla.sql.planner.clauses import Analysis, KeyColumn
 from ottla.sql.planner.scope import PSEUDO_COLUMNS, WINDOW_BOUNDS, Source
 from ottla.sql.types import NULL, Dialect

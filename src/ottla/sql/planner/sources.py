@@ -7,11 +7,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.formats.types.model import DataType
-from ottla.sql.analysis import ir
 from ottla.sql.errors import SqlError
-from ottla.sql.metastore.relation import Column, Format, KeyWindow
 from ottla.sql.parser import ast
-from ottla.sql.planner import steps
+from ottla.sql.plan import ir, steps
+from ottla.sql.plan.relation import Column, Format, KeyWindow
 from ottla.sql.planner.clauses import Analysis, KeyColumn, check_key_type
 from ottla.sql.planner.composite_keys import Equality, joined_key, packed
 from ottla.sql.planner.scope import Source, columns_in, placed

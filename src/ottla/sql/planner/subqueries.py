@@ -7,12 +7,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.formats.types.model import DataType
-from ottla.sql.analysis import ir
-from ottla.sql.analysis.coercion import converted, widened
 from ottla.sql.errors import SqlError
-from ottla.sql.metastore.relation import Column, Format, Relation
+from ottla.sql.functions.coercion import converted, widened
 from ottla.sql.parser import ast
-from ottla.sql.planner import steps
+from ottla.sql.plan import ir, steps
+from ottla.sql.plan.relation import Column, Format, Relation
 from ottla.sql.planner.scope import Subquery, column_types
 
 

@@ -6,9 +6,9 @@ from typing import Any
 from ottla.formats.types.model import DataType
 from ottla.sql.execution.query_jobs import QueryStatus
 from ottla.sql.metastore.catalog import Catalog
-from ottla.sql.metastore.commands import Query
 from ottla.sql.metastore.machine import Accepted, Metastore, Outcome
-from ottla.sql.metastore.relation import Column
+from ottla.sql.plan.commands import Query
+from ottla.sql.plan.relation import Column
 from ottla.sql.properties import PROPERTY_DEFAULTS, STREAMS_PREFIX, STREAMS_PROPERTIES, property_name
 from ottla.sql.server_settings import ServerSettings
 

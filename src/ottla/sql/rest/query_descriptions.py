@@ -11,14 +11,14 @@ from ottla.sql.execution.authorization import visible_catalog
 from ottla.sql.execution.engine import Engine
 from ottla.sql.execution.query_jobs import QueryStatus
 from ottla.sql.execution.remote_queries import RemotePullQuery
-from ottla.sql.metastore.commands import Query
-from ottla.sql.metastore.machine import build_query
-from ottla.sql.metastore.relation import Column
 from ottla.sql.operators.environment import Environment
+from ottla.sql.operators.topology import build_query
 from ottla.sql.parser.ast import Select
 from ottla.sql.parser.statement_ast import Explain, Parsed
+from ottla.sql.plan.commands import Query
+from ottla.sql.plan.relation import Column
+from ottla.sql.plan.steps import Plan
 from ottla.sql.planner.explanation import plan_text, pull_plan_text
-from ottla.sql.planner.steps import Plan
 from ottla.sql.properties import Properties
 from ottla.sql.rest import entities
 from ottla.sql.rest.entities import Entity

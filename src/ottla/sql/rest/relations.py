@@ -7,7 +7,7 @@ from ottla.runtime.slicing import time_sliced
 from ottla.sql.execution.engine import Engine
 from ottla.sql.execution.query_jobs import QueryStatus
 from ottla.sql.metastore.catalog import Catalog
-from ottla.sql.metastore.commands import Definition, Query
+from ottla.sql.plan.commands import Definition, Query
 from ottla.sql.rest import entities
 from ottla.sql.rest.entities import Entity
 from ottla.sql.rest.query_descriptions import statuses_of

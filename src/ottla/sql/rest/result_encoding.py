@@ -25,7 +25,7 @@ from ottla.runtime.slicing import time_sliced
 from ottla.sql.formats.layout import Layout
 from ottla.sql.formats.registered import declaration, unregistered_protobuf
 from ottla.sql.functions.java_text import date_text, text_of, time_text, timestamp_text
-from ottla.sql.metastore.relation import Column, Format
+from ottla.sql.plan.relation import Column, Format
 from ottla.sql.rest.entities import fields, schema_text
 
 JSON: Final = "application/json"

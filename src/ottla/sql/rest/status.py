@@ -16,7 +16,7 @@ from ottla.runtime.slicing import time_sliced
 from ottla.services.http import HttpError, json_response, path_value
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.engine import Engine
-from ottla.sql.metastore.commands import Query
+from ottla.sql.plan.commands import Query
 from ottla.sql.properties import known_property
 from ottla.sql.rest import entities
 from ottla.sql.rest.entities import Entity

@@ -16,10 +16,10 @@ from ottla.sql.errors import SqlError
 from ottla.sql.execution import provisioning
 from ottla.sql.execution.engine import Engine
 from ottla.sql.metastore.catalog import Catalog
-from ottla.sql.metastore.commands import Change
 from ottla.sql.metastore.machine import Accepted
-from ottla.sql.metastore.relation import Relation
 from ottla.sql.parser.statements import parse
+from ottla.sql.plan.commands import Change
+from ottla.sql.plan.relation import Relation
 from ottla.sql.rest.entities import command_status, quoted
 from ottla.sql.rest.protocol import BAD_REQUEST, StatementError
 from ottla.sql.rest.result_encoding import STREAMED

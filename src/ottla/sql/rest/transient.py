@@ -5,7 +5,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.services.security.callers import Caller
-from ottla.sql.planner.steps import Plan
+from ottla.sql.plan.steps import Plan
 from ottla.sql.properties import Properties
 from ottla.sql.rest.protocol import TOO_MANY_QUERIES, StatementError
 

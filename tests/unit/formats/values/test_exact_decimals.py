@@ -32,13 +32,13 @@ from ottla.formats.types.avro import to_avro
 from ottla.formats.types.model import DataType, struct_of
 from ottla.formats.values.decimals import DIGITS_MAX
 from ottla.formats.values.json_numbers import encode_json
-from ottla.sql.analysis import ir
 from ottla.sql.analysis.expressions import analyze
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.formats.coercion import coercer
 from ottla.sql.formats.serdes import value_serde
-from ottla.sql.metastore.relation import Column, Format
 from ottla.sql.parser.expressions import parse_expression
+from ottla.sql.plan import ir
+from ottla.sql.plan.relation import Column, Format
 from ottla.sql.types import STRING, decimal_type, struct_type
 
 PROTO = 'syntax = "proto3"; import "confluent/type/decimal.proto"; message R { confluent.type.Decimal price = 1; }'

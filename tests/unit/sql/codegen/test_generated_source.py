@@ -1,6 +1,6 @@
 """What the generated code contains, and that it compiles at the limits of statements.
 
-Covers: sql/codegen/source, sql/codegen/expressions, sql/codegen/budget. Without the budget some tests do not end.
+Covers: sql/codegen/source, sql/codegen/expressions, sql/functions/budget. Without the budget some tests do not end.
 """
 
 from __future__ import annotations
@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 from tests.harness.sql_expressions import COLUMNS, compiled, nested, typed, value_of
 
-from ottla.sql.analysis import ir
 from ottla.sql.codegen.expressions import constants, emit, row_function
 from ottla.sql.codegen.source import FunctionSource
 from ottla.sql.errors import SqlError
+from ottla.sql.plan import ir
 from ottla.sql.types import INTEGER
 
 MEGABYTE = "a" * 1_000_000

@@ -18,8 +18,8 @@ from ottla.sql.execution.key_lookups import KeyLookups
 from ottla.sql.execution.leases import leased
 from ottla.sql.execution.state_worker import StateWorker
 from ottla.sql.formats.schemas import Schemas
-from ottla.sql.metastore.machine import build_query
 from ottla.sql.operators.environment import Environment
+from ottla.sql.operators.topology import build_query
 from ottla.sql.parser.ast import Select
 from ottla.sql.parser.statements import parse
 from ottla.sql.planner.pull_queries import PullPlan, plan_pull_query

@@ -14,8 +14,8 @@ from harness.sql_log import CommandLog
 from ottla.sql.errors import SqlError, StateMissing
 from ottla.sql.execution import pull_query
 from ottla.sql.execution.table_reader import TableReader
-from ottla.sql.metastore.machine import build_query
 from ottla.sql.operators.environment import Environment
+from ottla.sql.operators.topology import build_query
 from ottla.sql.parser.ast import Select
 from ottla.sql.parser.statements import parse
 from ottla.sql.planner.pull_queries import PullPlan, is_lookup, plan_pull_query

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from harness.sql_columns import EVERY_TYPE, columns_of
 from ottla.sql.formats.json_rows import ObjectReader
 from ottla.sql.formats.serdes import value_serde
-from ottla.sql.metastore.relation import Column, Format
+from ottla.sql.plan.relation import Column, Format
 from ottla.sql.types import DOUBLE, INTEGER
 
 TYPES = [column.type for column in columns_of(f"{EVERY_TYPE}, x ARRAY<DOUBLE>, z MAP<STRING, INT>")]

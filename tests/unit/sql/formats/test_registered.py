@@ -19,7 +19,7 @@ from ottla.sql.formats.layout import Layout
 from ottla.sql.formats.registered import writer_schema
 from ottla.sql.formats.schemas import SchemaId, SchemaMissing, Schemas, WriterSchema
 from ottla.sql.formats.serdes import value_serde
-from ottla.sql.metastore.relation import Format
+from ottla.sql.plan.relation import Format
 
 FORMATS = ["AVRO", "JSON_SR", "PROTOBUF"]
 

@@ -12,7 +12,7 @@ from ottla.formats.serdes import Serde
 from ottla.services.errors import is_bad_record
 from ottla.sql.errors import SqlError
 from ottla.sql.formats.serdes import key_serde, value_serde
-from ottla.sql.metastore.relation import Format
+from ottla.sql.plan.relation import Format
 
 COMMONS_CSV = list(
     map(json.loads, (Path(__file__).parents[3] / "data/golden/delimited_lines.jsonl").read_text().splitlines())

@@ -10,7 +10,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ottla.formats.types.model import DataType
-from ottla.sql.analysis import ir
 from ottla.sql.analysis.expressions import analyze
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.errors import SqlError
@@ -19,6 +18,7 @@ from ottla.sql.functions.aggregates.count_distinct import EXACT_MAX
 from ottla.sql.functions.catalog import accumulator_of, all_functions, table_function_of
 from ottla.sql.functions.definitions import Accumulator, AggregateFunction
 from ottla.sql.parser.expressions import parse_expression
+from ottla.sql.plan import ir
 from ottla.sql.types import BIGINT, BOOLEAN, BYTES, DATE, DOUBLE, INTEGER, STRING, array_type, decimal_type, map_type
 
 NAN, INT_MAX, BIGINT_MAX = math.nan, 2**31 - 1, 2**63 - 1

@@ -9,7 +9,6 @@ from typing import Annotated, Any
 
 import pytest
 
-from ottla.sql.analysis import ir
 from ottla.sql.analysis.expressions import analyze
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.errors import SqlError
@@ -18,6 +17,7 @@ from ottla.sql.functions import catalog
 from ottla.sql.functions.extensions import adapters
 from ottla.sql.functions.extensions.loading import ExtensionError, load_extensions
 from ottla.sql.parser.expressions import parse_expression
+from ottla.sql.plan import ir
 from ottla.sql.types import BIGINT
 from ottla.sql.udf import udaf, udf, udtf
 

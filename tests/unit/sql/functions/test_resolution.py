@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 from tests.harness.sql_expressions import typed
 
-from ottla.sql.analysis import ir
 from ottla.sql.errors import SqlError
 from ottla.sql.functions.definitions import (
     ANY_DECIMAL,
@@ -20,6 +19,7 @@ from ottla.sql.functions.definitions import (
     T,
 )
 from ottla.sql.functions.resolution import call_of, resolve
+from ottla.sql.plan import ir
 from ottla.sql.types import BIGINT, DOUBLE, INTEGER, STRING, TIMESTAMP
 
 

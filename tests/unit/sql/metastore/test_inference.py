@@ -20,7 +20,7 @@ from ottla.sql.formats.schemas import Schemas
 from ottla.sql.formats.serdes import key_serde, value_serde, writer_schemas
 from ottla.sql.metastore.inference import check_given_schemas, infer_columns
 from ottla.sql.metastore.options import source_relation
-from ottla.sql.metastore.relation import Relation
+from ottla.sql.plan.relation import Relation
 from ottla.testing import KafkaBroker
 
 

@@ -1,4 +1,4 @@
-"""The catalog follows from the command topic alone. Covers: sql/metastore/machine, sql/metastore/commands."""
+"""The catalog follows from the command topic alone. Covers: sql/metastore/machine, sql/plan/commands."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 from harness.sql_log import CommandLog
 from ottla.services.topic_machine import TopicRecord
 from ottla.sql.errors import ReadOnly, SqlError
-from ottla.sql.metastore.commands import Definition, Query
 from ottla.sql.metastore.resolution import Request
 from ottla.sql.parser.lexer import TOKENS_MAX
 from ottla.sql.parser.statements import parse
+from ottla.sql.plan.commands import Definition, Query
 
 STREAM = "CREATE STREAM s (id INT KEY, user STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');"
 TABLE = "CREATE TABLE t AS SELECT user, COUNT(*) AS n FROM s GROUP BY user;"

@@ -7,10 +7,10 @@ import pytest
 from harness.sql_columns import columns_of, create_source
 from ottla.sql.errors import SqlError
 from ottla.sql.metastore.options import TopicOptions, sink_relation, source_relation, topic_options
-from ottla.sql.metastore.relation import Format, KeyWindow, Relation
 from ottla.sql.parser.statement_ast import CreateAs
 from ottla.sql.parser.statements import parse
-from ottla.sql.planner.steps import PLAN_VERSION, Plan, Scan
+from ottla.sql.plan.relation import Format, KeyWindow, Relation
+from ottla.sql.plan.steps import PLAN_VERSION, Plan, Scan
 
 KEYED = "k INT KEY, v BIGINT"
 

@@ -9,7 +9,7 @@ import pytest
 
 from harness.sql_log import CommandLog
 from ottla.sql.errors import SqlError
-from ottla.sql.planner import steps
+from ottla.sql.plan import steps
 from ottla.sql.properties import checked_properties
 from ottla.sql.types import BIGINT, INTEGER, STRING, struct_type
 

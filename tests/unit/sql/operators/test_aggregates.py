@@ -8,10 +8,10 @@ import pytest
 
 from harness.sql_log import CommandLog
 from harness.sql_session import Record, Session
-from ottla.sql.metastore.machine import build_query
 from ottla.sql.operators.aggregates import UNCOALESCED_RECORDS
 from ottla.sql.operators.environment import Environment
-from ottla.sql.planner.steps import Aggregate, walk
+from ottla.sql.operators.topology import build_query
+from ottla.sql.plan.steps import Aggregate, walk
 from ottla.streams.batch import Input, Output
 from ottla.streams.local import LocalRun
 from ottla.streams.task import Task

@@ -11,12 +11,12 @@ import pytest
 from msgspec.structs import astuple
 
 from ottla.sql.errors import SqlError
-from ottla.sql.metastore.relation import Column
 from ottla.sql.parser import ast
 from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.parser.expressions import parse_expression
 from ottla.sql.parser.lexer import TOKEN, split
 from ottla.sql.parser.statements import parse
+from ottla.sql.plan.relation import Column
 from ottla.sql.types import BYTES, HEADERS, INTEGER, STRING, Dialect, array_type, decimal_type, struct_type
 
 QUERY = (

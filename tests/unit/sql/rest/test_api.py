@@ -21,9 +21,9 @@ from harness.sql_engine import OfflineEngine
 from ottla.services.security.callers import UNRESTRICTED, Caller
 from ottla.sql.execution.query_jobs import Skipped
 from ottla.sql.execution.remote_queries import RemotePullQuery
-from ottla.sql.metastore.relation import Column
 from ottla.sql.parser.ast import Select
 from ottla.sql.parser.statements import parse
+from ottla.sql.plan.relation import Column
 from ottla.sql.properties import Properties
 from ottla.sql.rest.result_encoding import encode, json_header
 from ottla.sql.types import (

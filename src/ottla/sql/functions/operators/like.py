@@ -52,7 +52,7 @@ def like(text: str, pattern: str, escape: str = "") -> bool:
 
 
 def like_cost(text: str, pattern: str, _escape: str = "") -> int:
-    """Return the most work that ``like`` can take, in the units of ``codegen/budget``."""
+    """Return the most work that ``like`` can take, in the units of ``functions/budget``."""
     passes = 1
     if len(pattern) > SHORT_PATTERN_MAX and "_" in (middle := pattern.partition("%")[2].rpartition("%")[0]):
         # One pass over the text for each distinct character, and one over its bits for each character.

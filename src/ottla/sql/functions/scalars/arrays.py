@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any, Final
 
 from ottla.formats.types.model import DataType
-from ottla.sql.codegen.budget import ELEMENT_COST, weight
+from ottla.sql.functions.budget import ELEMENT_COST, weight
 from ottla.sql.functions.definitions import ArrayOf, ScalarFunction, T
 from ottla.sql.functions.equality import identity
 from ottla.sql.functions.java_text import text_of

@@ -9,7 +9,7 @@ from functools import lru_cache, partial
 from typing import Any, Final, NoReturn
 
 from ottla.formats.types.model import DataType
-from ottla.sql.codegen.budget import weight
+from ottla.sql.functions.budget import weight
 from ottla.sql.functions.definitions import ScalarFunction, T
 from ottla.sql.functions.java_text import text_of
 from ottla.sql.functions.scalars.overloads import PRIMITIVE, length_cost, overloads

@@ -11,7 +11,7 @@ from time import thread_time
 from typing import Any, Final
 
 from ottla.formats.java.regex import MATCH_SECONDS_MAX, compile_pattern, replacement_parts
-from ottla.sql.codegen.budget import ELEMENT_COST, ROW_BUDGET, OverBudget
+from ottla.sql.functions.budget import ELEMENT_COST, ROW_BUDGET, OverBudget
 from ottla.sql.functions.definitions import ScalarFunction
 from ottla.sql.functions.scalars.overloads import length_cost, overloads
 from ottla.sql.functions.scalars.strings import characters

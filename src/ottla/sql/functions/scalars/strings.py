@@ -5,7 +5,7 @@ import sys
 from functools import partial
 from typing import Final
 
-from ottla.sql.codegen.budget import ELEMENT_COST
+from ottla.sql.functions.budget import ELEMENT_COST
 from ottla.sql.functions.definitions import ArrayOf, ScalarFunction, T
 from ottla.sql.functions.scalars.overloads import STRING_AND_BYTES, any_number, length_cost, overloads
 from ottla.sql.functions.scalars.utf16 import Text, from_units, length, units

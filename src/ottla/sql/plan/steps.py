@@ -13,8 +13,8 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from ottla.sql.analysis.ir import AggregateCall, Expression, TableCall
-from ottla.sql.metastore.relation import Calendar, Column, Format, KeyWindow, Relation
+from ottla.sql.plan.ir import AggregateCall, Expression, TableCall
+from ottla.sql.plan.relation import Calendar, Column, Format, KeyWindow, Relation
 
 PLAN_VERSION: Final = 1
 

@@ -9,12 +9,12 @@ from decimal import Decimal
 from typing import Final
 
 from ottla.formats.types.model import INTEGER_BITS, DataType, Kind
-from ottla.sql.analysis import ir
 from ottla.sql.errors import SqlError
 from ottla.sql.functions.operators.arithmetic import decimal_rounding, narrow, precision_and_scale
 from ottla.sql.functions.operators.casts import NUMBERS, caster
 from ottla.sql.functions.operators.parsing import parse_boolean, parse_decimal
 from ottla.sql.parser.data_types import PRECISION_MAX
+from ottla.sql.plan import ir
 from ottla.sql.types import (
     BIGINT,
     BOOLEAN,

@@ -10,8 +10,8 @@ import msgspec
 from msgspec import Raw, Struct
 
 from ottla.formats.types.model import DataType
-from ottla.sql.metastore.relation import Relation
-from ottla.sql.planner.steps import PLAN_VERSION, Plan
+from ottla.sql.plan.relation import Relation
+from ottla.sql.plan.steps import PLAN_VERSION, Plan
 
 TEXT_VERSION: Final = 18
 """Of the commands that have only their text."""
