@@ -15,7 +15,7 @@ from msgspec import Struct
 
 if TYPE_CHECKING:
     from ottla.client import Admin, Consumer, Producer
-    from ottla.client._cluster.cluster import Cluster
+    from ottla.client._internal import Cluster
 
 DEFAULT_BOOTSTRAP: Final = "127.0.0.1:9092"
 CLIENT_ID: Final = "ottla-cli"
@@ -46,7 +46,7 @@ class Connection(Struct, frozen=True, kw_only=True):
         parse_bootstrap(self.bootstrap)
         if len(self.config) > 1:
             from ottla.cli.output.printing import say
-            from ottla.client._config.security import without_effect
+            from ottla.client._internal import without_effect
 
             self._options("admin")
             for name, reason in without_effect(self.config).items():
@@ -54,7 +54,7 @@ class Connection(Struct, frozen=True, kw_only=True):
 
     def cluster(self) -> "Cluster":
         """Return the part of a client that has connections and metadata only."""
-        from ottla.client._cluster.cluster import Cluster
+        from ottla.client._internal import Cluster
 
         options = self._options("admin")
         shared = {name: options[name] for name in ("client_id", "tls", "sasl") if name in options}
@@ -81,8 +81,7 @@ class Connection(Struct, frozen=True, kw_only=True):
         if len(self.config) == 1:
             # Without further settings, the module with their names does not have to be imported.
             return {"bootstrap_servers": self.bootstrap, "client_id": CLIENT_ID}
-        from ottla.client._config.security import without_effect
-        from ottla.client._config.translation import applicable, client_options
+        from ottla.client._internal import applicable, client_options, without_effect
 
         ignored = without_effect(self.config)  # `check` has warned of them, and a command may make several clients.
         config = {name: value for name, value in self.config.items() if name not in ignored}
@@ -130,7 +129,7 @@ def _combined(
     plain = _servers(DEFAULT_BOOTSTRAP) | current | {key: value for source in sources for key, value in source.items()}
     if len(plain) == 1:
         return plain
-    from ottla.client._config.overrides import names_user, overridden
+    from ottla.client._internal import names_user, overridden
 
     is_bound = _is_bound(current)
     if is_bound and not _addresses(plain) <= _addresses(current):
@@ -198,6 +197,6 @@ def run_client(main: Coroutine[Any, Any, T]) -> T:
 def _read_properties(path: str) -> dict[str, str]:
     from pathlib import Path
 
-    from ottla.client._config.properties_file import read_properties
+    from ottla.client._internal import read_properties
 
     return read_properties(Path(path))

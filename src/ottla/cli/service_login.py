@@ -18,7 +18,8 @@ from ottla.runtime.http_client import Endpoint, HttpClient, parse_endpoint
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from ottla.client._security.sasl import Sasl, Tls
+    from ottla.client import Tls
+    from ottla.client._internal import Sasl
 
 CONNECT_URL: Final = "ottla.connect.url"
 SQL_URL: Final = "ottla.sql.url"
@@ -57,7 +58,7 @@ def service_login(url: str, config: Mapping[str, Any]) -> ServiceLogin:
     if "security.protocol" not in config:
         return ServiceLogin()
     from ottla.client import parse_bootstrap
-    from ottla.client._config.security import security_options
+    from ottla.client._internal import security_options
 
     host = urlsplit(url).hostname or ""
     brokers = [broker.lower() for broker, _ in parse_bootstrap(config["bootstrap.servers"])]

@@ -6,8 +6,7 @@ The lag in seconds has the names and labels of kafka-lag-exporter.
 from collections.abc import Mapping
 from typing import Final
 
-from ottla.client._probe.probe import ClusterSnapshot
-from ottla.client._probe.timestamps import Position
+from ottla.client._internal import ClusterSnapshot, Position
 from ottla.model import TopicPartition
 from ottla.runtime.metrics import Exposition, labels, partition_labels
 from ottla.runtime.slicing import time_sliced

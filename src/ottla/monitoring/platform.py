@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from ottla.client import KafkaError
-from ottla.client._probe.probe import ClusterProbe
+from ottla.client._internal import ClusterProbe
 from ottla.monitoring.cluster_metrics import add_cluster_metrics
 from ottla.runtime.http_client import HttpClient, TransportError, parse_endpoint
 from ottla.runtime.logging import get_logger

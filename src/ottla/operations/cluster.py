@@ -7,7 +7,7 @@ from typing import Final, Protocol
 from msgspec.structs import replace
 
 from ottla.client import Admin, ErrorCode, KafkaError, parse_bootstrap
-from ottla.client._cluster.cluster import Cluster
+from ottla.client._internal import Cluster
 from ottla.operations.rows import ApiRow, BrokerRow, ClusterInfo, FeatureRow, LogDirRow, Quorum, QuorumReplica
 from ottla.wire.apis import ApiKey
 

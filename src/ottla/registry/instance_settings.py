@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from ottla.client._config.translation import CLIENT_SETTINGS
+from ottla.client._internal import CLIENT_SETTINGS
 from ottla.registry.cluster.group_protocol import Identity
 from ottla.registry.store.records import TOPIC
 from ottla.registry.store.settings import DEFAULT_LEVEL, LEVELS

@@ -26,7 +26,7 @@ from ottla.client import (
     RecordTooLargeError,
     SchemaUnavailableError,
 )
-from ottla.client._cluster.retry import is_retriable as is_retriable_request
+from ottla.client._internal import is_retriable as is_retriable_request
 from ottla.formats.registry_client import RegistryClientError
 from ottla.runtime.futures import wait_for
 

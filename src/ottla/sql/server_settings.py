@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 from ottla.client import ConfigError
-from ottla.client._config.translation import CLIENT_SETTINGS
+from ottla.client._internal import CLIENT_SETTINGS
 from ottla.formats.registry.config import split_config
 from ottla.runtime.http_client import Endpoint, parse_endpoint
 from ottla.services.security.settings import SecuritySettings, split_security

@@ -15,7 +15,7 @@ from ottla.security.acls.model import Permission
 
 if TYPE_CHECKING:
     from ottla.client import Admin
-    from ottla.client._admin.security import ScramMechanism
+    from ottla.client._internal import ScramMechanism
 
 MECHANISMS: "tuple[ScramMechanism, ...]" = ("SCRAM-SHA-256", "SCRAM-SHA-512")
 

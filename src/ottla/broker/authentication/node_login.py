@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
-from ottla.client._security.oidc import ClientCredentials
-from ottla.client._security.sasl import Credentials, OAuthBearer, Plain, Sasl, ScramSha256, ScramSha512
+from ottla.client import OAuthBearer, Plain, ScramSha256, ScramSha512
+from ottla.client._internal import ClientCredentials, Credentials, Sasl
 from ottla.config.authentication import LoginConfig
 from ottla.net.peer import Peer
 from ottla.runtime.tls.client import Tls

@@ -19,7 +19,7 @@ from ottla.cli.options import HELP_NAMES, Failure, confirm, connection_options, 
 from ottla.cli.output.printing import Column, put, say, show_all
 
 if TYPE_CHECKING:
-    from ottla.client._admin.security import ScramMechanism
+    from ottla.client._internal import ScramMechanism
     from ottla.operations.acls import ClusterAcls
 
 MECHANISMS: Final = ("SCRAM-SHA-256", "SCRAM-SHA-512")

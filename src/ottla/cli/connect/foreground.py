@@ -14,7 +14,7 @@ from ottla.cli.options import Failure
 from ottla.cli.output.printing import count_text, emit, say
 from ottla.cli.service_login import registry_login
 from ottla.client import OAuthBearer, TopicPartition
-from ottla.client._config.security import security_options
+from ottla.client._internal import security_options
 from ottla.client.sync import Admin, Consumer
 from ottla.connect.api import ConfigError, SinkRecord, SourceRecord
 from ottla.connect.config.connector_config import ConnectorConfig

@@ -58,7 +58,7 @@ def secured_settings(config: "BrokerConfig") -> dict[str, str]:
 
 def check_stores(settings: Mapping[str, str]) -> None:
     """Check the result of ``secured_settings`` against its files, and the clients' settings. Raises ``ValueError``."""
-    from ottla.client._config.translation import admin_options, applicable
+    from ottla.client._internal import admin_options, applicable
 
     security, others = split_security(settings)
     for warning in security.check_stores():
@@ -75,7 +75,7 @@ def registry_tls(settings: Mapping[str, str]) -> dict[str, str]:
 
 def registry_login(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the service user's password as a setting of a registry's client, if the registry asks for one."""
-    from ottla.client._config.security import security_options
+    from ottla.client._internal import security_options
 
     sasl = security_options(settings).get("sasl")
     if BASIC not in split_security(settings)[0].methods or not hasattr(sasl, "password"):

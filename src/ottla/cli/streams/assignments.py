@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from ottla.client import GroupDescription, MemberDescription
-from ottla.client._group.consumer_protocol import decode_assignment_user_data
+from ottla.client._internal import decode_assignment_user_data
 from ottla.model import TopicPartition
 from ottla.streams.runtime.assignor import GroupAssignment, TaskId
 from ottla.wire import DecodeError

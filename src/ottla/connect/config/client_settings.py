@@ -9,8 +9,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from ottla.client._config.overrides import overridden
-from ottla.client._config.translation import Kind, applicable, client_options
+from ottla.client._internal import Kind, applicable, client_options, overridden
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import AllowedDirectories
 from ottla.settings.definition import Values

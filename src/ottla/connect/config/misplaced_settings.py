@@ -9,7 +9,7 @@ from difflib import get_close_matches
 from functools import cache
 from typing import Final
 
-from ottla.client._config.translation import CLIENT_SETTINGS
+from ottla.client._internal import CLIENT_SETTINGS
 from ottla.connect.config.connector_settings import SINK, SOURCE
 from ottla.connect.connectors import CONNECTORS
 from ottla.settings.definition import Definition

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from ottla.client._config.translation import CLIENT_SETTINGS
+from ottla.client._internal import CLIENT_SETTINGS
 from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
 from ottla.connect.config.client_settings import PREFIXES, ConnectorClients, connector_clients
 from ottla.connect.config.connector_config import Restrictions, default_converters

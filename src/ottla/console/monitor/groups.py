@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from ottla.client import TopicPartition
-from ottla.client._probe.probe import ClusterSnapshot
+from ottla.client._internal import ClusterSnapshot
 
 
 class TopicLag(Struct, frozen=True, kw_only=True, gc=False):

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from ottla.client import Admin
-from ottla.client.sync._portal import Portal
+from ottla.client._internal import Portal
 from ottla.console.monitor.cached import EXPIRY_SECONDS, Cached
 from ottla.console.monitor.groups import GroupSummary
 from ottla.console.monitor.history import TOTAL, History

@@ -8,7 +8,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from ottla.client import Admin, TopicPartition
-from ottla.client._probe.probe import ClusterProbe, ClusterSnapshot
+from ottla.client._internal import ClusterProbe, ClusterSnapshot
 from ottla.console.monitor.groups import GroupSummary, committed_offsets, summarize_groups
 from ottla.console.monitor.history import Rates
 from ottla.console.monitor.topics import PartitionSummary, TopicSummary, summarize

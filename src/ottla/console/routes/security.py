@@ -6,7 +6,7 @@ from msgspec import Meta, structs
 from starlette.requests import Request
 
 from ottla.client import Acl, AclFilter, KafkaError
-from ottla.client._admin.security import Operation, ResourceType, ScramMechanism
+from ottla.client._internal import Operation, ResourceType, ScramMechanism
 from ottla.console.backends import Backends
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
 from ottla.operations.errors import raise_first

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
-from ottla.client._config.keys import REGISTRY_PREFIXES
+from ottla.client._internal import REGISTRY_PREFIXES
 from ottla.runtime.http_client import Endpoint, basic_auth, parse_endpoint
 from ottla.settings.definition import Definition, Values
 from ottla.settings.errors import ConfigError, InvalidSettingsError, SettingError
@@ -221,7 +221,7 @@ def _bearer_token(settings: Values, tls: "Tls | None") -> Callable[[], str] | No
         return lambda: token
     if missing := [name for name in _OAUTH if name not in settings]:
         raise settings.error(missing[0], "bearer.auth.credentials.source=OAUTHBEARER needs this setting")
-    from ottla.client._security.oidc import ClientCredentials  # noqa: PLC0415 - only with such tokens
+    from ottla.client._internal import ClientCredentials  # noqa: PLC0415 - only with such tokens
 
     issuer, client_id, secret = (settings[name] for name in _OAUTH)
     try:
@@ -246,7 +246,7 @@ def _tls(settings: Values) -> "Tls | None":
         values[_TLS_SWITCH] = settings[_TLS_SWITCH]
     if not values:
         return None
-    from ottla.client._config.security import concerns_security, tls_settings  # noqa: PLC0415 - only with TLS settings
+    from ottla.client._internal import concerns_security, tls_settings  # noqa: PLC0415 - only with TLS settings
 
     if values.get("ssl.ca.location") is False:  # How confluent-kafka turns verification off.
         values |= {"ssl.ca.location": None, _TLS_SWITCH: False}

@@ -9,7 +9,7 @@ from random import random
 from time import sleep
 from typing import Any, Final
 
-from ottla.client._errors import AuthenticationError, ConfigError
+from ottla.client import AuthenticationError, ConfigError
 from ottla.formats.registry.config import RegistryConfig
 from ottla.runtime.http_client import HttpClient, Response, TransportError, environment_proxy, is_transient
 

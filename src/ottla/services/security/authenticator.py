@@ -13,7 +13,8 @@ from typing import Any, Final
 import msgspec
 from starlette.requests import HTTPConnection
 
-from ottla.client._security.sasl import OAuthBearer, Plain, Sasl, ScramSha256, ScramSha512
+from ottla.client import OAuthBearer, Plain, ScramSha256, ScramSha512
+from ottla.client._internal import Sasl
 from ottla.security.identity import AuthenticationFailed, user_principal
 from ottla.security.tls.certificates import subject_of
 from ottla.security.tls.principal_mapping import PrincipalMapping

@@ -11,9 +11,7 @@ from time import monotonic
 from typing import Any, Final
 
 from ottla.client import AuthenticationError, KafkaError
-from ottla.client._cluster.cluster import Cluster
-from ottla.client._config.translation import admin_options, applicable
-from ottla.client._security.sasl import Sasl
+from ottla.client._internal import Cluster, Sasl, admin_options, applicable
 from ottla.runtime.logging import get_logger
 from ottla.security.acls.model import CLUSTER, Operation, Resource
 from ottla.services.http_errors import HttpError

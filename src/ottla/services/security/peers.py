@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from ottla.client._config.security import security_options
-from ottla.client._security.sasl import OAuthBearer, Sasl
+from ottla.client import OAuthBearer
+from ottla.client._internal import Sasl, security_options
 from ottla.runtime.http_client import basic_auth
 from ottla.services.security.settings import BASIC, BEARER, CERTIFICATE, SecuritySettings
 
@@ -71,7 +71,7 @@ def authorization_of(sasl: Sasl) -> str:
     """Return the ``Authorization`` header for Kafka credentials. It may request a token, outside any event loop."""
     if not isinstance(sasl, OAuthBearer):
         return basic_auth(sasl.username, sasl.password)
-    from ottla.client._security.oidc import ClientCredentials  # noqa: PLC0415 - only for tokens
+    from ottla.client._internal import ClientCredentials  # noqa: PLC0415 - only for tokens
 
     source = sasl.token
     if isinstance(source, ClientCredentials):  # Its coroutine is for one event loop, and several threads call this.

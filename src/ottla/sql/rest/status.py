@@ -11,7 +11,7 @@ from starlette.responses import RedirectResponse, Response
 
 from ottla import __version__
 from ottla.client import KafkaError
-from ottla.client._group.consumer_protocol import decode_assignment_user_data
+from ottla.client._internal import decode_assignment_user_data
 from ottla.runtime.slicing import time_sliced
 from ottla.services.http import HttpError, json_response, path_value
 from ottla.sql.errors import SqlError

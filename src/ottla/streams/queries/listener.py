@@ -13,8 +13,7 @@ from urllib.parse import urlsplit
 from starlette.types import ASGIApp
 
 from ottla.client import ConfigError
-from ottla.client._config.overrides import overridden
-from ottla.client._config.security import concerns_security
+from ottla.client._internal import concerns_security, overridden
 from ottla.model.hosts import is_loopback
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor

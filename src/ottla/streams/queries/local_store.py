@@ -7,7 +7,8 @@ from random import Random
 
 from msgspec import Struct
 
-from ottla.client._producer.partitioner import PartitionerName, PartitionFunction, partition_function
+from ottla.client import PartitionFunction
+from ottla.client._internal import PartitionerName, partition_function
 from ottla.streams.batch import CompositeKeySerde
 from ottla.streams.queries.reading import PartitionSnapshot
 from ottla.streams.queries.router import ONLY_LOCAL, Hosts

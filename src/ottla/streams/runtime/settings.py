@@ -12,9 +12,7 @@ from typing import Any, Final, Protocol
 from msgspec import Struct
 
 from ottla.client import ConfigError
-from ottla.client._config.keys import COMMON, COMPANIONS
-from ottla.client._config.overrides import overridden
-from ottla.client._config.translation import Kind, applicable, client_arguments
+from ottla.client._internal import COMMON, COMPANIONS, Kind, applicable, client_arguments, overridden
 from ottla.runtime.logging import get_logger
 from ottla.services.security.settings import is_security_setting
 from ottla.settings.values import parse_integer

@@ -22,7 +22,7 @@ from ottla.client import (
     Receipt,
     TopicPartition,
 )
-from ottla.client._producer.partitioner import partition_function
+from ottla.client._internal import partition_function
 from ottla.runtime.logging import get_logger
 from ottla.streams.batch import Headers
 from ottla.streams.errors import TopologyError

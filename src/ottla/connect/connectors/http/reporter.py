@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from typing import Any, Final, Literal
 
 from ottla.client import NewTopic, RecordMetadata
-from ottla.client._config.translation import Kind, applicable, client_options
+from ottla.client._internal import Kind, applicable, client_options
 from ottla.client.sync import Admin, Producer
 from ottla.connect.api import ConfigError, DataType, SinkContext, SinkRecord, Values
 from ottla.connect.connectors.mirror.flow import create_topics, replication_factor

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 from msgspec import Struct
 
-from ottla.client._config.security import concerns_security, tls_settings
+from ottla.client._internal import concerns_security, tls_settings
 from ottla.connect.api import ConfigError, Setting, TaskContext, Type, Values
 from ottla.runtime.http_client import Endpoint, HttpClient, Response, environment_proxy, parse_endpoint
 from ottla.settings.setting import group

@@ -6,8 +6,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.client._config.overrides import overridden
-from ottla.client._config.translation import CLIENT_SETTINGS
+from ottla.client._internal import CLIENT_SETTINGS, overridden
 from ottla.connect.api import ConfigError
 from ottla.connect.config.worker_settings import SETTINGS as WORKER_SETTINGS
 from ottla.settings.values import parse_boolean, parse_list

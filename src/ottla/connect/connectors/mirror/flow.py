@@ -6,8 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, ClassVar, Final, Literal
 
 from ottla.client import ErrorCode, KafkaError, NewTopic
-from ottla.client._config.overrides import overridden
-from ottla.client._config.translation import Kind, applicable, client_options
+from ottla.client._internal import Kind, applicable, client_options, overridden
 from ottla.client.sync import Admin
 from ottla.connect.api import ConfigError, Definition, SourceConnector, Values
 from ottla.connect.connectors.mirror.settings import IDENTITY_POLICY, SETTINGS

@@ -1,0 +1,69 @@
+"""The private parts of the client that the broker, the services and the command use. This is not a public interface.
+
+No other private module may be imported from outside the client (``.importlinter``). Each name is loaded when it is
+first used, so importing one costs no more than importing its own module.
+"""
+
+# The imports below are re-exports for the type checker.
+# ruff: noqa: F401
+# mypy: implicit-reexport
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
+
+_MODULES: Final = {
+    "ottla.client._admin.security": ("Operation", "ResourceType", "ScramMechanism"),
+    "ottla.client._cluster.cluster": ("Cluster",),
+    "ottla.client._cluster.retry": ("is_retriable",),
+    "ottla.client._config.keys": ("COMMON", "COMPANIONS", "REGISTRY_PREFIXES"),
+    "ottla.client._config.overrides": ("names_user", "overridden"),
+    "ottla.client._config.properties_file": ("read_properties",),
+    "ottla.client._config.security": ("concerns_security", "security_options", "tls_settings", "without_effect"),
+    "ottla.client._config.translation": (
+        "CLIENT_SETTINGS",
+        "Kind",
+        "admin_options",
+        "applicable",
+        "client_arguments",
+        "client_options",
+    ),
+    "ottla.client._group.consumer_protocol": ("decode_assignment_user_data",),
+    "ottla.client._probe.probe": ("ClusterProbe", "ClusterSnapshot"),
+    "ottla.client._probe.timestamps": ("Position",),
+    "ottla.client._producer.partitioner": ("PartitionerName", "partition_function"),
+    "ottla.client._security.oidc": ("ClientCredentials",),
+    "ottla.client._security.sasl": ("Credentials", "Sasl"),
+    "ottla.client.sync._portal": ("Portal",),
+}
+_MODULE_OF: Final = {name: module for module, names in _MODULES.items() for name in names}
+
+if TYPE_CHECKING:
+    from ottla.client._admin.security import Operation, ResourceType, ScramMechanism
+    from ottla.client._cluster.cluster import Cluster
+    from ottla.client._cluster.retry import is_retriable
+    from ottla.client._config.keys import COMMON, COMPANIONS, REGISTRY_PREFIXES
+    from ottla.client._config.overrides import names_user, overridden
+    from ottla.client._config.properties_file import read_properties
+    from ottla.client._config.security import concerns_security, security_options, tls_settings, without_effect
+    from ottla.client._config.translation import (
+        CLIENT_SETTINGS,
+        Kind,
+        admin_options,
+        applicable,
+        client_arguments,
+        client_options,
+    )
+    from ottla.client._group.consumer_protocol import decode_assignment_user_data
+    from ottla.client._probe.probe import ClusterProbe, ClusterSnapshot
+    from ottla.client._probe.timestamps import Position
+    from ottla.client._producer.partitioner import PartitionerName, partition_function
+    from ottla.client._security.oidc import ClientCredentials
+    from ottla.client._security.sasl import Credentials, Sasl
+    from ottla.client.sync._portal import Portal
+else:
+    # Hidden from the type checker, which would otherwise accept any name.
+    def __getattr__(name: str) -> object:
+        module = _MODULE_OF.get(name)
+        if module is None:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return getattr(import_module(module), name)
