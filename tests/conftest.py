@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from hypothesis import settings
 
 TESTS = Path(__file__).resolve().parent
 for place in (TESTS, TESTS.parent / "tools"):
@@ -21,12 +20,7 @@ for place in (TESTS, TESTS.parent / "tools"):
 import oracle  # noqa: E402  # the path above comes first
 from harness import clusters, names  # noqa: E402  # the path above comes first
 
-pytest_plugins = ["harness.selection"]
-
-# Property tests draw the same examples in every run; `tools/soak` draws new ones.
-settings.register_profile("seeded", derandomize=True, database=None, deadline=None)
-settings.register_profile("random", derandomize=False, database=None, deadline=None, print_blob=True)
-settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "seeded"))
+pytest_plugins = ["harness.seeds", "harness.selection"]
 
 # Shorter intervals for tests. By default, members get a new assignment with a heartbeat every 5 s, and transactions
 # that have timed out are aborted every 10 s.
@@ -76,7 +70,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--chaos-seconds", type=float, default=6.0, help="chaos suite: length of each run that has one")
     group.addoption("--chaos-images", type=int, default=8, help="chaos suite: power cuts of a whole node to look at")
     group.addoption("--chaos-records", type=int, default=4000, help="chaos suite: how much is copied exactly once")
-    group.addoption("--chaos-seed", type=int, help="chaos suite: repeat a run; without it seeds are drawn and printed")
+    group.addoption("--chaos-seed", type=int, help="chaos suite: the seed of every test, instead of OTTLA_SEED")
 
 
 @pytest.fixture(scope="session")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from chaos.run import new_seed
+from harness import seeds
 from harness.planted import planted_command
 
 
@@ -34,9 +34,9 @@ def planted(cluster_kind: str) -> Callable[[str], list[str]]:
 def seed(request: pytest.FixtureRequest) -> int:
     """The seed of all random choices in a test. It is printed if the test fails."""
     given = request.config.getoption("--chaos-seed")
-    drawn = new_seed() if given is None else int(given)
-    print(f"seed {drawn} (repeat with --chaos-seed {drawn})")
-    return drawn
+    chosen = seeds.seed(1) if given is None else int(given)
+    print(f"seed {chosen} (repeat with --chaos-seed {chosen})")
+    return chosen
 
 
 @pytest.fixture
