@@ -20,7 +20,7 @@ for place in (TESTS, TESTS.parent / "tools"):
 import oracle  # noqa: E402  # the path above comes first
 from harness import clusters, names  # noqa: E402  # the path above comes first
 
-pytest_plugins = ["harness.seeds", "harness.selection"]
+pytest_plugins = ["harness.seeds", "harness.selection", "harness.recordings"]
 
 # Shorter intervals for tests. By default, members get a new assignment with a heartbeat every 5 s, and transactions
 # that have timed out are aborted every 10 s.
@@ -64,7 +64,7 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
 def pytest_addoption(parser: pytest.Parser) -> None:
     """The options of all suites."""
     group = parser.getgroup("ottla tests")
-    group.addoption("--rewrite", action="store_true", help="scenario files take over what the machines answer now")
+    group.addoption("--rewrite", action="store_true", help="scenario files and recordings take over the answers")
     group.addoption("--client-seconds", type=float, default=8.0, help="client suite: how long a network stays broken")
     group.addoption("--chaos-rounds", type=int, default=3, help="chaos suite: kills of each run that counts them")
     group.addoption("--chaos-seconds", type=float, default=6.0, help="chaos suite: length of each run that has one")

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 import oracle
-from harness.streams_oracle.jvm import StreamsOracle, class_path
+from harness.recordings import Recording
+from harness.streams_oracle.jvm import DriverServer, StreamsOracle, class_path
 
 
 @pytest.fixture(scope="session")
@@ -22,7 +23,13 @@ def java_topologies(apache_kafka: Path) -> None:
 
 
 @pytest.fixture(scope="session")
-def streams_oracle(java_topologies: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[StreamsOracle]:
+def driver_server(java_topologies: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DriverServer]:
     """Kafka Streams' test driver, in one JVM for each test process."""
-    with closing(StreamsOracle(tmp_path_factory.mktemp("streams-oracle"))) as driver:
-        yield driver
+    with closing(DriverServer(tmp_path_factory.mktemp("streams-oracle"))) as server:
+        yield server
+
+
+@pytest.fixture
+def streams_oracle(recording: Recording, request: pytest.FixtureRequest) -> StreamsOracle:
+    """Kafka Streams' answers. The JVM starts only if they are not replayed (see harness/recordings.py)."""
+    return StreamsOracle(recording, lambda: request.getfixturevalue("driver_server"))

@@ -10,6 +10,9 @@ the topic `app-S-changelog`, a repartition R the topic `app-R-repartition`. `jav
 against a cluster. To add one, write a method in its family's file in `java/` and name it in `Topologies.java`.
 Its Ottla twin goes into `twins/`; `assert_twin` compares the two, also with random batches and restarts.
 
+The answers of `StreamsOracle.run` are recorded (harness/recordings.py). After a change to a scenario or to `java/`, run
+`pytest tests/streams --rewrite`.
+
 Keys and values are strings, counts are longs. Results go to the topic `output`, windowed keys with `WindowedSerdes`.
 Functions such as `group` and `add` are those of `functions.py`. Below, the first choice of a parameter is its default,
 and one in brackets is optional. `operation` is `aggregate` (with `initial`, `add`), `count` or `reduce` (with `add`).

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
 import oracle
 from harness.clusters import TOOL_FLAGS
 from harness.processes import end, spawn
+from harness.recordings import Recording, fingerprint
 from harness.streams_oracle.steps import Record, Step
 
 APPLICATION_ID = "app"
@@ -22,7 +25,7 @@ Parameter = str | int | bool | None
 
 
 class OracleError(Exception):
-    """Kafka Streams rejected a request or failed on it. The message is Java's stack trace."""
+    """Kafka Streams rejected a request or failed on it. The message has Java's exception and its causes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,14 +49,11 @@ class _Response(msgspec.Struct):
 
 
 class StreamsOracle:
-    """One JVM that runs scenarios in TopologyTestDriver. Its log and its RocksDB stores are in `directory`."""
+    """Runs scenarios in TopologyTestDriver, or replays its recorded answers. `driver` is called only to ask Java."""
 
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory
-        self._log = directory / "driver.log"
-        command = _command("DriverServer", directory)
-        with self._log.open("ab") as log:
-            self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+    def __init__(self, recording: Recording, driver: Callable[[], DriverServer]) -> None:
+        self._recording = recording
+        self._driver = driver
 
     def run(
         self,
@@ -71,11 +71,11 @@ class StreamsOracle:
         settings = {
             "application.id": APPLICATION_ID,
             "bootstrap.servers": "127.0.0.1:0",  # Required, but the driver opens no connection.
-            "state.dir": str(self._directory / "state"),
             **(config or {}),
         }
         request = _request(topology, parameters, settings, topic_prefix="", in_memory=in_memory) | {"steps": steps}
-        response = msgspec.json.decode(self._exchange(msgspec.json.encode(request)), type=_Response)
+        answer = self._recording.answer(_program(), request, lambda: self._driver().ask(request))
+        response = msgspec.convert(answer, type=_Response)
         if response.error is not None:
             raise OracleError(response.error)
         arguments = ", ".join(f"{name}={value!r}" for name, value in parameters.items())
@@ -85,6 +85,26 @@ class StreamsOracle:
             steps=steps,
             produced=response.produced,
         )
+
+
+class DriverServer:
+    """One JVM that runs scenarios in TopologyTestDriver. Its log and its RocksDB stores are in `directory`."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._log = directory / "driver.log"
+        command = _command("DriverServer", directory)
+        with self._log.open("ab") as log:
+            self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+
+    def ask(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Return the response as JSON, in a form that is the same in every run."""
+        config = {"state.dir": str(self._directory / "state"), **request["config"]}
+        response = msgspec.json.decode(self._exchange(msgspec.json.encode(request | {"config": config})))
+        if error := response.get("error"):
+            # The frames of a stack trace depend on the JDK.
+            return {"error": "\n".join(line for line in error.splitlines() if not line.startswith("\t"))}
+        return response
 
     def close(self) -> None:
         """Stop the JVM. It also stops by itself when this process ends and closes the pipe."""
@@ -144,6 +164,11 @@ def java_application(
 def class_path() -> str:
     """Return the class path of the topologies, compiling them if they have changed. Raises `oracle.OracleMissing`."""
     return oracle.compiled(*SOURCES.glob("*.java"))
+
+
+@functools.cache
+def _program() -> str:
+    return fingerprint(oracle.KAFKA_VERSION, SOURCES.glob("*.java"))
 
 
 def _command(main_class: str, directory: Path) -> list[str]:
