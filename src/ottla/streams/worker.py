@@ -6,8 +6,8 @@ do: it aborts, backs off, brings its state up to date, and resumes from the comm
 
 import asyncio
 import time
-from collections.abc import Callable, Collection, Iterable
-from contextlib import AsyncExitStack, ExitStack
+from collections.abc import Callable, Collection
+from contextlib import AsyncExitStack, ExitStack, nullcontext
 from functools import partial
 from math import inf
 from typing import Final
@@ -26,6 +26,7 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.services.errors import Backoff, is_retriable
 from ottla.streams.batch import Output
 from ottla.streams.directories import StateDirectory, TemporaryState
+from ottla.streams.embedding import NoListener, Pacing, WorkerListener
 from ottla.streams.errors import TopologyError
 from ottla.streams.queries.inspector import Inspector
 from ottla.streams.runtime.assignor import GroupAssignment, TaskAssignor
@@ -36,6 +37,7 @@ from ottla.streams.runtime.health import Health
 from ottla.streams.runtime.idleness import confirm_end_offsets
 from ottla.streams.runtime.intake import input_of
 from ottla.streams.runtime.partitioner_check import PartitionerCheck
+from ottla.streams.runtime.poller import Poller
 from ottla.streams.runtime.processing import Inline, Processing
 from ottla.streams.runtime.restorer import Restorer
 from ottla.streams.runtime.settings import Program, settings_of
@@ -65,9 +67,12 @@ MISSING_SECONDS: Final = 2.0
 class Worker(RebalanceListener):
     """One process of an application. Without ``processing``, its functions run on the event loop."""
 
-    def __init__(self, app: Program, processing: Processing | None = None) -> None:
+    def __init__(self, app: Program, processing: Processing | None = None, pacing: Pacing | None = None) -> None:
         """Raises ``ConfigError`` for a setting that the application cannot obey."""
+        self.listener: WorkerListener = NoListener()
+        """Replace it before ``run``."""
         self._app = app
+        self._pacing = pacing or Pacing()
         self._settings = settings_of(app)
         self._processing = processing or Inline()
         self._parts = app.topology.split()
@@ -102,6 +107,7 @@ class Worker(RebalanceListener):
             assignors=(self._assignor.for_consumer(),),
             listener=self,
         )
+        self._poller = Poller(self._consumer)
         self._tasks: AssignedTasks = AssignedTasks(
             app,
             self._settings,
@@ -114,19 +120,7 @@ class Worker(RebalanceListener):
         self._globals = [
             GlobalStore(app, part, self._settings, self._processing, self._lock) for part in app.topology.global_parts
         ]
-        self.inspector = Inspector(
-            topology=app.topology,
-            parts=self._parts,
-            settings=self._settings,
-            consumer=self._consumer,
-            assignor=self._assignor,
-            tasks=self._tasks,
-            standbys=self._standbys,
-            global_stores={table.name: table for table in self._globals},
-            restorer=self._restorer,
-            health=self._health,
-            is_rewinding=lambda: self._rewind_due,
-        )
+        self.inspector = self._make_inspector()
         self._state = ExitStack()
         """Closes the stores, and then their directory."""
         self._writer: Writer
@@ -143,6 +137,10 @@ class Worker(RebalanceListener):
         return self._joined and len(self._running) == len(self._tasks.stores)
 
     @property
+    def has_uncommitted_state(self) -> bool:
+        return any(store.buffered_bytes for stores in self._tasks.stores.values() for store in stores.values())
+
+    @property
     def assignment(self) -> GroupAssignment:
         """The tasks and the ``application.server`` of each member, as of the last rebalance."""
         return self._assignor.assignment
@@ -150,6 +148,7 @@ class Worker(RebalanceListener):
     def stop(self) -> None:
         """Commit, then end ``run``."""
         self._stopping.set()
+        self._poller.wake()
         connecting, self._connecting = self._connecting, None
         if connecting is not None:
             connecting.reschedule(0.0)
@@ -177,6 +176,21 @@ class Worker(RebalanceListener):
         finally:
             await supervisor.stop()
             await self._close()
+
+    def _make_inspector(self) -> Inspector:
+        return Inspector(
+            topology=self._app.topology,
+            parts=self._parts,
+            settings=self._settings,
+            consumer=self._consumer,
+            assignor=self._assignor,
+            tasks=self._tasks,
+            standbys=self._standbys,
+            global_stores={table.name: table for table in self._globals},
+            restorer=self._restorer,
+            health=self._health,
+            is_rewinding=lambda: self._rewind_due,
+        )
 
     async def _close(self) -> None:
         try:
@@ -245,6 +259,7 @@ class Worker(RebalanceListener):
                 try:
                     await self._turn()
                 except Exception as error:
+                    self.listener.on_state_outdated()
                     if not is_retriable(error):
                         raise
                     log.warning("resuming from the last commit", app=self._app.name, error=error)
@@ -262,9 +277,12 @@ class Worker(RebalanceListener):
             # A batch may be processed in part: it must not be committed when partitions are revoked.
             self._rewind_due = True
             raise
+        finally:
+            self.listener.on_stopped()
 
     async def _turn(self) -> None:
         """Poll for records, and process them."""
+        self.listener.on_turn()
         async with self._lock:
             if self._rewind_due:
                 await self._rewind()
@@ -272,11 +290,12 @@ class Worker(RebalanceListener):
             self._update_standbys()
         if time.monotonic() >= self._topics_due:
             await self._check_topics()
-        await self._regulate_inputs()
+        if not self._pacing.paused:  # The inputs of a new task are paused until they are regulated.
+            await self._regulate_inputs()
         batches = await self._poll()
         for batch in filter(len, batches):
             self._enqueue(batch)
-        await self._prepare(batches)
+        await self.listener.prepare(batches)
         ends_at = time.monotonic() + TURN_SECONDS
         busy = True
         while busy and not self._stopping.is_set() and not self._rewind_due and time.monotonic() < ends_at:
@@ -289,7 +308,9 @@ class Worker(RebalanceListener):
             await asyncio.sleep(0)
 
     async def _poll(self) -> list[RecordBatch]:
-        return await self._consumer.poll(self._poll_seconds())
+        is_busy = self._writer.open or self._rewind_due or not self.is_restored
+        is_busy = is_busy or any(intake.needs_turns() for intake in self._running.values())
+        return await self._poller.poll(self._poll_seconds(), may_sleep=self._pacing.sleeps_when_idle and not is_busy)
 
     def _update_standbys(self) -> None:
         assigned = self.assignment.own
@@ -305,9 +326,6 @@ class Worker(RebalanceListener):
         self._partitioners.observe(batch.topic, batch.partition, records.keys)
         if (intake := self._running.get(self._tasks.id_of(batch.topic, batch.partition))) is not None:
             intake.task.add(records)
-
-    async def _prepare(self, batches: Iterable[RecordBatch]) -> None:
-        """Let a subclass fetch what queued records need before they are processed, which cannot wait."""
 
     async def _check_topics(self) -> None:
         """Raise ``TopologyError`` if a topic was deleted. Otherwise the application would wait silently."""
@@ -328,7 +346,12 @@ class Worker(RebalanceListener):
         return min(POLL_SECONDS, max(0.0, self._seconds_to_commit()))
 
     def _seconds_to_commit(self) -> float:
-        return self._commits.seconds_left(intake.task for intake in self._running.values())
+        intakes = self._running.values()
+        seconds = self._commits.seconds_left(intake.task for intake in intakes)
+        delay_ms = self._pacing.backlog_commit_interval_ms - self._app.commit_interval_ms
+        if delay_ms > 0 and not all(intake.is_caught_up() for intake in intakes):
+            seconds += delay_ms / 1000
+        return seconds
 
     async def _process(self) -> bool:
         """Process some records of each task. Return whether there are more."""
@@ -339,16 +362,13 @@ class Worker(RebalanceListener):
                 step, before = max(self._steps.get(part, STEP_RECORDS[0]), task.step_records_min), task.processed
                 records_max = min(step, self._settings.consumer.get("max_poll_records", step))
                 outputs = await self._call(partial(task.process, records_max, awaited, lags=intake.lags()))
-                share = (time.monotonic() - began) / self._step_seconds()
+                share = (time.monotonic() - began) / min(STEP_SECONDS, self.listener.step_seconds_max())
                 self._steps[part] = _next_step(step, task.processed - before, share)
                 await self._writer.write(outputs)
                 # One round over many tasks may outlast the transaction, or outgrow the write buffers.
                 if self._seconds_to_commit() < -TURN_SECONDS or self._tasks.exceeds_cache():
                     await self._commit()
         return self._has_work()
-
-    def _step_seconds(self) -> float:
-        return STEP_SECONDS
 
     async def _tick(self) -> None:
         """Let the tasks react to the wall clock."""
@@ -398,17 +418,16 @@ class Worker(RebalanceListener):
             await self._run_steps([intake.task.flush for intake in self._running.values()])
             if self._rewind_due:  # Partitions were taken away while a sink was blocked.
                 return
-            with self._health.committing():
-                await self._commit_flushed()
+            # A client that has consumed the results of this commit must find them in the store, which is written last.
+            changing_state = self.listener.changing_state() if self.has_uncommitted_state else nullcontext()
+            with self._health.committing(), changing_state:
+                await self._committer.commit(list(self._running.values()))
         except BaseException:
             self._rewind_due = True
             raise
         if self._health.is_retrying and self.is_restored:
             intakes = self._running.values()
             self._health.is_retrying = not all(intake.task.processed or intake.is_caught_up() for intake in intakes)
-
-    async def _commit_flushed(self) -> None:
-        await self._committer.commit(list(self._running.values()))
 
     async def _commit_last(self) -> None:
         """Commit before tasks are given up. If that fails their next owner begins from the commit before."""
@@ -439,6 +458,8 @@ class Worker(RebalanceListener):
     # Tasks come and go with their partitions
 
     def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
+        self.listener.on_state_outdated()
+        self._poller.wake()
         # Without a topic the group assigns anew, maybe nothing.
         self._topics_due = time.monotonic() + MISSING_SECONDS
         self._tasks.assign(partitions)
@@ -454,10 +475,11 @@ class Worker(RebalanceListener):
 
     async def _give_up(self, partitions: Collection[TopicPartition], *, lost: bool) -> None:
         try:
-            async with self._lock:
-                self._rewind_due |= lost
-                await self._commit_last()
-                await self._close_tasks(partitions)
+            with self.listener.changing_state():
+                async with self._lock:
+                    self._rewind_due |= lost
+                    await self._commit_last()
+                    await self._close_tasks(partitions)
         except BaseException:
             # The partitions go anyway, also if the consumer cancels this call. The rewind closes their tasks.
             self._rewind_due = True

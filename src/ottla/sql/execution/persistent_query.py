@@ -16,17 +16,19 @@ from ottla.services.errors import Backoff, causes, describe
 from ottla.sql.execution.cluster import Cluster, replicas_of
 from ottla.sql.execution.processing_log import ProcessingLog
 from ottla.sql.execution.provisioning import register_schemas
-from ottla.sql.execution.state_worker import StateWorker
+from ottla.sql.execution.query_listener import QueryListener
 from ottla.sql.execution.table_reader import TableReader
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query
 from ottla.sql.plan.commands import Query
 from ottla.sql.properties import COMMIT_INTERVAL, GUARANTEE, OFFSET_RESET
 from ottla.streams.app import App
+from ottla.streams.embedding import Pacing
 from ottla.streams.queries.router import Router
 from ottla.streams.queries.status import TaskStatus
 from ottla.streams.runtime.checkpoints import ChangelogLostError
 from ottla.streams.runtime.settings import OWN_SETTINGS
+from ottla.streams.worker import Worker
 
 log = get_logger(__name__)
 
@@ -34,6 +36,8 @@ SETTLED_SECONDS: Final = 10.0
 """How long a query that failed has to run to count as running."""
 CATCH_UP_SECONDS: Final = 5.0
 """How long pull queries wait at most, after the state is restored, for the query to catch up with its input."""
+BACKLOG_COMMIT_INTERVAL_MS: Final = 1000
+"""The commit interval during a backlog, unless the query has an interval of its own."""
 
 
 class RunningQuery:
@@ -54,7 +58,8 @@ class RunningQuery:
         self._changelog_lost = False
         """Whether that was because its state cannot be restored."""
         self._stopping = asyncio.Event()
-        self._worker: StateWorker | None = None
+        self._worker: Worker | None = None
+        self._listener: QueryListener | None = None
         self._inputs: list[str] = []
         self._settled = False
         self._restored_at = 0.0
@@ -62,14 +67,18 @@ class RunningQuery:
     @property
     def failure(self) -> str | None:
         """Why the query is stalled or retrying, or else why it ended last, if it did."""
-        return (self._worker and (self._worker.stall or self._worker.retry_cause)) or self._failure
+        if (stall := self._stall) is not None:
+            return stall
+        if self._worker is not None and (cause := self._worker.inspector.health.retry_cause) is not None:
+            return f"retrying from the last commit after {cause}"
+        return self._failure
 
     @property
     def state(self) -> str:
         """RUNNING, PAUSED or ERROR, as ksqlDB calls it."""
         worker = self._worker
         settled = worker is not None and worker.is_restored and time.monotonic() - self.started >= SETTLED_SECONDS
-        if (worker is not None and worker.stall) or (self._failure is not None and not settled):
+        if self._stall is not None or (self._failure is not None and not settled):
             return "ERROR"
         return "PAUSED" if self._paused else "RUNNING"
 
@@ -83,6 +92,10 @@ class RunningQuery:
         """True if the query cannot restore its state, so that no pull query needs to wait for it."""
         return self._changelog_lost and self.state == "ERROR"
 
+    @property
+    def _stall(self) -> str | None:
+        return None if self._listener is None else self._listener.stall
+
     async def run(self) -> None:
         """Run until ``stop``."""
         backoff = Backoff()
@@ -93,7 +106,7 @@ class RunningQuery:
             except Exception as error:
                 self._note_failure(error)
             finally:
-                self._worker = self.table = None
+                self._worker = self._listener = self.table = None
             if time.monotonic() - self.started > SETTLED_SECONDS:
                 backoff.reset()
             await backoff.wait(self._stopping)
@@ -110,9 +123,9 @@ class RunningQuery:
 
     def offer_lease(self) -> str | None:
         """Let the server read the table itself. Return the path of the lease, if it is granted now."""
-        if self._worker is None or self.table is None or not self._settled:
+        if self._listener is None or self.table is None or not self._settled:
             return None
-        return self._worker.lease.offer(self.table.store)
+        return self._listener.lease.offer(self.table.store)
 
     async def is_settled(self) -> bool:
         """Return True if the query has caught up with its input since it started, or has had a while to do so."""
@@ -143,13 +156,17 @@ class RunningQuery:
         if query.sink is not None:
             await register_schemas(query.sink, self._cluster)
         self._inputs, self._settled, self._restored_at = sorted(app.topology.readers()), False, 0.0
-        adaptive = COMMIT_INTERVAL not in query.settings
-        self._worker = StateWorker(app, schemas, query.plan.sources, paused=self._paused, adaptive=adaptive)
+        self._worker = Worker(app, pacing=self._pacing())
+        self._worker.listener = self._listener = QueryListener(self._worker.inspector, schemas, query.plan.sources)
         if built.materialization is not None:
             router = Router(app.topology, self._worker.inspector, self._cluster.peers)
             self.table = TableReader(router, built.materialization)
         if not self._stopping.is_set():
             await self._worker.run()
+
+    def _pacing(self) -> Pacing:
+        backlog_ms = 0 if COMMIT_INTERVAL in self.query.settings else BACKLOG_COMMIT_INTERVAL_MS
+        return Pacing(paused=self._paused, sleeps_when_idle=True, backlog_commit_interval_ms=backlog_ms)
 
     async def _application(self) -> App:
         server, own = self._cluster.settings, dict(self.query.settings)

@@ -20,7 +20,7 @@ from ottla.sql.execution.persistent_query import RunningQuery
 from ottla.sql.execution.processing_log import ProcessingLog
 from ottla.sql.execution.pull_query import pull
 from ottla.sql.execution.push_query import PushQuery, Start
-from ottla.sql.execution.state_worker import StateWorker
+from ottla.sql.execution.query_listener import QueryListener
 from ottla.sql.plan.commands import Query
 from ottla.sql.plan.steps import Plan
 from ottla.sql.planner.pull_queries import PullPlan
@@ -107,7 +107,7 @@ async def run_persistent_query(context: JobContext) -> None:
         if isinstance(request, TasksRequest):
             return await running.tasks()
         if not isinstance(request, StatusRequest):
-            StateWorker.expect_pull_queries()
+            QueryListener.expect_pull_queries()
         if isinstance(request, PullRequest):
             rows = await pull(request.plan, running, stale=request.stale)
             return PullReply(pickle.dumps(rows), running.offer_lease() if request.wants_lease else None)

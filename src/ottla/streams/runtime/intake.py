@@ -68,6 +68,10 @@ class Intake:
         """Return True if the task can process a record."""
         return self.task.can_process(self.awaited(now))
 
+    def needs_turns(self) -> bool:
+        """Return True if the task may have work to do without a new record."""
+        return self.task.observes_idleness or any(self.task.queued(place.topic) for place in self.inputs)
+
     def is_caught_up(self) -> bool:
         """Return True if the task has processed all records of its inputs, as of the last fetch."""
         return not self.lags() and not any(self.task.queued(place.topic) for place in self.inputs)

@@ -18,11 +18,11 @@ from ottla.sql.errors import SqlError
 from ottla.sql.execution.inserts import Record
 from ottla.sql.execution.persistent_queries import PersistentQueries
 from ottla.sql.execution.persistent_query import RunningQuery
-from ottla.sql.execution.state_worker import StateWorker
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.metastore.resolution import Request
 from ottla.sql.parser.statements import parse
 from ottla.streams.runtime.topics import create_topics
+from ottla.streams.worker import Worker
 
 STREAM = "CREATE STREAM s (id INT KEY, user STRING, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');"
 ON_S = "WITH (KAFKA_TOPIC='s', FORMAT='JSON'"
@@ -177,10 +177,10 @@ async def test_a_result_inherits_the_replicas_of_its_source_and_internal_topics_
     engine = OfflineEngine(source)
     await engine.run(f"{STREAM} CREATE TABLE t {options} AS SELECT user, SUM(n) AS n FROM s GROUP BY user;")
 
-    async def only_create_topics(worker: StateWorker) -> None:
+    async def only_create_topics(worker: Worker) -> None:
         await create_topics(worker._app.topology, engine.admin, worker._settings)
 
-    monkeypatch.setattr(StateWorker, "run", only_create_topics)
+    monkeypatch.setattr(Worker, "run", only_create_topics)
     (query,) = engine.catalog.queries.values()
     await RunningQuery(query, "q", engine.cluster)._run_once()
     replicas = {name.rpartition("-")[2]: topic.replication_factor for name, topic in engine.admin.topics.items()}
@@ -200,3 +200,24 @@ def test_a_statement_finds_the_topic_that_the_one_before_it_has_created(engine: 
     source = "CREATE STREAM fresh (v INT) WITH (VALUE_FORMAT='JSON', PARTITIONS=1);"
     asyncio.run(engine.run(f"{source} CREATE STREAM c AS SELECT * FROM fresh;"))
     assert "C" in engine.admin.topics
+
+
+@pytest.mark.parametrize(("own", "backlog_ms"), [({}, 1000), ({"commit.interval.ms": "100"}, 0)])
+async def test_only_the_default_commit_interval_grows_with_a_backlog(own: dict[str, str], backlog_ms: int) -> None:
+    engine = OfflineEngine(1)
+    await engine.run(f"{STREAM} CREATE STREAM copy AS SELECT * FROM s;")
+    (query,) = engine.catalog.queries.values()
+    query = replace(query, settings=own)
+    assert RunningQuery(query, "q", engine.cluster)._pacing().backlog_commit_interval_ms == backlog_ms
+
+
+async def test_a_query_that_retries_reports_the_cause() -> None:
+    engine = OfflineEngine(1)
+    await engine.run(f"{STREAM} CREATE STREAM copy AS SELECT * FROM s;")
+    (query,) = engine.catalog.queries.values()
+    running = RunningQuery(query, "q", engine.cluster)
+    running._worker = Worker(await running._application())
+    assert running.failure is None
+    running._worker.inspector.health.record(ConnectionError("no broker"))
+    running._worker.inspector.health.is_retrying = True
+    assert running.failure == "retrying from the last commit after ConnectionError: no broker"

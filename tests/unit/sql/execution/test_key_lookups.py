@@ -3,6 +3,7 @@ Covers: sql/execution/key_lookups, sql/execution/leases, streams/queries/local_s
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from pathlib import Path
@@ -16,7 +17,7 @@ from harness.sql_log import CommandLog
 from ottla.client import TopicPartition
 from ottla.sql.execution.key_lookups import KeyLookups
 from ottla.sql.execution.leases import leased
-from ottla.sql.execution.state_worker import StateWorker
+from ottla.sql.execution.query_listener import QueryListener
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query
@@ -28,6 +29,7 @@ from ottla.streams.errors import StoreUnavailableError
 from ottla.streams.local import LocalRun
 from ottla.streams.stores.disk import DirectoryBackend
 from ottla.streams.task import Task
+from ottla.streams.worker import Worker
 
 LOG = CommandLog("""
 CREATE STREAM s (id INT KEY, user STRING) WITH (KAFKA_TOPIC='s', FORMAT='JSON');
@@ -50,7 +52,8 @@ class Table:
         assert query is not None
         materialization = build_query(query, app.topology, Environment()).materialization
         assert materialization is not None
-        self.worker = worker = StateWorker(app, Schemas(None), ())
+        self.worker = worker = Worker(app)
+        worker.listener = QueryListener(worker.inspector, Schemas(None), ())
         self.consumer = Mock(seconds_since_heartbeat=Mock(return_value=0.0))
         worker.inspector.consumer, worker._writer, worker._committer = self.consumer, AsyncMock(), AsyncMock()
         partitions = {topic: 2 for part in app.topology.split() for topic in part.topics}
@@ -66,7 +69,7 @@ class Table:
                     store.commit(1)
                 worker._running[task.topology.number, task.partition] = Mock(task=task)
         self.lookups = KeyLookups(query.plan)
-        self.lookups.lease = worker.lease.offer(materialization.store)
+        self.lookups.lease = worker.listener.lease.offer(materialization.store)
 
     async def rows(self, user: str = "ben") -> Any:
         return await self.lookups.rows(planned(f"SELECT WINDOWSTART, n FROM t WHERE user = '{user}';"))
@@ -105,7 +108,7 @@ async def test_there_is_no_lease_until_a_commit_is_in_the_store(table: Table, fa
     worker, during = table.worker, []
 
     async def commit(_: object) -> None:
-        worker.lease.renew()
+        worker.listener.lease.renew()
         during.append(await table.rows())
         if fails:
             raise ConnectionError
@@ -113,39 +116,49 @@ async def test_there_is_no_lease_until_a_commit_is_in_the_store(table: Table, fa
     worker._tasks.stores[0, 0], worker._committer = {"store": Mock(buffered_bytes=1)}, Mock(commit=commit)
     with patch.object(worker, "_run_steps"), suppress(ConnectionError):
         await worker._commit()
-    worker.lease.renew()
+    worker.listener.lease.renew()
     assert (during, await table.rows()) == ([None], None if fails else [(0, 1)])
 
 
-async def give_up(worker: StateWorker) -> None:
+async def give_up(worker: Worker) -> None:
     with patch.object(worker, "_commit"), patch.object(worker, "_close_tasks", lambda _: close_one(worker)):
         await worker.on_revoked([TopicPartition("s", 0)])
 
 
-async def close_one(worker: StateWorker) -> None:
+async def close_one(worker: Worker) -> None:
     worker._running.popitem()
 
 
-async def gain(worker: StateWorker) -> None:
+async def gain(worker: Worker) -> None:
     with patch.object(worker._tasks, "assign"):
         worker.on_assigned([TopicPartition("s", 2)])
 
 
-async def fail(worker: StateWorker) -> None:
-    with patch.object(worker._tasks, "start_restored", side_effect=ConnectionError), suppress(ConnectionError):
-        await worker._turn()
+async def fail(worker: Worker) -> None:
+    """Fail a turn, and leave the worker in its backoff."""
+    supervisor = Mock(failure=asyncio.Future())
+    aborted = asyncio.Event()
+    worker._writer.abort.side_effect = aborted.set
+    with (
+        patch.object(worker._tasks, "start_restored", side_effect=ConnectionError),
+        patch.object(worker.listener, "on_stopped"),
+    ):
+        running = asyncio.create_task(worker._run(supervisor))
+        await aborted.wait()
+        running.cancel()
+        await asyncio.wait([running])
 
 
-async def stop(worker: StateWorker) -> None:
+async def stop(worker: Worker) -> None:
     worker.stop()
     with patch.object(worker, "_commit"):
         await worker._run(Mock())
-    worker.lease.renew()
+    worker.listener.lease.renew()
 
 
 @pytest.mark.parametrize("event", [give_up, gain, fail, stop])
 async def test_an_event_ends_the_lease_also_for_a_read_in_progress(
-    table: Table, event: Callable[[StateWorker], Awaitable[None]]
+    table: Table, event: Callable[[Worker], Awaitable[None]]
 ) -> None:
     assert table.lookups.lease is not None
     with pytest.raises(StoreUnavailableError, match="the lease has ended"), leased(table.lookups.lease):
@@ -155,8 +168,8 @@ async def test_an_event_ends_the_lease_also_for_a_read_in_progress(
 
 async def test_the_lease_expires_with_the_group_session(table: Table) -> None:
     table.consumer.seconds_since_heartbeat.return_value = 10.0
-    table.worker.lease.revoke()
-    table.worker.lease.renew()
+    table.worker.listener.lease.revoke()
+    table.worker.listener.lease.renew()
     assert await table.rows() is None
 
 

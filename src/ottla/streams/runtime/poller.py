@@ -1,0 +1,51 @@
+"""Waits for the records of a worker. Events end the wait, so that a worker without input can wait for long."""
+
+import asyncio
+import time
+from typing import Final
+
+from ottla.client import Consumer, RecordBatch
+
+IDLE_AFTER_SECONDS: Final = 3.0
+"""How long after its last records or its last event a worker may sleep."""
+IDLE_POLL_SECONDS: Final = 3.0
+"""How long a sleeping worker waits for records."""
+IDLE_FETCH_EXTRA_MS: Final = 2500
+"""What a sleeping worker adds to ``fetch.max.wait.ms``: empty fetches are most of its cost."""
+
+
+class Poller:
+    """Polls one consumer."""
+
+    def __init__(self, consumer: Consumer) -> None:
+        self._consumer = consumer
+        self._active_at = time.monotonic()
+        self._wait: asyncio.Timeout | None = None
+
+    async def poll(self, seconds: float, *, may_sleep: bool) -> list[RecordBatch]:
+        """Wait up to ``seconds`` for records, or longer if the worker ``may_sleep`` and has been idle for a while."""
+        if not may_sleep:
+            self._active_at = time.monotonic()
+        sleeps = time.monotonic() - self._active_at >= IDLE_AFTER_SECONDS
+        self._consumer._fetcher.extend_wait(IDLE_FETCH_EXTRA_MS if sleeps else 0)  # noqa: SLF001 - not public API
+        batches: list[RecordBatch] = []
+        try:
+            async with asyncio.timeout(None) as wait:
+                self._wait = wait
+                batches = await self._consumer.poll(IDLE_POLL_SECONDS if sleeps else seconds)
+        except TimeoutError:
+            if not wait.expired():
+                raise
+        finally:
+            self._wait = None
+        if batches:
+            self._active_at = time.monotonic()
+        return batches
+
+    def wake(self) -> None:
+        """End the current wait, if there is one."""
+        self._active_at = time.monotonic()
+        wait = self._wait
+        self._wait = None
+        if wait is not None:
+            wait.reschedule(0.0)

@@ -1,0 +1,81 @@
+"""A worker that retries from its last commit reports the cause, and an idle one rarely wakes up.
+Covers: streams/worker, streams/runtime/poller, streams/embedding."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from math import inf
+from unittest.mock import AsyncMock, Mock, patch
+
+import pytest
+
+from ottla.runtime.supervisor import Supervisor
+from ottla.streams.app import App
+from ottla.streams.embedding import Pacing
+from ottla.streams.runtime.poller import IDLE_FETCH_EXTRA_MS, IDLE_POLL_SECONDS, Poller
+from ottla.streams.worker import POLL_SECONDS, Worker
+
+
+def joined_worker(pacing: Pacing) -> tuple[Worker, AsyncMock]:
+    """Return a worker without tasks that has been idle for long, and its consumer."""
+    worker = Worker(App("query", "127.0.0.1:1", exactly_once=True), pacing=pacing)
+    consumer = AsyncMock(_fetcher=Mock())
+    worker._writer = AsyncMock(open=False)
+    worker._committer = AsyncMock()
+    worker._joined = True
+    worker._poller = Poller(consumer)
+    worker._poller._active_at = -inf
+    return worker, consumer
+
+
+async def test_a_retriable_error_is_reported_until_the_next_commit(monkeypatch: pytest.MonkeyPatch) -> None:
+    worker, _ = joined_worker(Pacing())
+    health = worker.inspector.health
+    causes: list[str | None] = []
+
+    async def turn() -> None:
+        causes.append(health.retry_cause)
+        if len(causes) == 1:
+            raise ConnectionError("no broker")
+        worker._rewind_due = False
+        await worker._commit()
+        raise ValueError("fatal")
+
+    monkeypatch.setattr(worker, "_turn", turn)
+    monkeypatch.setattr("ottla.streams.worker.BACKOFF_SECONDS", (0.001, 10.0))
+    with pytest.raises(ValueError, match="fatal"):
+        await worker._run(Supervisor())
+    assert [*causes, health.retry_cause] == [None, "ConnectionError: no broker", None]
+
+
+@pytest.mark.parametrize("wake", [Worker.stop, lambda worker: worker.on_assigned([])], ids=["stop", "rebalance"])
+async def test_an_idle_worker_waits_long_until_it_is_woken(wake: Callable[[Worker], None]) -> None:
+    worker, consumer = joined_worker(Pacing(sleeps_when_idle=True))
+
+    async def wait_for_ever(_: float) -> None:
+        asyncio.get_running_loop().call_soon(wake, worker)
+        await asyncio.Event().wait()
+
+    consumer.poll.side_effect = wait_for_ever
+    with patch("ottla.streams.runtime.poller.time", Mock(monotonic=lambda: 50.0)):
+        assert await worker._poll() == []
+        consumer.poll.side_effect = None
+        await worker._poll()
+    assert [call.args for call in consumer.poll.call_args_list] == [(IDLE_POLL_SECONDS,), (POLL_SECONDS,)]
+    assert [call.args for call in consumer._fetcher.extend_wait.call_args_list] == [(IDLE_FETCH_EXTRA_MS,), (0,)]
+
+
+async def test_by_default_a_worker_keeps_turning_for_its_wall_clock_timers() -> None:
+    worker, consumer = joined_worker(Pacing())
+    await worker._poll()
+    consumer.poll.assert_called_once_with(POLL_SECONDS)
+
+
+@pytest.mark.parametrize(("backlog_ms", "caught_up", "seconds"), [(1000, False, 1), (1000, True, 0.1), (0, False, 0.1)])
+def test_the_commit_interval_can_grow_with_a_backlog(backlog_ms: int, caught_up: bool, seconds: float) -> None:
+    worker, _ = joined_worker(Pacing(backlog_commit_interval_ms=backlog_ms))
+    worker._running[0, 0] = Mock(is_caught_up=lambda: caught_up)
+    with patch("time.monotonic", return_value=50.0):
+        worker._commits.restart()
+        assert worker._seconds_to_commit() == pytest.approx(seconds)
