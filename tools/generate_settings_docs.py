@@ -7,6 +7,7 @@ Each built-in connector gets a page of its own in docs/connect/settings/.
 
 from __future__ import annotations
 
+import math
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
@@ -110,7 +111,7 @@ def valid_values(setting: Setting) -> str:
         return f"{'One of' if len(setting.choices) > 1 else 'Only'} {code(setting.choices)}."
     if setting.minimum is None:
         return "" if setting.maximum is None else f"At most {setting.maximum}."
-    if setting.maximum is None:
+    if setting.maximum in (None, math.inf):
         return f"At least {setting.minimum}."
     if setting.minimum == setting.maximum:
         return f"Only {setting.minimum}."

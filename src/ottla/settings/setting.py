@@ -52,6 +52,7 @@ class Setting(Struct, frozen=True):
     """The valid values of a string, or of a list's elements. They match in any case, and parse to this spelling."""
     minimum: float | None = None
     maximum: float | None = None
+    """By default that of the type. ``math.inf`` allows any integer."""
     validator: Callable[[Any], object] | None = None
     """Called with the parsed value. Raises ``ValueError`` with the reason."""
     hint: str = ""

@@ -1,16 +1,24 @@
-"""The properties that a request or ``SET`` may give to statements. One that has no effect causes a warning."""
+"""The properties that a request or ``SET`` may give to statements. One that has no effect causes a warning.
 
+The names of ``QUERY_SETTINGS`` and their plain values are part of stored commands.
+"""
+
+import math
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from ottla.settings.values import parse_integer
+from msgspec.structs import replace
+
+from ottla.settings.definition import Definition, Values
+from ottla.settings.setting import Setting, Type, ignored
+from ottla.settings.values import render
 from ottla.sql.errors import SqlError, suggestion
 from ottla.sql.formats.layout import FORMATS
 from ottla.sql.functions.aggregates.collecting import LIMIT_SETTINGS
+from ottla.streams.runtime.settings import CACHE, STANDBYS, TASK_IDLE
 
 STREAMS_PREFIX: Final = "ksql.streams."
 OFFSET_RESET: Final = "auto.offset.reset"
-CACHE_BYTES: Final = "statestore.cache.max.bytes"
 COMMIT_INTERVAL: Final = "commit.interval.ms"
 GUARANTEE: Final = "processing.guarantee"
 TABLE_SCANS: Final = "ksql.query.pull.table.scan.enabled"
@@ -21,34 +29,58 @@ Properties = Mapping[str, str]
 """As ``checked_properties`` returns them: streams settings have no prefix, and all values are in their plain form."""
 
 
-def _one_of(*choices: str) -> Callable[[str], str]:
-    def choose(text: str) -> str:
-        for choice in choices:
-            if choice.lower() == text.lower():
-                return choice
-        raise ValueError(" or ".join(map(repr, choices)))
-
-    return choose
+def _client_number(client: str, name: str, minimum: int) -> Setting:
+    """Return a setting that a persistent query passes to its producer or consumer, which has the upper limit."""
+    documentation = f"For the {client} of a persistent query."
+    return Setting(f"{client}.{name}", Type.LONG, documentation, minimum=minimum, maximum=math.inf, aliases=(name,))
 
 
-def _at_least(minimum: int) -> Callable[[str], str]:
-    def count(text: str) -> str:
-        try:
-            if (number := parse_integer(text)) >= minimum:
-                return str(number)
-        except ValueError:
-            pass
-        raise ValueError(f"an integer of at least {minimum}")
+QUERY_SETTINGS: Final = Definition(
+    Setting(
+        OFFSET_RESET,
+        Type.STRING,
+        "Where streams are read from: by default `earliest` for persistent queries, and `latest` for push queries. "
+        "Tables are always read from the beginning, but with `latest` a push query shows only their new changes.",
+        choices=("earliest", "latest"),
+        aliases=(f"consumer.{OFFSET_RESET}",),
+    ),
+    replace(
+        CACHE,
+        documentation="The write buffers of a persistent query; 0 emits every update of a table, even in a backlog.",
+        aliases=("cache.max.bytes.buffering",),
+    ),
+    Setting(
+        COMMIT_INTERVAL,
+        Type.LONG,
+        "How often a persistent query commits: by default 100, and 1000 during a backlog or without transactions.",
+        minimum=0,
+        maximum=math.inf,
+    ),
+    Setting(
+        GUARANTEE,
+        Type.STRING,
+        "`at_least_once` writes without transactions.",
+        default="exactly_once_v2",
+        choices=("exactly_once_v2", "exactly_once", "at_least_once"),
+    ),
+    TASK_IDLE,
+    STANDBYS,
+    Setting(
+        "producer.compression.type",
+        Type.STRING,
+        "For the producer of a persistent query.",
+        choices=("none", "gzip", "snappy", "lz4", "zstd"),
+        aliases=("compression.type",),
+    ),
+    _client_number("producer", "batch.size", minimum=0),
+    _client_number("producer", "linger.ms", minimum=0),
+    _client_number("producer", "max.request.size", minimum=1),
+    _client_number("consumer", "max.poll.records", minimum=1),
+    _client_number("consumer", "fetch.max.bytes", minimum=1),
+    _client_number("consumer", "max.partition.fetch.bytes", minimum=1),
+)
+"""A persistent query keeps these."""
 
-    return count
-
-
-_PRODUCER_PROPERTIES: Final[Mapping[str, Callable[[str], str]]] = {
-    "compression.type": _one_of("none", "gzip", "snappy", "lz4", "zstd"),
-    **dict.fromkeys(("batch.size", "linger.ms"), _at_least(0)),
-    "max.request.size": _at_least(1),
-}
-_CONSUMER_PROPERTIES: Final = ("max.poll.records", "fetch.max.bytes", "max.partition.fetch.bytes")
 _FEATURE_SWITCHES: Final = (
     *("ksql.create.or.replace.enabled", "ksql.headers.columns.enabled", "ksql.joins.foreign.key.enable"),
     *("ksql.key.format.enabled", "ksql.lambdas.enabled", "ksql.rowpartition.rowoffset.enabled"),
@@ -56,103 +88,115 @@ _FEATURE_SWITCHES: Final = (
     *("ksql.query.pull.stream.enabled", "ksql.query.pull.limit.clause.enabled", "ksql.pull.queries.enable"),
     *("ksql.cast.strings.preserve.nulls", "ksql.nested.error.set.null"),
 )
-"""What these switch on in ksqlDB is always on."""
 _FAILURE_SWITCHES: Final = ("ksql.fail.on.deserialization.error", "ksql.timestamp.throw.on.invalid")
-"""A bad record never stops a query."""
-_WITHOUT_EFFECT: Final = {
-    "num.stream.threads": "queries share one worker process for each core",
-    "topology.optimization": "plans are always optimized",
-    **dict.fromkeys(
-        (
-            "__emit.interval.ms.kstreams.windowed.aggregation__",
-            "__emit.interval.ms.kstreams.outer.join.spurious.results.fix__",
-        ),
+
+SETTINGS: Final = Definition(
+    *QUERY_SETTINGS,
+    Setting(
+        "ksql.persistence.default.format.key",
+        Type.STRING,
+        "The key format if `WITH` names none.",
+        default="KAFKA",
+        choices=tuple(FORMATS),
+    ),
+    Setting(
+        "ksql.persistence.default.format.value",
+        Type.STRING,
+        "The value format if `WITH` names none.",
+        choices=tuple(FORMATS),
+    ),
+    Setting("ksql.persistence.wrap.single.values", Type.BOOLEAN, "The default of `WRAP_SINGLE_VALUE`.", default=True),
+    Setting(TABLE_SCANS, Type.BOOLEAN, "`false` rejects pull queries that do not name their keys.", default=True),
+    Setting(STANDBY_READS, Type.BOOLEAN, "`true` answers from a standby replica if the owner does not.", default=False),
+    *(
+        Setting(name, Type.LONG, f"The most values that `{function}` keeps.", default=1000, minimum=1, maximum=math.inf)
+        for function, name in LIMIT_SETTINGS.items()
+    ),
+    Setting(OUTPUT_PREFIX, Type.STRING, "Precedes the name of a result's topic, unless `WITH` has `KAFKA_TOPIC`."),
+    *(
+        Setting(name, Type.BOOLEAN, "This feature is always on.", default=True, choices=("true",))
+        for name in _FEATURE_SWITCHES
+    ),
+    *(
+        Setting(name, Type.BOOLEAN, "A bad record never stops a query.", default=False, choices=("false",))
+        for name in _FAILURE_SWITCHES
+    ),
+    *ignored("num.stream.threads", "queries share one worker process for each core"),
+    *ignored("topology.optimization", "plans are always optimized"),
+    *ignored(
+        "__emit.interval.ms.kstreams.windowed.aggregation__, "
+        "__emit.interval.ms.kstreams.outer.join.spurious.results.fix__",
         "results are emitted as soon as their window closes",
     ),
-    **dict.fromkeys(
-        (
-            *("ksql.query.pull.interpreter.enabled", "ksql.query.pull.range.scan.enabled"),
-            *("ksql.query.push.v2.enabled", "ksql.runtime.feature.shared.enabled"),
-            *("ksql.json_sr.converter.deserializer.enabled", "ksql.new.query.planner.enabled"),
-        ),
+    *ignored(
+        "ksql.query.pull.interpreter.enabled, ksql.query.pull.range.scan.enabled, ksql.query.push.v2.enabled, "
+        "ksql.runtime.feature.shared.enabled, ksql.json_sr.converter.deserializer.enabled, "
+        "ksql.new.query.planner.enabled",
         "it selects one of ksqlDB's implementations",
     ),
-}
+)
 
-STREAMS_PROPERTIES: Final[Mapping[str, Callable[[str], str]]] = {
-    OFFSET_RESET: _one_of("earliest", "latest"),
-    CACHE_BYTES: _at_least(0),
-    COMMIT_INTERVAL: _at_least(0),
-    GUARANTEE: _one_of("exactly_once_v2", "exactly_once", "at_least_once"),
-    "max.task.idle.ms": _at_least(-1),
-    "num.standby.replicas": _at_least(0),
-    **{f"producer.{name}": check for name, check in _PRODUCER_PROPERTIES.items()},
-    **{f"consumer.{name}": _at_least(1) for name in _CONSUMER_PROPERTIES},
-}
-"""A persistent query keeps these."""
-_PROPERTIES: Final[Mapping[str, Callable[[str], str]]] = {
-    **STREAMS_PROPERTIES,
-    "ksql.persistence.default.format.key": _one_of(*FORMATS),
-    "ksql.persistence.default.format.value": _one_of(*FORMATS),
-    "ksql.persistence.wrap.single.values": _one_of("true", "false"),
-    TABLE_SCANS: _one_of("true", "false"),
-    STANDBY_READS: _one_of("true", "false"),
-    **dict.fromkeys(LIMIT_SETTINGS.values(), _at_least(1)),
-    OUTPUT_PREFIX: str,
-    **dict.fromkeys(_FEATURE_SWITCHES, _one_of("true")),
-    **dict.fromkeys(_FAILURE_SWITCHES, _one_of("false")),
-    **dict.fromkeys(_WITHOUT_EFFECT, str),
-}
-PROPERTY_DEFAULTS: Final[Mapping[str, str | None]] = dict.fromkeys(_PROPERTIES) | {
-    **dict.fromkeys(_FEATURE_SWITCHES, "true"),
-    **dict.fromkeys(_FAILURE_SWITCHES, "false"),
-    CACHE_BYTES: str(32 * 1024 * 1024),
-    GUARANTEE: "exactly_once_v2",
-    "max.task.idle.ms": "0",
-    "num.standby.replicas": "0",
-    "ksql.persistence.default.format.key": "KAFKA",
-    "ksql.persistence.wrap.single.values": "true",
-    TABLE_SCANS: "true",
-    STANDBY_READS: "false",
-    **dict.fromkeys(LIMIT_SETTINGS.values(), "1000"),
-}
+STREAMS_PROPERTIES: Final = frozenset(setting.name for setting in QUERY_SETTINGS)
+PROPERTY_DEFAULTS: Final[Mapping[str, str | None]] = {setting.name: render(setting.default) for setting in SETTINGS}
 """For SHOW PROPERTIES. None: there is no default, or it depends on the query."""
+
+
+def checked_properties(given: Mapping[str, Any], warn: Callable[[str], object] | None = None) -> dict[str, str]:
+    """Return properties in their plain form. Raises ``SqlError``.
+
+    ``warn`` is called with a message for each property that has no effect.
+    """
+    if not given:
+        return {}
+    values = read_properties(given)
+    if values.errors:
+        raise SqlError("\n".join(map(str, values.errors)))
+    if warn is not None:
+        for warning in values.warnings:
+            warn(warning)
+    return plain_properties(values)
+
+
+def read_properties(given: Mapping[str, Any]) -> Values:
+    """Return the given properties, with their errors and warnings. Raises ``SqlError`` for an unknown name.
+
+    Of two names for one property, the later wins, as with two ``SET`` statements.
+    """
+    values = Values({})
+    for written, value in given.items():
+        setting = known_property(written)
+        if not setting.is_set(value):
+            continue
+        earlier = values.keys.get(setting.name)
+        if earlier is not None and given[earlier] != value:
+            values.warnings.append(f"{earlier} has no effect: {written} overrides it")
+        # As text, so that JSON's true is not the number 1.
+        values.read(setting, written, str(value))
+    return values
+
+
+def plain_properties(values: Values) -> dict[str, str]:
+    """Return the result of ``read_properties`` as the engine takes it, and as a query stores it."""
+    return {name: render(values[name]) or "" for name in values.keys}
+
+
+def known_property(written: str) -> Setting:
+    """Return the property that a name stands for. Raises ``SqlError`` if it is unknown."""
+    setting = _find(written)
+    if setting is None:
+        hint = suggestion(written.removeprefix(STREAMS_PREFIX), PROPERTY_DEFAULTS)
+        raise SqlError(f"the setting {written!r} is not supported{hint}")
+    return setting
 
 
 def property_name(written: str) -> str:
     """Return the name under which a property is kept."""
-    name = written.removeprefix(STREAMS_PREFIX)
-    if name in _PRODUCER_PROPERTIES or name in _CONSUMER_PROPERTIES:
-        return f"{'producer' if name in _PRODUCER_PROPERTIES else 'consumer'}.{name}"
-    return {"cache.max.bytes.buffering": CACHE_BYTES, f"consumer.{OFFSET_RESET}": OFFSET_RESET}.get(name, name)
+    setting = _find(written)
+    return written.removeprefix(STREAMS_PREFIX) if setting is None else setting.name
 
 
 def is_property(written: str) -> bool:
-    return property_name(written) in _PROPERTIES
-
-
-def known_property(written: str) -> str:
-    """Return the name under which a property is kept. Raises ``SqlError`` if it is unknown."""
-    if (name := property_name(written)) not in _PROPERTIES:
-        raise SqlError(f"the setting {written!r} is not supported{suggestion(name, _PROPERTIES)}")
-    return name
-
-
-def checked_properties(given: Mapping[str, Any]) -> dict[str, str]:
-    """Return properties in their plain form. Raises ``SqlError``."""
-    properties = {}
-    for written, value in given.items():
-        name = known_property(written)
-        try:
-            properties[name] = _PROPERTIES[name](str(value))
-        except ValueError as expected:
-            raise SqlError(f"{written!r} must be {expected}, not {value!r}") from None
-    return properties
-
-
-def property_warnings(properties: Properties) -> list[str]:
-    """Return a message for each property that is accepted for compatibility, but has no effect."""
-    return [f"{name} has no effect: {reason}" for name, reason in _WITHOUT_EFFECT.items() if name in properties]
+    return _find(written) is not None
 
 
 def collection_limits(properties: Properties) -> dict[str, int]:
@@ -162,4 +206,8 @@ def collection_limits(properties: Properties) -> dict[str, int]:
 
 def coalesces(properties: Properties) -> bool:
     """Return False if the record cache is switched off, so that each update of a table is emitted."""
-    return properties.get(CACHE_BYTES) != "0"
+    return properties.get(CACHE.name) != "0"
+
+
+def _find(written: str) -> Setting | None:
+    return SETTINGS.find(written.removeprefix(STREAMS_PREFIX))

@@ -8,15 +8,13 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from ottla.client import ConfigError
 from ottla.client._internal import CLIENT_SETTINGS
 from ottla.formats.registry.config import split_config
 from ottla.runtime.http_client import Endpoint, parse_endpoint
 from ottla.services.security.settings import SecuritySettings, split_security
 from ottla.settings.definition import Definition, Values
 from ottla.settings.setting import Setting, Support, Type, rejected
-from ottla.sql.errors import SqlError
-from ottla.sql.properties import checked_properties, is_property, property_warnings
+from ottla.sql.properties import PROPERTY_DEFAULTS, is_property, plain_properties, read_properties
 from ottla.streams.topology import TOPIC_NAME
 
 SERVICE_ID: Final = "default_"
@@ -122,16 +120,16 @@ def server_settings(config: Mapping[str, Any]) -> ServerSettings:
     """Parse the settings of a server and separate those of its clients. Raises ``ConfigError``."""
     security, config = split_security(config)
     defaults = {name: value for name, value in config.items() if name.startswith("ksql.") and is_property(name)}
-    values = SETTINGS.parse({name: config[name] for name in config if name not in defaults}, others=CLIENT_SETTINGS)
-    try:
-        properties = checked_properties(defaults)
-    except SqlError as error:
-        raise ConfigError(str(error)) from None
+    properties = read_properties(defaults)
+    own = {name: value for name, value in config.items() if name not in defaults}
+    values = SETTINGS.validate(own, others=_other_names(own))
+    values.errors += properties.errors
+    values.raise_errors()
     state_dir, log = values["ksql.streams.state.dir"], "ksql.logging.processing"
     return ServerSettings(
         clients=split_config(values.others)[1],
         registry=split_config(config)[0],
-        properties=properties,
+        properties=plain_properties(properties),
         state_dir=Path(state_dir) if state_dir else None,
         extension_dir=values["ksql.extension.dir"] or None,
         address=urlsplit(values["ksql.advertised.listener"] or "").netloc or None,
@@ -142,8 +140,15 @@ def server_settings(config: Mapping[str, Any]) -> ServerSettings:
         connect=parse_endpoint(values[CONNECT_URL]) if values[CONNECT_URL] else None,
         security=security,
         shown=_shown(values),
-        warnings=(*values.warnings, *property_warnings(properties)),
+        warnings=(*values.warnings, *properties.warnings),
     )
+
+
+def _other_names(config: Mapping[str, Any]) -> set[str]:
+    """Return the names of clients and properties that a server takes, so that a misspelled one gets a suggestion."""
+    # Iterating over the client's settings leaves out those with a common prefix, such as ``sasl.``.
+    clients = {*CLIENT_SETTINGS, *(name for name in config if name in CLIENT_SETTINGS)}
+    return clients | {name for name in PROPERTY_DEFAULTS if name.startswith("ksql.")}
 
 
 def _shown(values: Values) -> dict[str, str | None]:

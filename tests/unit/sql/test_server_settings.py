@@ -17,6 +17,11 @@ def test_unsupported_and_unknown_settings_are_reported_together() -> None:
         server_settings({"ksql.service.id": "mine", "ksql.shema.registry.url": "http://a"})
 
 
+def test_a_misspelled_property_gets_a_suggestion() -> None:
+    with pytest.raises(ConfigError, match=r"did you mean ksql\.query\.pull\.table\.scan\.enabled\?"):
+        server_settings({"ksql.query.pull.table.scan.enable": "false"})
+
+
 def test_the_properties_of_statements_have_defaults_under_ksql_names() -> None:
     settings = server_settings({"ksql.streams.cache.max.bytes.buffering": "0", "ksql.streams.state.dir": "state"})
     assert (settings.properties, settings.clients) == ({"statestore.cache.max.bytes": "0"}, {})

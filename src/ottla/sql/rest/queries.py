@@ -75,6 +75,8 @@ class QueryRoutes:
     def __init__(self, engine: Engine, transient: TransientQueries) -> None:
         self._engine = engine
         self._transient = transient
+        self._warned: set[str] = set()
+        """The warnings about properties that were logged. They have only known names, so they are few."""
 
     async def query(self, request: Request) -> Response:
         body: KsqlRequest = await read_json(request, KsqlRequest)
@@ -125,10 +127,16 @@ class QueryRoutes:
         except StateMissing as error:
             raise HttpError(503, str(error), NOT_READY) from None
 
+    def _warn_once(self, warning: str) -> None:
+        """Log a warning about a property, since the response to a query has no field for it."""
+        if warning not in self._warned:
+            self._warned.add(warning)
+            log.warning("a query ignores a property", reason=warning)
+
     async def _start(self, body: KsqlRequest | QueryRequest, form: Form, caller: Caller) -> Result:
         try:
             body.check()
-            properties = checked_properties(body.properties or {})
+            properties = checked_properties(body.properties or {}, warn=self._warn_once)
             if len(body.text) <= TEXT_MAX and (
                 lookup := await self._engine.repeated_lookup(body.text, properties, caller)
             ):

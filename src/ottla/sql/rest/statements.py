@@ -20,7 +20,7 @@ from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.resolution import CommandStatement
 from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.parser.ast import Select
-from ottla.sql.properties import checked_properties, property_name, property_warnings
+from ottla.sql.properties import checked_properties, property_name
 from ottla.sql.rest import entities, functions, relations, topics
 from ottla.sql.rest.assertions import AssertionFailed, assert_schema, assert_topic
 from ottla.sql.rest.connectors import Connectors
@@ -109,7 +109,10 @@ class StatementRoutes:
         return json_response(done, media_type=STREAMED)
 
     async def _dispatch(self, parsed: nodes.Parsed, session: Session) -> Entity | None:
-        engine, statement, properties = self._engine, parsed.statement, checked_properties(session.properties)
+        engine = self._engine
+        statement = parsed.statement
+        warnings: list[str] = []
+        properties = checked_properties(session.properties, warn=warnings.append)
         caller = session.caller
         match statement:
             case nodes.ControlQuery("TERMINATE", str(query_id)) if query := await self._transient.close(
@@ -118,7 +121,7 @@ class StatementRoutes:
                 return {"@type": "terminate_query", "queryId": query.id, "wasTerminatedLocally": True}
             case _ if isinstance(statement, CommandStatement):
                 status = entities.command_status(await engine.execute(parsed, properties, caller), engine.metastore)
-                return status | {"warnings": [{"message": message} for message in property_warnings(properties)]}
+                return status | {"warnings": [{"message": message} for message in warnings]}
             case _ if isinstance(statement, Listing):
                 return await self._listing(statement, parsed.text, session)
             case Select() | nodes.Print() | nodes.RunScript():

@@ -5,17 +5,19 @@ before the program touches the cluster, except the client settings that a progra
 Streams, those are overridden with a warning, so that one configuration can serve programs and plain clients.
 """
 
-from collections.abc import Callable, Mapping
+import math
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
 from ottla.client import ConfigError
-from ottla.client._internal import COMMON, COMPANIONS, Kind, applicable, client_arguments, overridden
+from ottla.client._internal import CLIENT_SETTINGS, COMMON, COMPANIONS, Kind, applicable, client_arguments, overridden
 from ottla.runtime.logging import get_logger
-from ottla.services.security.settings import is_security_setting
-from ottla.settings.values import parse_integer
+from ottla.services.security.settings import AUTHENTICATION, MECHANISMS, TLS_PREFIX
+from ottla.settings.definition import Definition, Values
+from ottla.settings.setting import Setting, Support, Type, ignored, rejected
 from ottla.streams.errors import RecordError
 from ottla.streams.runtime.placement import Replication
 from ottla.streams.topology import Topology
@@ -28,48 +30,126 @@ TRANSACTION_TIMEOUT_MS: Final = 10_000
 """The default of ``transaction.timeout.ms``: how long the transaction of a killed process holds up readers."""
 PREFETCH_BYTES: Final = 8 * 1024 * 1024
 """The default of the main consumer's ``prefetch_bytes``. It is lower than a consumer's, because tasks have queues."""
-CACHE_BYTES_MAX: Final = 32 * 1024 * 1024
-"""The default of ``statestore.cache.max.bytes``."""
-MAPPED_BYTES: Final = "statestore.mapped.max.bytes"
 TOPIC_PREFIX: Final = "topic."
 
-_APP_ARGUMENTS: Final = {
-    "application.id": "name",
-    "commit.interval.ms": "commit_interval_ms",
-    "processing.guarantee": "exactly_once",
-    "state.dir": "state_dir",
-    "errors.dead.letter.queue.topic.name": "dead_letter_topic",
-    "deserialization.exception.handler": "on_error",
-    "default.deserialization.exception.handler": "on_error",
-    "processing.exception.handler": "on_error",
-}
 _OWN_ASSIGNOR: Final = "tasks are assigned by the program's own assignor, in a classic group"
 _OWN_SERDES: Final = "pass types or a Serde as key= and value= of stream(), table() and to()"
-_UNSUPPORTED: Final = {
-    **{name: f"pass the argument {argument} to App" for name, argument in _APP_ARGUMENTS.items()},
-    **dict.fromkeys(("default.key.serde", "default.value.serde"), _OWN_SERDES),
-    "default.timestamp.extractor": "pass timestamp= to stream() and table()",
-    "cache.max.bytes.buffering": "use statestore.cache.max.bytes",
-    "num.stream.threads": "one process uses one core: use run(processes=N)",
-    "probing.rebalance.interval.ms": "a process triggers a rebalance as soon as its warm-up replica has caught up",
-    "topic.cleanup.policy": "changelog topics must be compacted, and repartition topics must not be",
-}
-_OVERRIDDEN: Final = {
-    **dict.fromkeys(("key.serializer", "value.serializer", "key.deserializer", "value.deserializer"), _OWN_SERDES),
-    **dict.fromkeys(("partition.assignment.strategy", "group.remote.assignor"), _OWN_ASSIGNOR),
-    "transactional.id": "with exactly_once=True each process derives its own from the program's name",
-}
-_CLIENT_PREFIXES: Final = (
-    "admin.",
-    "producer.",
-    "consumer.",
-    "main.consumer.",
-    "restore.consumer.",
-    "global.consumer.",
+_REPLICATION: Final = Replication()
+
+
+def _number(name: str, documentation: str, *, default: int | None, minimum: int) -> Setting:
+    # Without a maximum: stored SQL queries may have any integer, since no release has limited them.
+    return Setting(name, Type.LONG, documentation, default=default, minimum=minimum, maximum=math.inf)
+
+
+def _check_replication_factor(factor: int) -> None:
+    if factor == 0:
+        raise ValueError("use at least 1, or -1 for the cluster's default")
+
+
+def _check_application_server(address: str) -> None:
+    host, _, port = address.partition("/")[0].rpartition(":")
+    if address and not (host and port.isdecimal() and len(port) <= 5 and int(port) < 1 << 16):
+        raise ValueError(f"{address!r} is not valid: use host:port, and add the path of a mounted query API")
+
+
+# A SQL statement can set these three for its query.
+TASK_IDLE: Final = _number(
+    "max.task.idle.ms", "How long a task waits for an input without records; -1 never waits.", default=0, minimum=-1
 )
-"""Of settings for one of the clients only."""
+CACHE: Final = _number(
+    "statestore.cache.max.bytes",
+    "The changes that the stores of a process buffer; beyond it the process commits early.",
+    default=32 * 1024 * 1024,
+    minimum=0,
+)
+STANDBYS: Final = _number(
+    "num.standby.replicas",
+    "Replicas of each stateful task, as far as there are other processes.",
+    default=_REPLICATION.standbys,
+    minimum=0,
+)
+
+_OVERRIDDEN: Final = Definition(
+    *ignored("key.serializer, value.serializer, key.deserializer, value.deserializer", _OWN_SERDES),
+    *ignored("partition.assignment.strategy, group.remote.assignor", _OWN_ASSIGNOR),
+    *ignored("transactional.id", "with exactly_once=True each process derives its own from the program's name"),
+)
+SETTINGS: Final = Definition(
+    Setting(
+        "replication.factor",
+        Type.LONG,
+        "The replicas of new changelog and repartition topics; -1 is the cluster's default.",
+        default=-1,
+        minimum=-1,
+        validator=_check_replication_factor,
+    ),
+    Setting(
+        f"{TOPIC_PREFIX}*",
+        Type.STRING,
+        "Settings of these topics when they are created, such as `topic.min.insync.replicas`.",
+    ),
+    TASK_IDLE,
+    CACHE,
+    _number(
+        "statestore.mapped.max.bytes",
+        "The pages of the stores' files that a process keeps mapped; by default 128 MiB, on Linux.",
+        default=None,
+        minimum=1 << 20,
+    ),
+    STANDBYS,
+    _number(
+        "acceptable.recovery.lag",
+        "A task moves at once to a process that is at most so many changelog offsets behind.",
+        default=_REPLICATION.acceptable_lag,
+        minimum=0,
+    ),
+    _number(
+        "max.warmup.replicas",
+        "How many tasks of the application may be warming up at a time.",
+        default=_REPLICATION.warmups_max,
+        minimum=1,
+    ),
+    Setting(
+        "application.server",
+        Type.STRING,
+        "The `HOST:PORT` at which other instances reach this one for queries, with the path of a mounted query API.",
+        default="",
+        validator=_check_application_server,
+    ),
+    Setting("admin.*", Type.STRING, "Settings for the admin client only."),
+    Setting("producer.*", Type.STRING, "Settings for the producer only."),
+    Setting("consumer.*", Type.STRING, "Settings for all consumers."),
+    Setting("main.consumer.*", Type.STRING, "Settings for the consumer of the input."),
+    Setting("restore.consumer.*", Type.STRING, "Settings for the consumer of changelogs."),
+    Setting("global.consumer.*", Type.STRING, "Settings for the consumer of global tables."),
+    *_OVERRIDDEN,
+    *rejected("application.id", "pass the argument name to App"),
+    *rejected("commit.interval.ms", "pass the argument commit_interval_ms to App"),
+    *rejected("processing.guarantee", "pass the argument exactly_once to App"),
+    *rejected("state.dir", "pass the argument state_dir to App"),
+    *rejected("errors.dead.letter.queue.topic.name", "pass the argument dead_letter_topic to App"),
+    *rejected(
+        "deserialization.exception.handler, default.deserialization.exception.handler, processing.exception.handler",
+        "pass the argument on_error to App",
+    ),
+    *rejected("default.key.serde, default.value.serde", _OWN_SERDES),
+    *rejected("default.timestamp.extractor", "pass timestamp= to stream() and table()"),
+    *rejected("cache.max.bytes.buffering", "use statestore.cache.max.bytes"),
+    *rejected("num.stream.threads", "one process uses one core: use run(processes=N)"),
+    *rejected(
+        "probing.rebalance.interval.ms", "a process triggers a rebalance as soon as its warm-up replica has caught up"
+    ),
+    *rejected("topic.cleanup.policy", "changelog topics must be compacted, and repartition topics must not be"),
+    *rejected(
+        (AUTHENTICATION, MECHANISMS, f"{TLS_PREFIX}*"), "it is a setting of the HTTP listener: pass http= to App"
+    ),
+)
+
 _CONSUMER_SETTINGS: Final = ("group.id", "group.protocol", "enable.auto.commit", "isolation.level", "auto.offset.reset")
-OWN_SETTINGS: Final = frozenset({*_UNSUPPORTED, *_OVERRIDDEN, *_CONSUMER_SETTINGS})
+OWN_SETTINGS: Final = frozenset(
+    {*_CONSUMER_SETTINGS, *(setting.name for setting in SETTINGS if setting.support is not Support.ACTIVE)}
+)
 """Settings that a program chooses for itself. A service does not pass its own values of them to its programs."""
 
 
@@ -112,54 +192,50 @@ class Settings(Struct, frozen=True, kw_only=True):
 def settings_of(app: Program) -> Settings:
     """Check the settings of a program. Raises ``ConfigError``."""
     config = {name: value for name, value in app.config.items() if value is not None}
-    for name in sorted(config.keys() & _UNSUPPORTED):
-        raise ConfigError(f"{name} is not supported in a streams program: {_UNSUPPORTED[name]}")
-    for name in sorted(filter(is_security_setting, config)):
-        raise ConfigError(f"{name} is a setting of the HTTP listener: pass http= to App")
-    for name in sorted(config.keys() & _OVERRIDDEN):
-        _warn_overridden(app, name, _OVERRIDDEN[name])
-        del config[name]
-    replication_factor = _pop_integer(config, "replication.factor", default=-1)
-    if replication_factor == 0:
-        raise ConfigError("replication.factor=0: use at least 1, or -1 for the cluster's default")
-    max_task_idle_ms = _pop_integer(config, "max.task.idle.ms", default=0)
-    cache_bytes_max = _pop_integer(config, "statestore.cache.max.bytes", default=CACHE_BYTES_MAX, minimum=0)
-    mapped_bytes_max = (
-        _pop_integer(config, MAPPED_BYTES, default=0, minimum=1 << 20) if MAPPED_BYTES in config else None
-    )
-    replication = _pop_replication(config)
-    application_server = _pop_application_server(config)
-    # Some of librdkafka's client settings begin with the same prefix.
-    topic_names = [name for name in config if name.startswith(TOPIC_PREFIX) and name not in COMMON]
-    topic_config = {name.removeprefix(TOPIC_PREFIX): _topic_value(config.pop(name)) for name in topic_names}
-    if foreign := sorted(name for name in config if name.startswith(COMPANIONS)):
+    # Some of librdkafka's client settings look like settings of internal topics.
+    lookalikes = {name: config.pop(name) for name in list(config) if name.startswith(TOPIC_PREFIX) and name in COMMON}
+    values = SETTINGS.parse(config, others=CLIENT_SETTINGS)
+    clients = values.others | lookalikes
+    for setting in _OVERRIDDEN:
+        if setting.name in values:
+            _warn_overridden(app, setting.name, setting.documentation)
+    if foreign := sorted(name for name in clients if name.startswith(COMPANIONS)):
         log.warning("settings of other tools have no effect on a streams program", app=app.name, settings=foreign)
-    overrides = {prefix: _pop_prefixed(config, prefix) for prefix in _CLIENT_PREFIXES}
+
+    def arguments(kind: Kind, *prefixes: str) -> dict[str, Any]:
+        config = overridden(applicable(clients, kind), _prefixed(values, prefixes))
+        # With Java's defaults, keys go to the partitions that Kafka Streams chooses.
+        return client_arguments(kind, config, {}, "java")
+
     return Settings(
-        admin=_arguments("admin", config, overrides["admin."]),
-        producer=_producer(app, _arguments("producer", config, overrides["producer."])),
-        consumer=_main_consumer(
-            app, _arguments("consumer", config, overrides["consumer."] | overrides["main.consumer."])
+        admin=arguments("admin", "admin."),
+        producer=_producer(app, arguments("producer", "producer.")),
+        consumer=_main_consumer(app, arguments("consumer", "consumer.", "main.consumer.")),
+        restore_consumer=_restore_consumer(arguments("consumer", "consumer.", "restore.consumer.")),
+        global_consumer=_restore_consumer(arguments("consumer", "consumer.", "global.consumer.")),
+        replication_factor=values["replication.factor"],
+        topic_config={name: _topic_value(value) for name, value in values[f"{TOPIC_PREFIX}*"].items()},
+        max_task_idle_ms=values[TASK_IDLE.name],
+        cache_bytes_max=values[CACHE.name],
+        mapped_bytes_max=values["statestore.mapped.max.bytes"],
+        replication=Replication(
+            standbys=values[STANDBYS.name],
+            warmups_max=values["max.warmup.replicas"],
+            acceptable_lag=values["acceptable.recovery.lag"],
         ),
-        restore_consumer=_restore_consumer(
-            _arguments("consumer", config, overrides["consumer."] | overrides["restore.consumer."])
-        ),
-        global_consumer=_restore_consumer(
-            _arguments("consumer", config, overrides["consumer."] | overrides["global.consumer."])
-        ),
-        replication_factor=replication_factor,
-        topic_config=topic_config,
-        max_task_idle_ms=max_task_idle_ms,
-        cache_bytes_max=cache_bytes_max,
-        mapped_bytes_max=mapped_bytes_max,
-        replication=replication,
-        application_server=application_server,
+        application_server=values["application.server"].rstrip("/") or None,
     )
 
 
-def _arguments(kind: Kind, config: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
-    # With Java's defaults, keys go to the partitions that Kafka Streams chooses.
-    return client_arguments(kind, overridden(applicable(config, kind), overrides), {}, "java")
+def _prefixed(values: Values, prefixes: Sequence[str]) -> dict[str, Any]:
+    """Return the client settings with these prefixes, without them. A later prefix wins. Raises ``ConfigError``."""
+    found = {}
+    for prefix in prefixes:
+        for name, value in values[f"{prefix}*"].items():
+            if (setting := _OVERRIDDEN.find(name)) is not None:
+                raise ConfigError(f"{prefix}{name} is not supported in a streams application: {setting.documentation}")
+            found[name] = value
+    return found
 
 
 def _producer(app: Program, arguments: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -204,42 +280,6 @@ def _restore_consumer(arguments: Mapping[str, Any]) -> Mapping[str, Any]:
 
 def _warn_overridden(app: Program, name: str, reason: str) -> None:
     log.warning("the streams program overrides a setting", app=app.name, setting=name, reason=reason)
-
-
-def _pop_replication(config: dict[str, Any]) -> Replication:
-    default = Replication()
-    return Replication(
-        standbys=_pop_integer(config, "num.standby.replicas", default=default.standbys, minimum=0),
-        warmups_max=_pop_integer(config, "max.warmup.replicas", default=default.warmups_max, minimum=1),
-        acceptable_lag=_pop_integer(config, "acceptable.recovery.lag", default=default.acceptable_lag, minimum=0),
-    )
-
-
-def _pop_application_server(config: dict[str, Any]) -> str | None:
-    value = config.pop("application.server", "")
-    host, _, port = str(value).partition("/")[0].rpartition(":")
-    if value != "" and not (host and port.isdecimal() and len(port) <= 5 and int(port) < 1 << 16):
-        raise ConfigError(f"application.server={value!r}: use host:port, and add the path of a mounted query API")
-    return str(value).rstrip("/") or None
-
-
-def _pop_integer(config: dict[str, Any], name: str, *, default: int, minimum: int = -1) -> int:
-    value = config.pop(name, default)
-    try:
-        number = parse_integer(value)
-    except ValueError as error:
-        raise ConfigError(f"{name}={value!r}: {error}") from None
-    if number < minimum:
-        raise ConfigError(f"{name}={value!r}: the minimum is {minimum}")
-    return number
-
-
-def _pop_prefixed(config: dict[str, Any], prefix: str) -> dict[str, Any]:
-    """Remove the settings with a prefix, and return them without it."""
-    found = {name.removeprefix(prefix): config.pop(name) for name in list(config) if name.startswith(prefix)}
-    for name in sorted(found.keys() & _OVERRIDDEN):
-        raise ConfigError(f"{prefix}{name} is not supported in a streams application: {_OVERRIDDEN[name]}")
-    return found
 
 
 def _topic_value(value: object) -> str:

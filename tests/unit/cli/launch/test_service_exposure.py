@@ -120,7 +120,7 @@ def test_sql_settings_are_checked_and_go_to_the_sql_server_only() -> None:
     assert (plan.settings, plan.own_settings) == ({}, {"sql": given, "connect": {}})
     with pytest.raises(ValueError, match=r"did you mean ksql\.extension\.dir"):
         embedded_services.plan_services({"sql": 0}, BrokerConfig.parse({"ksql.extention.dir": "ext"}))
-    with pytest.raises(ValueError, match="must be 'true' or 'false'"):
+    with pytest.raises(ValueError, match="'sometimes' is not valid: it is neither true nor false"):
         embedded_services.plan_services({"sql": 0}, BrokerConfig.parse(dict.fromkeys(given, "sometimes")))
 
 

@@ -181,7 +181,7 @@ def test_statements_before_a_query_stay_done() -> None:
         (
             {"ksql": "CREATE STREAM c AS SELECT * FROM s;", "streamsProperties": {"auto.offset.reset": "none"}},
             40001,
-            "'auto.offset.reset' must be 'earliest' or 'latest'",
+            "auto.offset.reset: 'none' is not valid: the supported values are earliest, latest",
         ),
         (
             {"ksql": "SHOW STREAMS;", "requestProperties": {"a": 1}},
@@ -246,6 +246,14 @@ def test_a_look_up_has_three_forms() -> None:
     _, streamed = exchange("POST", "/query", {"ksql": "SELECT * FROM t;"})
     assert streamed[0]["header"]["schema"] == "`ID` INTEGER KEY, `AT` TIMESTAMP"
     assert streamed[1:] == [{"row": {"columns": row}} for row in rows]
+
+
+def test_a_property_that_a_query_ignores_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    properties = {"ksql.query.pull.interpreter.enabled": True}
+    status, _ = exchange("POST", "/query-stream", {"sql": "SELECT * FROM t;", "properties": properties})
+    assert status == 200
+    (warning,) = caplog.messages
+    assert "ksql.query.pull.interpreter.enabled has no effect" in warning
 
 
 def test_every_type_has_a_json_form() -> None:
