@@ -18,7 +18,7 @@ import pytest
 
 from docs.test_pages import CLUSTERS, DOCS, Block, blocks, environment, run_shell
 from harness.clusters import ottla_command
-from harness.processes import end, first_line, free_port, spawn
+from harness.processes import end, first_line, free_port, reserve_port, spawn
 
 STOP = re.compile(r"^<!-- stop (\S+) -->$", re.MULTILINE)
 
@@ -59,7 +59,8 @@ def free_neighbours(count: int) -> range:
         first = free_port()
         found = range(first, first + count)
         with contextlib.suppress(OSError), contextlib.ExitStack() as held:
-            for port in found:
+            for port in found[1:]:
+                reserve_port(port)
                 held.enter_context(socket.socket()).bind(("127.0.0.1", port))
             return found
 

@@ -77,22 +77,44 @@ def first_line(process: subprocess.Popen[bytes], *, seconds: float) -> str:
     return line.decode(errors="replace").strip()
 
 
-_RECENT_PORTS: deque[int] = deque(maxlen=200)
+_RESERVATIONS_MAX = 100
+_reservations: deque[socket.socket] = deque()
 
 
 def free_port() -> int:
-    """Return a free port that the kernel does not use for outgoing connections.
+    """Return a free port that neither the kernel nor another test process gives away.
 
-    So a node that is restarted gets its port again: no client of a parallel test can have taken it.
+    So a node that is restarted gets its port again, and a port on which nothing listens stays closed.
     """
     while True:
-        port = random.SystemRandom().randrange(*PORTS)
-        if port in _RECENT_PORTS:  # It may not be bound yet.
-            continue
+        port = random.SystemRandom().randrange(*PORTS)  # tidy: with one seed, all processes would try the same ports
         with socket.socket() as probe, contextlib.suppress(OSError):
+            # Reserve first: the probe would disturb a node of another process that binds its port just now.
+            reserve_port(port)
             probe.bind(("127.0.0.1", port))
-            _RECENT_PORTS.append(port)
             return port
+
+
+def reserve_port(port: int) -> None:
+    """Keep `free_port` of all processes from returning a port. Raises `OSError` if the port is reserved already.
+
+    The reservation is the UDP port of the same number. It leaves the TCP port free, and ends with this process.
+    """
+    reservation = socket.socket(type=socket.SOCK_DGRAM)
+    try:
+        reservation.bind(("127.0.0.1", port))
+    except OSError:
+        reservation.close()
+        raise
+    _reservations.append(reservation)
+    if len(_reservations) > _RESERVATIONS_MAX:
+        _reservations.popleft().close()
+
+
+@atexit.register
+def _release_ports() -> None:
+    while _reservations:
+        _reservations.pop().close()
 
 
 def wait_until(condition: Callable[[], bool], *, seconds: float, what: str, pause: float = 0.02) -> None:

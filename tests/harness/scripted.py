@@ -8,6 +8,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
+from harness.processes import free_port
 from ottla.model import Uuid
 from ottla.records.builder import BatchBuilder
 from ottla.wire import decode
@@ -76,7 +77,8 @@ class ScriptedCluster:
     async def __aenter__(self) -> ScriptedCluster:  # noqa: PYI034 - it has no subclasses
         for node in range(self.nodes):
             self._connections.append(set())
-            server = await asyncio.start_server(self._serve(node), "127.0.0.1", 0)
+            # Not port 0: another test could get that port while the node is closed.
+            server = await asyncio.start_server(self._serve(node), "127.0.0.1", free_port())
             self._servers.append(server)
             self.ports.append(server.sockets[0].getsockname()[1])
         return self

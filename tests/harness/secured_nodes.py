@@ -31,7 +31,8 @@ SASL = {
 
 @asynccontextmanager
 async def running(directory: Path, settings: Mapping[str, str]) -> AsyncIterator[Node]:
-    node = Node(BrokerConfig.parse({"log.dirs": str(directory), "ottla.flush": "never", **settings}))
+    defaults = {"listeners": "PLAINTEXT://127.0.0.1:0", "log.dirs": str(directory), "ottla.flush": "never"}
+    node = Node(BrokerConfig.parse({**defaults, **settings}))
     await node.start()
     try:
         yield node
