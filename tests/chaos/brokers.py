@@ -95,7 +95,7 @@ class Brokers:
         accesses = list(self._accesses.values())
         if len(accesses) == 1:
             return accesses[0], ANY_EPOCH
-        random.shuffle(accesses)  # not from the seed: the order of these calls depends on the timing anyway
+        random.shuffle(accesses)  # tidy: the order of these calls depends on the timing, so a seed would fix nothing
         for access in accesses:
             try:
                 with RawConnection("127.0.0.1", access.port, timeout=LOOK_UP_SECONDS) as connection:

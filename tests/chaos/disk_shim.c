@@ -1,6 +1,7 @@
 /* Put before libc by LD_PRELOAD: every sync of a file does what the file named by OTTLA_SHIM says, re-read each time:
- * "sleep MILLISECONDS" (a slow disk), "fail" (EIO), or anything else for a sync that changes nothing. Asynchronous
- * syncs pass libc by, so there are none: io_setup is not implemented here.
+ * "sleep MILLISECONDS" (a slow disk), "hold" (until the file says something else), "fail" (EIO), or anything else for a
+ * sync that changes nothing. Asynchronous syncs pass libc by, so there are none: io_setup is not implemented here.
+ * While a file of that name with ".syncs" behind it exists, every sync appends a byte to it.
  * While a file of that name with ".full" behind it exists, every pwrite fails with ENOSPC. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -13,14 +14,30 @@
 #include <time.h>
 #include <unistd.h>
 
+static void count(const char *path) {
+    char name[4096];
+    FILE *file;
+    snprintf(name, sizeof name, "%s.syncs", path);
+    if (access(name, F_OK) || !(file = fopen(name, "a"))) return;
+    fputc('.', file);
+    fclose(file);
+}
+
 static int ask(void) {
     const char *path = getenv("OTTLA_SHIM");
-    FILE *file = path ? fopen(path, "r") : NULL;
+    FILE *file;
     char word[16] = "";
     long milliseconds = 0;
-    if (!file) return 0;
+    if (!path) return 0;
+    count(path);
+again:
+    if (!(file = fopen(path, "r"))) return 0;
     if (fscanf(file, "%15s %ld", word, &milliseconds) < 1) word[0] = 0;
     fclose(file);
+    if (!strcmp(word, "hold")) {
+        usleep(10000);
+        goto again;
+    }
     if (!strcmp(word, "sleep")) {
         struct timespec pause = {milliseconds / 1000, milliseconds % 1000 * 1000000L};
         nanosleep(&pause, NULL);

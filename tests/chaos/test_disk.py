@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -57,6 +58,15 @@ def seconds_to_acknowledge(node, acks):
         return time.monotonic() - begin
 
 
+def acknowledges_without_the_disk(node, disk, acks):
+    """Return True if a record is acknowledged while no sync returns."""
+    disk("hold")
+    with contextlib.suppress(TimeoutError), node.connect() as connection:
+        connection.produce(TOPIC, 0, build_batch([b"x"]), acks=acks)
+        return True
+    return False
+
+
 def acknowledges_on_a_failed_disk(node, disk):
     """Return True if a record is acknowledged after a failed sync, even when later syncs succeed again."""
     acknowledged = 0
@@ -83,20 +93,31 @@ def acknowledges_on_a_failed_disk(node, disk):
 )
 def test_an_acknowledgement_waits_for_the_disk_as_asked(on_shim, flush, acks, waits):
     node, disk = on_shim({"ottla.flush": flush})
-    disk(f"sleep {int(SLOW_SECONDS * 1000)}")
-    assert (seconds_to_acknowledge(node, acks) >= SLOW_SECONDS) == waits
+    if waits:
+        disk(f"sleep {int(SLOW_SECONDS * 1000)}")
+        assert seconds_to_acknowledge(node, acks) >= SLOW_SECONDS
+    else:
+        assert acknowledges_without_the_disk(node, disk, acks)
 
 
-def test_one_flush_serves_all_who_wait(on_shim):
+def test_one_flush_serves_all_who_wait(on_shim, tmp_path):
     """Twenty appends on a slow disk share a few flushes."""
-    from concurrent.futures import ThreadPoolExecutor
-
     node, disk = on_shim()
-    disk(f"sleep {int(SLOW_SECONDS * 1000)}")
-    begin = time.monotonic()
+    (segment,) = node.data.rglob(f"{TOPIC}-0/*.log")
+    syncs = tmp_path / "order.syncs"
+    syncs.touch()
+    disk("hold")
+
+    def produce():
+        with node.connect() as connection:
+            return connection.produce(TOPIC, 0, build_batch([b"waiting"]))
+
     with ThreadPoolExecutor(20) as crowd:
-        list(crowd.map(lambda _: seconds_to_acknowledge(node, -1), range(20)))
-    assert time.monotonic() - begin < 5 * SLOW_SECONDS
+        offsets = [crowd.submit(produce) for _ in range(20)]
+        wait_until(lambda: segment.read_bytes().count(b"waiting") == 20, seconds=60, what="all appends")
+        disk("")
+    assert sorted(offset.result() for offset in offsets) == list(range(1, 21))
+    assert 0 < syncs.stat().st_size < 10
 
 
 def test_nothing_is_acknowledged_after_a_failed_flush(on_shim):
@@ -114,8 +135,7 @@ def test_nothing_is_acknowledged_after_a_failed_flush(on_shim):
 
 def test_a_planted_early_acknowledgement_is_caught(on_shim, planted):
     node, disk = on_shim(launcher=planted("acknowledge-before-flush"))
-    disk(f"sleep {int(SLOW_SECONDS * 1000)}")
-    assert seconds_to_acknowledge(node, -1) < SLOW_SECONDS
+    assert acknowledges_without_the_disk(node, disk, -1)
 
 
 def test_a_planted_deaf_ear_is_caught(on_shim, planted):

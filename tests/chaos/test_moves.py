@@ -5,7 +5,6 @@ More rounds: `pytest tests/chaos/test_moves.py --chaos-rounds 50`.
 
 from __future__ import annotations
 
-import os
 import random
 import threading
 import time
@@ -81,13 +80,11 @@ class Mover(threading.Thread):
 
 
 def test_acknowledged_records_survive_moves_and_kills(
-    cluster_kind: str, request: pytest.FixtureRequest, tmp_path: Path
+    cluster_kind: str, request: pytest.FixtureRequest, tmp_path: Path, seed: int
 ) -> None:
     if cluster_kind == "apache":
         pytest.skip("Apache Kafka acknowledges before it flushes and takes ten seconds to come back")
     rounds = int(request.config.getoption("--chaos-rounds"))
-    seed = int(os.environ.get("OTTLA_CHAOS_SEED", time.time_ns() % 1_000_000))
-    print(f"seed {seed} (repeat with OTTLA_CHAOS_SEED={seed})")
     places = [tmp_path / "one", tmp_path / "two"]
     node = make_node("ottla", tmp_path / "node", config={"log.dirs": ",".join(map(str, places))})
     assert isinstance(node, OttlaNode)

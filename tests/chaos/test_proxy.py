@@ -31,7 +31,7 @@ class Echo:
         """Wait until the other sides have closed all connections."""
         self.listener.shutdown(socket.SHUT_RDWR)
         for thread in self.threads:
-            thread.join(5)
+            thread.join(30)
             assert not thread.is_alive()
         self.listener.close()
 
@@ -71,7 +71,7 @@ def proxy(echo):
 
 @pytest.fixture
 def client(proxy):
-    with RawConnection("127.0.0.1", proxy.port, timeout=5) as connection:
+    with RawConnection("127.0.0.1", proxy.port, timeout=30) as connection:
         connection.request(ECHO, 0, b"hello")
         yield connection
 
@@ -90,8 +90,12 @@ def test_fine_weather_changes_nothing(client, echo):
 def test_delay_goes_both_ways(client, proxy):
     proxy.set_weather(Weather(delay_seconds=0.1))
     assert ask(client) >= 0.2
+
+
+def test_clearing_ends_a_delay(client, proxy):
+    proxy.set_weather(Weather(delay_seconds=3600))
     proxy.clear()
-    assert ask(client) < 0.1
+    assert client.request(ECHO, 0, b"at once").buffer.endswith(b"at once")
 
 
 def test_throttle(client, proxy):
@@ -107,19 +111,19 @@ def test_a_blackhole_keeps_the_connection_and_delivers_late(client, proxy, echo)
         client.receive()
     assert len(echo.arrived) == 1
     proxy.clear()
-    client.socket.settimeout(5)
+    client.socket.settimeout(30)
     assert client.receive()[1].endswith(b"late")
 
 
 def test_half_open_serves_and_does_not_say_so(client, proxy, echo):
     proxy.set_weather(Weather(swallow_answers=True))
     client.send(ECHO, 0, b"done")
-    wait_until(lambda: len(echo.arrived) == 2, seconds=5, what="the request")
+    wait_until(lambda: len(echo.arrived) == 2, seconds=30, what="the request")
     client.socket.settimeout(0.3)
     with pytest.raises(TimeoutError):
         client.receive()
     proxy.clear()
-    client.socket.settimeout(5)
+    client.socket.settimeout(30)
     with pytest.raises((ConnectionResetError, ProtocolFailure)):
         client.receive()
 
@@ -128,7 +132,7 @@ def test_reset_is_seen_by_both(client, proxy, echo):
     assert proxy.reset() == 1
     with pytest.raises(ConnectionResetError):
         client.socket.recv(1)
-    wait_until(lambda: echo.arrived[-1] == b"reset", seconds=5, what="the reset")
+    wait_until(lambda: echo.arrived[-1] == b"reset", seconds=30, what="the reset")
 
 
 def test_half_a_request(client, proxy, echo):
@@ -136,7 +140,7 @@ def test_half_a_request(client, proxy, echo):
     client.send(ECHO, 0, bytes(1000))
     with pytest.raises((ConnectionResetError, ProtocolFailure)):
         client.receive()
-    wait_until(lambda: echo.arrived[-1] in (b"part", b"reset"), seconds=5, what="half a frame")
+    wait_until(lambda: echo.arrived[-1] in (b"part", b"reset"), seconds=30, what="half a frame")
 
 
 def test_half_an_answer(client, proxy, echo):
@@ -164,7 +168,7 @@ def test_a_held_request_arrives_after_its_second_attempt(client, proxy, echo):
     client.send(26, 0, b"first")
     with pytest.raises((ConnectionResetError, ProtocolFailure)):
         client.receive()
-    with RawConnection("127.0.0.1", proxy.port, timeout=5) as again:
+    with RawConnection("127.0.0.1", proxy.port, timeout=30) as again:
         again.request(26, 0, b"second")
         assert [held.api_key for held in proxy.held] == [26]
         assert proxy.release(proxy.held[0]).endswith(b"first")
@@ -176,7 +180,7 @@ def test_a_held_request_arrives_after_its_second_attempt(client, proxy, echo):
 def test_holding_without_cutting_only_makes_it_late(client, proxy):
     proxy.hold(26, cut=False)
     client.send(26, 0, b"first")
-    wait_until(lambda: len(proxy.held) == 1, seconds=5, what="the request")
+    wait_until(lambda: len(proxy.held) == 1, seconds=30, what="the request")
     proxy.clear()
     assert client.receive()[1].endswith(b"first")
 
@@ -184,7 +188,7 @@ def test_holding_without_cutting_only_makes_it_late(client, proxy):
 def test_a_share_of_the_links_is_the_same_for_the_same_seed(echo):
     def affected():
         with Proxy(echo.port, seed=5) as proxy:
-            clients = [RawConnection("127.0.0.1", proxy.port, timeout=5) for _ in range(8)]
+            clients = [RawConnection("127.0.0.1", proxy.port, timeout=30) for _ in range(8)]
             for client in clients:
                 client.request(ECHO, 0, b"")
             count = proxy.reset(share=0.5)
@@ -199,7 +203,7 @@ def test_a_share_of_the_links_is_the_same_for_the_same_seed(echo):
 
 def test_a_target_that_is_down_is_a_reset(echo):
     gone = pytest.raises((ConnectionError, ProtocolFailure))
-    with Proxy(1) as proxy, gone, RawConnection("127.0.0.1", proxy.port, timeout=5) as connection:
+    with Proxy(1) as proxy, gone, RawConnection("127.0.0.1", proxy.port, timeout=30) as connection:
         connection.request(ECHO, 0, b"")
 
 
@@ -209,7 +213,7 @@ def test_it_leaves_nothing_open_whenever_it_is_closed(echo, recwarn, leave):
     size = 3_000_000
     for step in range(60):
         with Proxy(echo.port) as proxy:
-            client = RawConnection("127.0.0.1", proxy.port, timeout=5)
+            client = RawConnection("127.0.0.1", proxy.port, timeout=30)
             if step % 3:
                 client.request(ECHO, 0, b"hello")
             if step % 3 == 2:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import uuid
-
+from harness import names
 from harness.command import Ottla
 from harness.processes import wait_until
 
 
 def test_set_list_and_unset(ottla: Ottla) -> None:
-    user = f"user-{uuid.uuid4()}"
+    user = names.unique("user")
     entity = ("--user", user, "--default-client-id")
 
     def wait_for(expected: list[dict[str, object]]) -> None:
@@ -26,7 +25,7 @@ def test_set_list_and_unset(ottla: Ottla) -> None:
 
 
 def test_explain_shows_the_most_specific_entity_of_each_key(ottla: Ottla) -> None:
-    user, client_id = f"user-{uuid.uuid4()}", f"client-{uuid.uuid4()}"
+    user, client_id = names.unique("user"), names.unique("client")
     ottla("quota", "set", "--client-id", client_id, "producer_byte_rate=1e6", "consumer_byte_rate=2e6")
     ottla("quota", "set", "--user", user, "producer_byte_rate=3e6")
     expected = [

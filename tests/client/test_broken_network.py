@@ -22,7 +22,7 @@ from chaos.history import BEGINS, ENDS, NEMESIS, RUN, Header, History, Poll, Sen
 from chaos.report import summary
 from chaos.run import catch_up
 from chaos.stage import Stage
-from harness import clusters
+from harness import clusters, seeds
 from harness.processes import free_port
 from harness.proxy import Proxy, Weather
 from ottla.client import Admin, Consumer, ConsumerRecord, Producer, Receipt, TopicPartition
@@ -147,8 +147,7 @@ class Play:
 
 @pytest.fixture
 def stage(cluster_kind: str, tmp_path: Path) -> Iterator[Stage]:
-    seed = random.SystemRandom().randrange(1_000_000)
-    print(f"seed {seed}")
+    seed = seeds.seed()
     port = free_port()
     with Proxy(port, seed=seed) as proxy:
         config = {"advertised.listeners": f"PLAINTEXT://127.0.0.1:{proxy.port}"}

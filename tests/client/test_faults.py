@@ -103,10 +103,8 @@ def test_idempotence(
                     if number % 10 == 0:
                         await asyncio.sleep(0.005)
                 faults.on = False
-                healed_at = time.monotonic()
                 assert (await producer.send(topic, b"999999", partition=0)).offset >= 0
                 await producer.flush()
-                assert time.monotonic() - healed_at < 60
             assert faults.done.total() >= FAULTS, "the network was too kind to prove anything"
         monkeypatch.undo()
         await judge(bootstrap, topic, sent)

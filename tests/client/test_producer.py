@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import random
-import time
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
 
+from harness import clocks, seeds
 from ottla.client import (
     BufferExhaustedError,
     ClientClosedError,
@@ -258,7 +257,7 @@ def test_batches_larger_than_the_topic_allows_are_split(
     topic = make_topic(config={"max.message.bytes": "5000"})
 
     async def main() -> None:
-        values = [b"%04d" % number + random.randbytes(300) for number in range(1_200)]
+        values = [b"%04d" % number + seeds.noise(300) for number in range(1_200)]
         async with Producer(bootstrap, batch_size=40_000, **options) as producer:
             if "transactional_id" in options:
                 await producer.begin_transaction()
@@ -305,7 +304,7 @@ def test_an_interrupted_program_knows_which_records_were_acknowledged(
     run(main())
 
 
-def test_deadlines_hold_when_no_broker_answers(run: Run) -> None:
+def test_deadlines_hold_when_no_broker_answers() -> None:
     async def main() -> None:
         from ottla.testing import KafkaBroker
 
@@ -314,17 +313,17 @@ def test_deadlines_hold_when_no_broker_answers(run: Run) -> None:
             await producer.start()
             await producer.send("t", b"before")
         # The broker is gone.
-        begun = time.monotonic()
+        watch = clocks.Stopwatch()
         receipts = [await producer.send_soon("t", b"%d" % number) for number in range(100)]
         with pytest.raises(KafkaTimeoutError, match=r"not acknowledged by t-0 within 1\.5 s"):
             await receipts[0]
-        assert time.monotonic() - begun < 4
+        assert watch.idle_seconds < 4
         late = await producer.send_soon("t", b"late")
         await producer.close(flush=False)
         with pytest.raises(ClientClosedError):
             late.result()
 
-    run(main())
+    clocks.run(main())
 
 
 def test_no_room_for_too_long(run: Run) -> None:

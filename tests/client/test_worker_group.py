@@ -49,13 +49,13 @@ class Member:
                 await self.changed.wait()
 
 
-def group_of(bootstrap: str, group_id: str, member: Member) -> WorkerGroup:
+def group_of(bootstrap: str, group_id: str, member: Member, session_timeout_ms: int = 6_000) -> WorkerGroup:
     return WorkerGroup(
         {"bootstrap.servers": bootstrap},
         group_id,
         "numbers",
         member,
-        session_timeout_ms=6_000,
+        session_timeout_ms=session_timeout_ms,
         heartbeat_interval_ms=100,
         rebalance_timeout_ms=10_000,
     )
@@ -76,7 +76,8 @@ def test_members_share_and_take_over(
 ) -> None:
     async def main() -> None:
         group_id, one, two = unique("group"), Member("one"), Member("two")
-        first_group = group_of(bootstrap, group_id, one)
+        # The session outlasts the test.
+        first_group = group_of(bootstrap, group_id, one, session_timeout_ms=300_000)
         first = asyncio.create_task(be(first_group))
         await one.until(*range(6))
         assert first_group.member_id
@@ -90,11 +91,9 @@ def test_members_share_and_take_over(
         await two.until(1, 3, 5, 7)
         await one.until(0, 2, 4, 6)
         # A member that is cancelled gives back its share and leaves: the others need not wait for its session to end.
-        began = asyncio.get_running_loop().time()
         await end(first)
         assert one.has == frozenset()
         await two.until(*range(6))
-        assert asyncio.get_running_loop().time() - began < 5
         await end(second)
 
     run(main())

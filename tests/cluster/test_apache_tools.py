@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from harness import seeds
 from harness.clusters import java
 from harness.names import unique
 from harness.processes import wait_until
@@ -102,7 +102,7 @@ def slow_move(three: OttlaCluster, run: Run, admin: Admin, tmp_path: Path) -> tu
     admin.create_topics([NewTopic(topic, assignment={0: (1,)})])
     with Producer(three.bootstrap) as producer:
         for _ in range(400):
-            producer.send(topic, os.urandom(10_000))
+            producer.send(topic, seeds.noise(10_000))
     plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": [2]}]}))
     started = run(REASSIGN, "--execute", "--reassignment-json-file", str(plan), "--throttle", "100000")
     assert "throttle limit was set to 100000 B/s" in started

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from harness import seeds
 from harness.clusters import OttlaNode
 from harness.command import Ottla
 from harness.names import unique
@@ -64,7 +64,7 @@ def test_a_throttled_move_takes_as_long_as_its_bytes_need(three: OttlaCluster, o
     topic, rate, one_fetch = unique("throttled"), 500_000, 1 << 20
     with Admin(three.bootstrap) as admin:
         admin.create_topics([NewTopic(topic, assignment={0: (1,)})])
-        ottla("produce", topic, stdin=(os.urandom(500).hex().encode() + b"\n") * 3000)
+        ottla("produce", topic, stdin=(seeds.noise(500).hex().encode() + b"\n") * 3000)
         started = time.monotonic()
         ottla("partition", "move", "--topic", topic, "--to", "3", "--throttle", "500k", "--yes")
         # The last fetch may exceed the limit.

@@ -3,7 +3,7 @@
     python tests/fuzz/fuzz_frames.py -max_total_time=60 [libFuzzer options] [CORPUS]
 
 runs under atheris, starting from Java's golden frames. ``tests/fuzz/test_frames.py`` drives the same ``one_input`` from
-hypothesis. An input fails when anything but ``DecodeError`` escapes, when it takes longer than 100 ms of CPU, when the
+hypothesis. An input fails when anything but ``DecodeError`` escapes, when it executes over a million lines, when the
 process has grown by more than 64 MiB, or when what was decoded does not come back after encoding.
 
 An input is: one byte 0 and a request frame, or one byte 1, the index of a message (2 bytes), a version (1 byte, taken

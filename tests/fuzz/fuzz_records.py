@@ -3,8 +3,8 @@
     python tests/fuzz/fuzz_records.py -max_total_time=60 [libFuzzer options] [CORPUS]
 
 runs under atheris, starting from Java's golden records and batches; ``tests/fuzz/test_records.py`` drives the same
-``one_input`` from hypothesis. An input fails when anything but the error of its parser escapes, when it takes longer
-than 100 ms of CPU, when the process has grown by more than 64 MiB, or when what was read does not come back after
+``one_input`` from hypothesis. An input fails when anything but the error of its parser escapes, when it executes
+over a million lines, when the process has grown by more than 64 MiB, or when what was read does not come back after
 writing.
 
 An input is one byte that names the parser; coordinator records then have the size of the key (1 byte), key and value.

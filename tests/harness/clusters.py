@@ -12,7 +12,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -171,7 +170,8 @@ class ApacheNode(_Node):
         self.flags = flags
         self.jars = jars
         self.controller_port = free_port()
-        self.cluster_id = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+        # Kafka's tools would read an id that begins with a dash as an option.
+        self.cluster_id = base64.urlsafe_b64encode(b"cluster%09d" % self.controller_port).decode().rstrip("=")
         self.properties = data.with_name(data.name + ".properties")
 
     def format(self, *format_options: str) -> None:

@@ -1,12 +1,12 @@
 """A controller with its listener in the test process, and brokers that have only the way to it."""
 
 import asyncio
-import os
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from random import Random
 
+from harness import seeds
 from ottla.broker.cluster.controller_channel import ClusterController
 from ottla.broker.cluster.lifecycle import BrokerLifecycle, LifecycleSettings
 from ottla.broker.handlers.controller_table import ControllerParts, controller_routes
@@ -120,12 +120,12 @@ class RemoteBroker:
         self.channel = ClusterController(
             node_id=broker_id, local=None, leader_address=lambda: controller.address, loader=self.loader
         )
-        self.directory_id = Uuid(os.urandom(16))
+        self.directory_id = Uuid(seeds.noise(16))
         self.lifecycle = BrokerLifecycle(
             settings=LifecycleSettings(
                 node_id=broker_id,
                 cluster_id=controller.cluster_id,
-                incarnation_id=Uuid(os.urandom(16)),
+                incarnation_id=Uuid(seeds.noise(16)),
                 endpoints=(Endpoint(name="PLAINTEXT", host="127.0.0.1", port=9090 + broker_id),),
                 controller_endpoints=None,
                 log_dirs=(self.directory_id,),

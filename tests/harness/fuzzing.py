@@ -12,9 +12,14 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from types import ModuleType
 
+from harness.work import lines_at_most
+
 ROOT = Path(__file__).resolve().parents[2]
 INPUT_BYTES_MAX = 65_536
-CPU_SECONDS_MAX = 0.1
+LINES_MAX = 1_000_000
+"""The work of about a tenth of a second."""
+HANG_SECONDS = 10
+"""CPU time. Compiled code executes no lines."""
 GROWTH_BYTES_MAX = 64 << 20
 
 
@@ -32,25 +37,14 @@ def reset_memory_baseline() -> None:
 
 
 def bounded(call: Callable[[], object], size: int) -> None:
-    """Fail if an input of ``size`` bytes costs too much time or memory.
-
-    A slow call is repeated: a slow input is slow every time, but a garbage collection delays only one call.
-    """
-    spent = min(_seconds_until_quick(call))
-    grown = resident_peak_bytes() - _base_bytes[0]
-    assert spent < CPU_SECONDS_MAX, f"{spent:.3f} s for {size} bytes"
-    assert grown < GROWTH_BYTES_MAX, f"grown by {grown >> 20} MiB"
-
-
-def _seconds_until_quick(call: Callable[[], object]) -> Iterator[float]:
-    """Yield the CPU seconds of up to three calls, until one was fast enough."""
-    for _ in range(3):
-        started = time.process_time()
+    """Fail if an input of ``size`` bytes costs too much work or memory."""
+    started = time.thread_time()
+    with lines_at_most(LINES_MAX):
         call()
-        spent = time.process_time() - started
-        yield spent
-        if spent < CPU_SECONDS_MAX:
-            return
+    spent = time.thread_time() - started
+    grown = resident_peak_bytes() - _base_bytes[0]
+    assert spent < HANG_SECONDS, f"{spent:.0f} s for {size} bytes"  # tidy: finds a hang in compiled code
+    assert grown < GROWTH_BYTES_MAX, f"grown by {grown >> 20} MiB"
 
 
 def golden_frames() -> Iterator[tuple[str, int, bytes]]:

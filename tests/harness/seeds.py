@@ -26,6 +26,7 @@ VARIABLE = "OTTLA_SEED"
 _DRAWN_MAX = 1_000_000_000
 # Hypothesis fails a test that is slow, or slow to generate examples. On a busy machine every test is.
 _UNTIMED = {"database": None, "deadline": None, "suppress_health_check": [HealthCheck.too_slow]}
+_noise = random.Random(0)
 
 
 def seed(fixed: int = 0) -> int:
@@ -36,6 +37,11 @@ def seed(fixed: int = 0) -> int:
 def several(count: int) -> range:
     """Return `count` different seeds; `range(count)` unless `OTTLA_SEED` is set."""
     return range(seed(), seed(count))
+
+
+def noise(size: int) -> bytes:
+    """Return bytes that cannot be compressed. They differ from call to call, and a test gets the same in every run."""
+    return _noise.randbytes(size)
 
 
 def run_seed() -> int | None:
@@ -61,6 +67,10 @@ def pytest_configure(config: pytest.Config) -> None:
     settings.load_profile("seeded" if number is None else "random")
     if number is not None and config.option.hypothesis_seed is None:
         config.option.hypothesis_seed = str(number)
+
+
+def pytest_runtest_logstart(nodeid: str) -> None:
+    _noise.seed(f"{seed()} {nodeid}")
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -10,10 +10,11 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from random import Random
 from typing import Any
 
 import pytest
+
+from harness import seeds
 
 pytest.importorskip("confluent_kafka", reason="confluent-kafka is not installed (extra `interop`)")
 
@@ -79,7 +80,7 @@ class Members:
         """What a member of the consumer protocol is told that wants to join."""
         request = ConsumerGroupHeartbeatRequest(
             group_id=self.group,
-            member_id=str(Uuid.random(Random())),
+            member_id=str(Uuid(seeds.noise(16))),
             member_epoch=0,
             rebalance_timeout_ms=30_000,
             subscribed_topic_names=[TOPIC],

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import time
 from collections.abc import Iterator
@@ -14,7 +13,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from harness import clusters, names
+from harness import clusters, names, seeds
 from harness.browser import WAIT_MS, ConsolePage, console_page, expect
 from harness.processes import end, wait_until
 from harness.services import Service, serving
@@ -354,7 +353,7 @@ def pair(tab: ConsolePage, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         config = {"remote.storage.enable": "true", "segment.bytes": "1048576"}
         admin.create_topic("tiered", partitions=1, replication_factor=1, config=config)
         for _ in range(3):
-            producer.send("tiered", os.urandom(600_000))
+            producer.send("tiered", seeds.noise(600_000))
         yield Pair(ConsolePage(page, addresses["console"]), admin, producer)
 
 
@@ -376,7 +375,7 @@ def test_replicas_are_reassigned_after_a_preview(pair: Pair) -> None:
 def test_a_reassignment_is_cancelled(pair: Pair) -> None:
     tab = pair.tab
     pair.admin.create_topics([NewTopic(name="slow", assignment={0: [1]})])
-    pair.producer.send_many("slow", [os.urandom(900_000) for _ in range(20)])
+    pair.producer.send_many("slow", [seeds.noise(900_000) for _ in range(20)])
     pair.producer.flush()
     # This throttle allows one record in each quota window of 11 s.
     moves = {"partitions": [{"topic": "slow", "partition": 0, "replicas": [2]}], "throttle": 1}

@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from harness import seeds
 from harness.clusters import Cluster, java_command
 from harness.command import Ottla
 from harness.processes import end, spawn
@@ -58,7 +59,7 @@ public class Words {
 
 async def count(bootstrap: str, name: str, expected: Counter[str]) -> None:
     """Write lines, and read committed counts until they are those of all lines so far."""
-    rng = random.Random()
+    rng = random.Random(seeds.seed(expected.total()))
     lines = [rng.choices("abcdefgh", k=5) for _ in range(200)]
     expected.update(word for line in lines for word in line)
     async with Producer(bootstrap) as producer:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import clusters
+from harness import clusters, seeds
 from harness.processes import children, wait_until
 from harness.prometheus import Prometheus, Samples, program, prometheus, promtool, scrape
 from harness.services import Service, serving
@@ -57,7 +57,7 @@ def test_lag_is_exported_in_offsets_and_in_seconds(
         admin.create_topic(topic, partitions=5)
         for partition in (small, large, trimmed, done, unread):
             for hours in (3, 2, 1):
-                value = os.urandom(100_000 if partition == large else 10)
+                value = seeds.noise(100_000 if partition == large else 10)
                 producer.send(topic, value, partition=partition.partition, timestamp_ms=now_ms - hours * HOUR * 1000)
         admin.alter_group_offsets(behind, {small: 0, large: 1, trimmed: 0, done: 3})
         admin.alter_group_offsets(further, {small: 2})

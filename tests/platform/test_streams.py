@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 
+from harness import seeds
 from harness.clusters import Cluster
 from harness.processes import end, spawn
 from harness.streams import SECONDS, WORDS, counting, create, look_up, read_counts, run, running, send_lines
@@ -50,7 +51,7 @@ def test_counts_equal_the_input_though_processes_are_killed(
     cluster: Cluster, name: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     kills = int(request.config.getoption("--chaos-rounds"))
-    rng = random.Random()
+    rng = random.Random(seeds.seed())
 
     def start() -> Any:
         state = str(tmp_path / "state")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from harness import seeds
 from ottla.replication import durability
 from simulation.bugs import BUGS, GONE
 from simulation.faults import FAULTS
@@ -20,7 +21,7 @@ FIRST_SEEDS = [
 
 @pytest.mark.parametrize("first", FIRST_SEEDS)
 def test_promises_are_kept(first):
-    for seed in range(first, first + SEEDS_A_TEST):
+    for seed in seeds.several(SEEDS)[first : first + SEEDS_A_TEST]:
         outcome = run(Plan(seed=seed))
         assert outcome.kept, outcome.report
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from harness import clusters
+from harness import clocks, clusters
 from harness.processes import free_port
 from harness.proxy import Proxy
 from ottla.client import Admin, ClusterUnreachable, Consumer, KafkaTimeoutError, Producer, TopicPartition
@@ -95,7 +95,7 @@ def test_a_broker_that_comes_back_elsewhere_behind_the_bootstrap_address(node: A
         run(main(proxy))
 
 
-def test_closing_does_not_wait_for_a_broker_that_is_gone(node: Any, run: Run) -> None:
+def test_closing_does_not_wait_for_a_broker_that_is_gone(node: Any) -> None:
     async def main() -> None:
         async with Admin(node.bootstrap) as admin:
             await admin.create_topic("t", partitions=1)
@@ -103,10 +103,10 @@ def test_closing_does_not_wait_for_a_broker_that_is_gone(node: Any, run: Run) ->
         async with consumer:
             await consumer.get_many(1, 1.0)
             await asyncio.to_thread(node.kill)
-            began = asyncio.get_running_loop().time()
-        assert asyncio.get_running_loop().time() - began < 6.0
+            watch = clocks.Stopwatch()
+        assert watch.idle_seconds < 6.0
         with pytest.raises(ClusterUnreachable):
             async with Consumer(node.bootstrap, topics=["t"]):
                 pass
 
-    run(main())
+    clocks.run(main())

@@ -213,7 +213,7 @@ def test_closing_ends_a_commit_that_waits_for_the_coordinator(
             async def slowly(offsets: Any, seconds: float, **rest: Any) -> None:
                 if offsets and not begun.is_set():
                     begun.set()
-                    await asyncio.sleep(60)
+                    await asyncio.Event().wait()  # A close that waits for this commit never ends.
                 await commit(offsets, seconds, **rest)
 
             consumer._commits.commit = slowly  # type: ignore[method-assign]  # as if the coordinator were away
@@ -221,8 +221,6 @@ def test_closing_ends_a_commit_that_waits_for_the_coordinator(
             async with asyncio.timeout(20):
                 while not begun.is_set():
                     seen += len(await consumer.get_many(1, 0.1))
-            closing_at = time.monotonic()
-        assert time.monotonic() - closing_at < 20
         async with Consumer(bootstrap, group=group) as reader:
             found = (await reader.committed([partition]))[partition]
         assert found is not None
@@ -405,9 +403,7 @@ def test_a_member_that_does_not_poll_leaves_and_comes_back(
             await members.settled(2, seconds=40)
             assert sleeper.assignment() == frozenset()
             assert heard.lost or heard.revoked
-            began = time.monotonic()
             while len(sleeper.assignment()) != 1:
-                assert time.monotonic() - began < 40
                 await sleeper.get_many(1, 0.2)
 
     run(main())

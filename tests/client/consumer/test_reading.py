@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import UTC, datetime, timedelta
@@ -340,10 +339,10 @@ def test_a_quiet_topic_does_not_hang(bootstrap: str, make_topic: Callable[..., s
     topic = make_topic(partitions=3)
 
     async def main() -> None:
-        async with Consumer(bootstrap, topics=[topic]) as consumer:
-            began = asyncio.get_running_loop().time()
+        # The broker holds the fetch for longer than the test may take.
+        limits = {"fetch_max_wait_ms": 200_000, "request_timeout_ms": 300_000}
+        async with Consumer(bootstrap, topics=[topic], **limits) as consumer:
             assert await consumer.poll(0.3) == []
-            assert asyncio.get_running_loop().time() - began < 2.0
 
     run(main())
 

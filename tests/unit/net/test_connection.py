@@ -2,14 +2,14 @@
 
 import asyncio
 import gc
-import os
 import socket
-import time
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from harness import seeds
+from harness.clocks import Stopwatch
 from harness.listening import FRAME_MAX, Server, echo, frame, read_frame, run
 from harness.regions import CountedRegion
 from ottla.net.accept_rate import AcceptRate
@@ -23,7 +23,7 @@ def test_echoes_frames_of_any_size_also_in_small_pieces(size: int) -> None:
     async def main() -> None:
         async with Server(echo) as server:
             reader, writer = await server.connect()
-            body = os.urandom(size)
+            body = seeds.noise(size)
             for piece in (frame(body), frame(b"after")):
                 writer.write(piece[:3])
                 await writer.drain()
@@ -134,7 +134,7 @@ def test_a_grown_buffer_is_given_back_when_the_peer_is_quiet() -> None:
 )
 def test_the_buffer_grows_for_pipelined_frames_up_to_a_limit(frame_bytes: int, buffer_bytes: int) -> None:
     async def main() -> None:
-        data, position = b"".join(frame(os.urandom(frame_bytes)) for _ in range(1_000_000 // frame_bytes)), 0
+        data, position = b"".join(frame(seeds.noise(frame_bytes)) for _ in range(1_000_000 // frame_bytes)), 0
         served = bytearray()
 
         def recv_into(view: memoryview) -> int:
@@ -261,7 +261,7 @@ def test_answers_behind_a_waiting_one_count_against_the_limit() -> None:
 
 def test_file_regions_are_sent_from_the_file_and_released_once(tmp_path: Path) -> None:
     path = tmp_path / "data"
-    content = os.urandom(5_000_000)
+    content = seeds.noise(5_000_000)
     path.write_bytes(content)
 
     async def main() -> None:
@@ -331,21 +331,20 @@ def test_connections_that_come_too_fast_wait_and_are_served() -> None:
 
     async def main() -> None:
         async with Server(echo, fast, slow) as server:
-            loop = asyncio.get_running_loop()
-            begin = loop.time()
+            watch = Stopwatch()
             pairs = [await server.connect() for _ in range(4)]
             times = []
             for reader, writer in pairs:
                 writer.write(frame(b"hello"))
                 assert await read_frame(reader) == b"hello"
-                times.append(loop.time() - begin)
+                times.append(watch.idle_seconds)
             # Two at once, then one each tenth of a second.
             assert times[1] < 0.1
             assert times[3] > 0.19
             for _, writer in pairs:
                 writer.close()
 
-    run(main)
+    asyncio.run(main())
 
 
 def test_a_listener_that_has_connections_wait_can_be_stopped() -> None:
@@ -463,7 +462,7 @@ def test_stop_lets_a_peer_read_its_answers_that_sends_another_request_meanwhile(
             await stopping
             assert server.listener.connection_count == 0
 
-    run(main)
+    asyncio.run(main())
 
 
 def test_stop_ends_when_the_last_peer_has_closed_and_drops_bytes_that_it_still_sends() -> None:
@@ -472,7 +471,7 @@ def test_stop_ends_when_the_last_peer_has_closed_and_drops_bytes_that_it_still_s
             reader, writer = await server.connect()
             writer.write(frame(b"one"))
             assert await read_frame(reader) == b"one"
-            begun = time.monotonic()
+            watch = Stopwatch()
             stopping = asyncio.ensure_future(server.listener.stop(30.0))
             assert await reader.read() == b""
             for _ in range(100):
@@ -480,9 +479,9 @@ def test_stop_ends_when_the_last_peer_has_closed_and_drops_bytes_that_it_still_s
                 await writer.drain()
             writer.close()
             await stopping
-            assert time.monotonic() - begun < LAST_WORDS_SECONDS
+            assert watch.idle_seconds < LAST_WORDS_SECONDS
 
-    run(main)
+    asyncio.run(main())
 
 
 def test_stop_does_not_wait_for_a_peer_that_is_quiet_or_never_hangs_up() -> None:
@@ -497,9 +496,9 @@ def test_stop_does_not_wait_for_a_peer_that_is_quiet_or_never_hangs_up() -> None
                 await asyncio.sleep(LAST_WORDS_SECONDS)
                 deaf.sendall(frame(b"two"))
                 await asyncio.sleep(0.02)
-                begun = time.monotonic()
+                watch = Stopwatch()
                 await server.listener.stop(30.0)
-                assert time.monotonic() - begun < 5.0
+                assert watch.idle_seconds < 5.0
                 assert server.listener.connection_count == 0
 
-    run(main)
+    asyncio.run(main())

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from harness.clocks import Stopwatch
 from ottla.net import dial
 from ottla.net.dial import Dialer
 
@@ -34,11 +35,10 @@ def tried(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, int]]:
 
 def test_an_address_that_does_not_answer_takes_its_share_of_the_time_only(tried: list[tuple[str, int]]) -> None:
     async def main() -> None:
-        loop = asyncio.get_running_loop()
-        began = loop.time()
+        watch = Stopwatch()
         _, address = await Dialer().open("broker", 9092, 0.3)
         assert address == ALIVE
-        assert 0.09 < loop.time() - began < 0.3
+        assert watch.idle_seconds == pytest.approx(0.1, abs=0.01)
         assert tried == [DEAD, ALIVE]
 
     asyncio.run(main())

@@ -9,6 +9,7 @@ from typing import Any, Self
 
 import pytest
 
+from harness.clocks import Stopwatch
 from ottla.net.peer import SCRATCH_BYTES, Peer, PeerLimits, PeerLost, PeerTimeout, PeerUnreachable
 from ottla.runtime import loop
 from ottla.wire import encode
@@ -233,9 +234,8 @@ def throttling(key: int, version: int, correlation: int) -> bytes:
 
 def test_throttled_nothing_is_sent() -> None:
     async def check(server: Server, peer: Peer) -> None:
-        loop = asyncio.get_running_loop()
         assert peer.ready
-        began = loop.time()
+        watch = Stopwatch()
         await ask(peer)
         assert peer.throttled
         assert not peer.ready
@@ -244,19 +244,18 @@ def test_throttled_nothing_is_sent() -> None:
             await peer.request(ApiKey.METADATA, MetadataRequest(topics=[]), seconds=0.05)
         assert server.requests.count(ApiKey.METADATA) == 1
         await peer.wait_ready()
-        assert loop.time() - began > 0.39
+        assert watch.idle_seconds > 0.39
         await asyncio.gather(ask(peer), ask(peer))
-        assert loop.time() - began < 2.0
+        assert watch.idle_seconds < 2.0
 
     run(throttling, check)
 
 
 def test_a_throttle_that_comes_while_the_socket_is_full_is_kept() -> None:
     async def check(_server: Server, peer: Peer) -> None:
-        loop = asyncio.get_running_loop()
         link = peer._link
         assert link is not None
-        began = loop.time()
+        watch = Stopwatch()
         first = asyncio.ensure_future(ask(peer))
         await asyncio.sleep(0)
         link.pause_writing()
@@ -264,7 +263,7 @@ def test_a_throttle_that_comes_while_the_socket_is_full_is_kept() -> None:
         await first
         link.resume_writing()
         await second
-        assert loop.time() - began > 0.39
+        assert watch.idle_seconds > 0.39
 
     run(throttling, check)
 
@@ -273,10 +272,10 @@ def test_a_full_socket_is_waited_for_as_long_as_asked() -> None:
     async def check(_server: Server, peer: Peer) -> None:
         assert peer._link is not None
         peer._link.pause_writing()
-        began = asyncio.get_running_loop().time()
+        watch = Stopwatch()
         with pytest.raises(PeerTimeout, match="takes no more bytes"):
             await peer.request(ApiKey.METADATA, MetadataRequest(topics=[]), seconds=0.05)
-        assert asyncio.get_running_loop().time() - began < LIMITS.request_seconds
+        assert watch.idle_seconds < LIMITS.request_seconds
 
     run(metadata("c"), check)
 

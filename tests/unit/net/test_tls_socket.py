@@ -1,12 +1,12 @@
 """Connections with TLS, where records and frames do not coincide."""
 
 import asyncio
-import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 import pytest
 
+from harness import seeds
 from harness.credentials import Authority
 from harness.listening import echo, frame, limits, read_frame, run
 from ottla.net.connection import Admission, Answer, Connection
@@ -42,7 +42,7 @@ async def talking(tls: ServerTls, serve: Callable[[Connection, memoryview], Answ
 def test_a_record_that_exceeds_the_buffer_is_read_without_further_bytes(tls: ServerTls) -> None:
     async def main() -> None:
         async with talking(tls, echo) as (reader, writer):
-            body = os.urandom(20_000)
+            body = seeds.noise(20_000)
             writer.write(frame(b"first") + frame(body)[:7000])
             assert await read_frame(reader) == b"first"
             writer.write(frame(body)[7000:])
@@ -57,7 +57,7 @@ def test_pipelined_requests_resume_after_a_pause(tls: ServerTls) -> None:
 
     async def main() -> None:
         async with talking(tls, echo_later) as (reader, writer):
-            bodies = [os.urandom(size) for size in (3, 9000, 700, 50_000, 5, 16_380, 400_000, 2) * 10]
+            bodies = [seeds.noise(size) for size in (3, 9000, 700, 50_000, 5, 16_380, 400_000, 2) * 10]
             writer.write(b"".join(map(frame, bodies)))
             assert [await read_frame(reader) for _ in bodies] == bodies
 

@@ -2,16 +2,19 @@
 
 import cProfile
 import re
-import time
 from contextlib import suppress
 
 import pytest
 from hypothesis import assume, example, given
 from hypothesis import strategies as st
 
+from harness.work import lines_at_most
 from ottla.re2 import InvalidRegex, compile_regex, select
 from ottla.re2.matcher import REMEMBERED_MAX, STATES_MAX, STEPS_MAX
 from ottla.re2.syntax import NESTING_MAX, REGEX_LENGTH_MAX
+
+LINES_MAX = 2_000_000
+"""The work of a few tenths of a second."""
 
 NAMES = st.text("abAB12._-", min_size=1, max_size=8)
 
@@ -170,10 +173,8 @@ def test_groups_may_nest_as_deep_as_allowed():
     ],
 )
 def test_reading_an_expression_takes_no_time(regex):
-    started = time.process_time()
-    with suppress(InvalidRegex):
+    with lines_at_most(LINES_MAX), suppress(InvalidRegex):
         compile_regex(regex)
-    assert time.process_time() - started < 0.5
 
 
 def test_a_long_text_is_matched_bit_by_bit():
@@ -236,9 +237,8 @@ def test_any_text_is_an_expression_or_refused(regex):
 
 @pytest.mark.parametrize("regex", ["(a*)*b", "(a|a)*b", "(.*.*)*x", "(a?){100}a{100}", "(a|ab|b)*c"])
 def test_no_expression_explodes(regex):
-    started = time.perf_counter()
-    assert not compile_regex(regex)("a" * 249)
-    assert time.perf_counter() - started < 2.0
+    with lines_at_most(LINES_MAX):
+        assert not compile_regex(regex)("a" * 249)
 
 
 def test_more_sets_than_are_remembered_are_met_again():
@@ -269,8 +269,7 @@ def test_a_class_named_over_and_over_is_one_test():
 
 def test_nothing_repeated_takes_no_time():
     """Nothing has no states, so their number does not bound how often it is repeated."""
-    started = time.process_time()
-    matches = compile_regex("a" + "(" * 4 + ")" + "{1000})" * 3 + "{1000}")
-    assert time.process_time() - started < 1
+    with lines_at_most(LINES_MAX):
+        matches = compile_regex("a" + "(" * 4 + ")" + "{1000})" * 3 + "{1000}")
     assert matches("a")
     assert not matches("b")

@@ -148,7 +148,7 @@ def test_other_formats_are_corrupt(magic: int) -> None:
 
 
 @given(position=st.integers(0, 10_000), bit=st.integers(0, 7))
-@settings(max_examples=200, deadline=None, derandomize=True, database=None)
+@settings(max_examples=200, deadline=None, database=None)
 def test_the_checksum_covers_all_but_the_fields_that_the_broker_writes(position: int, bit: int) -> None:
     raw = batch()
     position %= len(raw)

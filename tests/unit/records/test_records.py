@@ -12,7 +12,7 @@ from ottla.records.builder import BatchBuilder, batch_of_one, build_batch, recor
 from ottla.records.reader import Record, read_all_records, read_body, read_records, records_of
 from ottla.records.varint import read_varint, zigzag_varint
 
-RELAXED = settings(max_examples=150, deadline=None, derandomize=True, database=None)
+RELAXED = settings(max_examples=150, deadline=None, database=None)
 
 blobs = st.one_of(st.none(), st.binary(max_size=300))
 headers = st.lists(st.tuples(st.text(max_size=8), blobs), max_size=4).map(tuple)

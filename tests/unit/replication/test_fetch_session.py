@@ -213,7 +213,7 @@ rounds = st.lists(
 
 
 @given(rounds=rounds)
-@settings(max_examples=60, deadline=None, derandomize=True, database=None)
+@settings(max_examples=60, deadline=None, database=None)
 def test_incremental_answers_add_up_to_full_ones(
     rounds: list[tuple[list[tuple[int, int]], set[int], list[PartitionOutcome]]],
 ) -> None:

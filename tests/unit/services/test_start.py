@@ -23,7 +23,7 @@ from ottla.services.server import Service, ServiceServer, ServiceSocket
 
 def ask(url: str) -> tuple[int, str, Any]:
     try:
-        with urlopen(url, timeout=10) as response:
+        with urlopen(url, timeout=60) as response:
             return response.status, response.headers["Content-Type"], json.load(response)
     except HTTPError as error:
         with error:
@@ -82,7 +82,7 @@ def test_a_process_that_cannot_start_is_tried_again_with_longer_waits(monkeypatc
     async def run() -> None:
         process = ServicesProcess({}, command)
         process.start(at_once=True)
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             await enough.wait()
         await process.stop()
 

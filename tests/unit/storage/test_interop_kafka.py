@@ -1,6 +1,5 @@
 """Apache Kafka's own tools read our directory."""
 
-import os
 import shutil
 import subprocess
 from random import Random
@@ -8,6 +7,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from harness import seeds
 from harness.clusters import class_path
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import iter_headers
@@ -43,7 +43,7 @@ def directory(tmp_path, small, batches):
             base_sequence=sequence,
         )
         for record in range(3):
-            builder.append(1_700_000_000_000 + 1000 * number + record, b"key", os.urandom(40))
+            builder.append(1_700_000_000_000 + 1000 * number + record, b"key", seeds.noise(40))
         sequence += 3
         batch = builder.build()
         log.append(batch, list(iter_headers(batch)), 0)

@@ -428,7 +428,7 @@ moves = st.lists(
 
 
 @given(steps=moves, start=st.sampled_from((0, 5, MAX - 3)))
-@settings(max_examples=300, deadline=None, derandomize=True, database=None)
+@settings(max_examples=300, deadline=None, database=None)
 def test_the_table_agrees_with_the_model(steps: list[tuple[int, int, int]], start: int) -> None:
     compare(steps, start)
 

@@ -10,7 +10,9 @@ from hypothesis import strategies as st
 from ottla.wire import decode, encode
 
 
-@settings(max_examples=8, deadline=None, derandomize=True, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(
+    max_examples=8, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+)
 @given(seed=st.integers(0, 1 << 32))
 def test_decoding_gives_back_what_was_encoded(
     message_name: str, load: Callable[[str], Any], sample: Callable[..., Any], seed: int

@@ -22,7 +22,7 @@ CLIENT_ID = st.none() | st.text(max_size=200)
 TOPIC_ID = Uuid.random(Random(1))
 
 
-@settings(max_examples=40, deadline=None, derandomize=True)
+@settings(max_examples=40, deadline=None)
 @given(
     version=st.integers(FetchRequest.LOWEST_VERSION, FetchRequest.HIGHEST_VERSION),
     client_id=CLIENT_ID,
@@ -60,7 +60,7 @@ def test_a_number_that_lies_in_two_places_is_refused() -> None:
         NumbersTemplate(RequestHeader(ApiKey.FETCH, 18, 0, None), "i", request)
 
 
-@settings(max_examples=60, deadline=None, derandomize=True)
+@settings(max_examples=60, deadline=None)
 @given(
     version=st.integers(ProduceRequest.LOWEST_VERSION, ProduceRequest.HIGHEST_VERSION),
     client_id=CLIENT_ID,
@@ -111,7 +111,7 @@ INT64 = st.integers(-(2**63), 2**63 - 1)
 OFFSETS = st.tuples(INT64, INT64, INT64)
 
 
-@settings(max_examples=60, deadline=None, derandomize=True)
+@settings(max_examples=60, deadline=None)
 @given(
     version=st.integers(13, FetchResponse.HIGHEST_VERSION),
     numbers=OFFSETS,
@@ -151,7 +151,7 @@ def test_null_records_are_left_to_the_decoder() -> None:
     assert template.read(frame_of(ApiKey.FETCH, 18, nothing)) is None
 
 
-@settings(max_examples=200, deadline=None, derandomize=True)
+@settings(max_examples=200, deadline=None)
 @given(data=st.data())
 def test_a_damaged_answer_is_read_right_or_not_at_all(data: st.DataObject) -> None:
     """Cut or with bytes changed: either it still has the shape, and the decoder agrees, or it is not read."""
@@ -168,7 +168,7 @@ def test_a_damaged_answer_is_read_right_or_not_at_all(data: st.DataObject) -> No
     assert read.numbers == (partition.high_watermark, partition.last_stable_offset, partition.log_start_offset)
 
 
-@settings(max_examples=30, deadline=None, derandomize=True)
+@settings(max_examples=30, deadline=None)
 @given(version=st.integers(5, ProduceResponse.HIGHEST_VERSION), numbers=OFFSETS)
 def test_an_acknowledgement(version: int, numbers: tuple[int, ...]) -> None:
     def acknowledged(*offsets: int, **other: Any) -> ProduceResponse:

@@ -13,6 +13,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from harness import seeds
 from harness.credentials import Authority, client_hello
 from harness.nodes import Client, create, in_loop
 from harness.secured_nodes import address_of, connected, principal_of, running, until
@@ -53,7 +54,7 @@ async def refused(node: Node, tls: SSLContext | None, match: str | None = None) 
 
 @pytest.mark.parametrize("protocol", ["TLSv1.2", "TLSv1.3"])
 def test_records_of_all_sizes_pass_in_both_directions(tmp_path: Path, authority: Authority, protocol: str) -> None:
-    values = [os.urandom(size) for size in (1, 16_380, 40_000, 300_000, 600_000)]
+    values = [seeds.noise(size) for size in (1, 16_380, 40_000, 300_000, 600_000)]
     settings = SSL | authority.stores() | {"ssl.enabled.protocols": protocol, "socket.send.buffer.bytes": "8192"}
 
     async def scenario() -> None:

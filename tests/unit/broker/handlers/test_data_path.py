@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from harness.clocks import Stopwatch
 from ottla.broker.coordinators.machine_driver import ProducerMarker
 from ottla.broker.coordinators.transaction.produce_verification import ProduceVerification
 from ottla.broker.handlers.api_versions import ApiVersionsHandler
@@ -248,14 +249,13 @@ def test_always_makes_acks_1_wait_for_the_flush(serve, make_batch):
 def test_a_fetch_waits_for_data_and_is_woken_by_the_append(serve, make_batch):
     async def main():
         served = serve()
-        loop = asyncio.get_running_loop()
         waiting = asyncio.ensure_future(served.fetch(max_wait_ms=5000))
         await asyncio.sleep(0.01)
         assert not waiting.done()
-        before = loop.time()
+        watch = Stopwatch()
         await served.produce(make_batch(b"x"))
         fetched = await waiting
-        assert loop.time() - before < 1
+        assert watch.idle_seconds < 1
         assert len(fetched.responses[0].partitions[0].records) > 61
         assert len(served.bench.partitions.get("orders", 0).data_waiters) == 0
 
@@ -281,7 +281,6 @@ def test_a_reader_of_committed_records_is_woken_by_all_that_the_marker_sets_free
 
     async def main():
         served = serve()
-        loop = asyncio.get_running_loop()
         partition = served.bench.partitions.get("orders", 0)
         waiting = asyncio.ensure_future(served.fetch(max_wait_ms=5000, min_bytes=500, isolation_level=1))
         await asyncio.sleep(0.01)
@@ -294,11 +293,11 @@ def test_a_reader_of_committed_records_is_woken_by_all_that_the_marker_sets_free
         )
         await asyncio.sleep(0.01)
         assert not waiting.done()
-        before = loop.time()
+        watch = Stopwatch()
         marker = ProducerMarker(7, 0, EndTransaction(committed=True, coordinator_epoch=0), 0)
         partition.append_marker(marker, served.bench.clock.now_ms())
         fetched = await waiting
-        assert loop.time() - before < 1
+        assert watch.idle_seconds < 1
         assert len(fetched.responses[0].partitions[0].records) > 1000
 
     asyncio.run(main())

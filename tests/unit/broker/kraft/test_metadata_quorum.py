@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import os
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from harness import seeds
 from ottla.broker.cluster.lifecycle import BrokerLifecycle, LifecycleSettings, LocalController
 from ottla.broker.handlers.delete_topics import DeleteTopicsHandler
 from ottla.broker.kraft.metadata_loader import MetadataLoader
@@ -96,7 +96,7 @@ async def start(
         settings=LifecycleSettings(
             node_id=1,
             cluster_id=identity.cluster_id,
-            incarnation_id=Uuid(os.urandom(16)),
+            incarnation_id=Uuid(seeds.noise(16)),
             endpoints=(Endpoint(name="PLAINTEXT", host="127.0.0.1", port=9092),),
             controller_endpoints=(),
             log_dirs=(identity.directory_id,),

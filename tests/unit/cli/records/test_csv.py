@@ -91,7 +91,7 @@ def test_spellings_of_one_table_give_the_same_records(data: str | bytes, piece_s
     assert values(data, piece_size=piece_size) == PEOPLE
 
 
-@settings(derandomize=True, max_examples=60, deadline=None)
+@settings(max_examples=60, deadline=None)
 @given(
     rows=st.lists(st.lists(st.text('aé ,;\t"\r\n', max_size=6), min_size=2, max_size=2), max_size=40),
     delimiter=st.sampled_from(",;\t|"),

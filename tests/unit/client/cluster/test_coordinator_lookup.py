@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from harness.clocks import Stopwatch
 from harness.scripted import ScriptedCluster
 from ottla.client import ClientClosedError, ErrorCode, KafkaTimeoutError
 from ottla.client._cluster.cluster import Cluster
@@ -54,19 +55,18 @@ def test_a_question_ends_with_the_client(trouble: Callable[[ScriptedCluster, int
     async def main(silent: socket.socket) -> None:
         async with ScriptedCluster() as served, Cluster(served.bootstrap) as cluster:
             trouble(served, silent.getsockname()[1])
-            loop = asyncio.get_running_loop()
             asking = asyncio.ensure_future(ask(cluster, 20))
             # Pauses have become long by then.
             await asyncio.sleep(1.5)
             assert not asking.done()
             cluster.close()
-            began = loop.time()
+            watch = Stopwatch()
             with pytest.raises(ClientClosedError, match="the client was closed"):
                 await asking
-            assert loop.time() - began < 3.0
+            assert watch.idle_seconds < 3.0
             with pytest.raises(ClientClosedError):
                 await ask(cluster, 20)
-            assert loop.time() - began < 3.0
+            assert watch.idle_seconds < 3.0
 
     with socket.create_server(("127.0.0.1", 0)) as silent:
         asyncio.run(main(silent))

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from harness.clocks import Stopwatch
 from harness.scripted import TOPIC, TOPIC_ID, ScriptedCluster
 from ottla.client import Consumer, KafkaTimeoutError, OffsetAndMetadata, TopicPartition
 from ottla.client._cluster.retry import Backoff
@@ -110,14 +111,13 @@ def test_closing_does_not_wait_long_for_a_coordinator_that_is_lost(
 
     async def main(cluster: ScriptedCluster) -> None:
         cluster.append(b"0")
-        loop = asyncio.get_running_loop()
         options: dict[str, Any] = {"group": "g", "topics": [TOPIC], "auto_offset_reset": "earliest"}
         cluster.handlers |= {ApiKey.CONSUMER_GROUP_HEARTBEAT: assigned, ApiKey.OFFSET_FETCH: nothing_committed}
         async with Consumer(cluster.bootstrap, group_protocol="consumer", **options) as consumer:
             assert len(await consumer.get_many(1, 10.0)) == 1
             await cluster.close(0)
-            began = loop.time()
-        assert loop.time() - began < 10.0
+            watch = Stopwatch()
+        assert watch.idle_seconds < 10.0
         assert (
             sum(record.levelname == "WARNING" and "lost 127" in record.getMessage() for record in caplog.records) == 1
         )

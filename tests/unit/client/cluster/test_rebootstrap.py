@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from harness.clocks import Stopwatch
 from harness.scripted import TOPIC, ScriptedCluster
 from ottla.client import Admin, ClusterUnreachable, ConfigError, ErrorCode, KafkaError
 from ottla.client._cluster import connections
@@ -98,9 +99,9 @@ def test_known_brokers_that_only_listen_are_forgotten_after_the_trigger() -> Non
             peer = await cluster.peer(1)
             old.handlers[ApiKey.METADATA] = lambda _node, _request: None
             await old.replace(0, new)
-            began = asyncio.get_running_loop().time()
+            watch = Stopwatch()
             await asyncio.gather(*(cluster.refresh((TOPIC,)) for _ in range(3)))
-            assert 0.35 < asyncio.get_running_loop().time() - began < 5.0
+            assert 0.35 < watch.idle_seconds < 5.0
             assert [one.port for one in cluster.brokers.values()] == new.ports
             assert not peer.connected
             # The time begins anew with the next request that is not answered.

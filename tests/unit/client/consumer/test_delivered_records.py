@@ -147,7 +147,7 @@ STEPS = st.tuples(
 )
 
 
-@settings(max_examples=50, deadline=None, derandomize=True)
+@settings(max_examples=50, deadline=None)
 @given(
     st.sampled_from((sync.Consumer, Asynchronous)),
     st.lists(STEPS, max_size=12),

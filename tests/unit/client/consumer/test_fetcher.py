@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from harness import scripted
+from harness.clocks import Stopwatch
 from ottla.client import Consumer, ErrorCode, KafkaError, TopicPartition
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.retry import Backoff
@@ -376,10 +377,11 @@ def test_silence_does_not_hang() -> None:
     async def main() -> None:
         async with scripted.ScriptedCluster() as cluster:
             cluster.handlers[ApiKey.FETCH] = lambda _node, _request: None
-            began = asyncio.get_running_loop().time()
+            watch = Stopwatch()
             async with Consumer(cluster.bootstrap, topics=[scripted.TOPIC]) as consumer:
                 assert await consumer.poll(0.2) == []
-            assert asyncio.get_running_loop().time() - began < 5.0
+                assert watch.idle_seconds < 0.5
+            assert watch.idle_seconds < 5.0
 
     run(main())
 

@@ -1,11 +1,11 @@
 """The fetches with which a snapshot finds timestamps, against a broker in this process."""
 
-import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
 
+from harness import seeds
 from ottla.client import Admin, Producer, TopicPartition
 from ottla.client._probe import probe, timestamps
 from ottla.client._probe.probe import ClusterProbe
@@ -19,7 +19,7 @@ async def lagging() -> AsyncIterator[ClusterProbe]:
         topic = kafka.topic(partitions=3, config={"retention.ms": "-1"})
         async with Admin(kafka.bootstrap_servers) as admin, Producer(kafka.bootstrap_servers) as producer:
             for number in (0, 1, 1, 2, 2, 2):
-                await producer.send(topic, os.urandom(50_000), partition=number, timestamp_ms=number + 1)
+                await producer.send(topic, seeds.noise(50_000), partition=number, timestamp_ms=number + 1)
             await admin.alter_group_offsets("g", {TopicPartition(topic, number): 0 for number in range(3)})
         cluster = ClusterProbe({"bootstrap.servers": kafka.bootstrap_servers}, step_seconds=60)
         try:

@@ -2,10 +2,10 @@
 
 import asyncio
 import threading
-import time
 
 import pytest
 
+from harness.clocks import Stopwatch
 from ottla.connect.tasks.thread import TaskHangs, TaskThread
 
 
@@ -30,9 +30,9 @@ def test_a_call_that_hangs_is_given_up_and_its_task_closed_when_it_returns() -> 
         thread = TaskThread("t", call_seconds=0.05)
         with pytest.raises(TaskHangs, match=r"not responded for 0\.05 s"):
             await thread.call(release.wait)
-        began = time.monotonic()
+        watch = Stopwatch()
         await thread.close(closed.set)
-        assert time.monotonic() - began < 3
+        assert watch.idle_seconds < 3
         assert not closed.is_set()
 
     asyncio.run(main())

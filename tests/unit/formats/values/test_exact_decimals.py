@@ -220,7 +220,7 @@ def cases(draw: st.DrawFn) -> Case:
 
 
 @pytest.mark.parametrize("path", PATHS)
-@settings(derandomize=True, max_examples=40, deadline=None)
+@settings(max_examples=40, deadline=None)
 @given(case=cases())
 @example(case=Case(Decimal("1.123456789012345678"), 38, 18))
 @example(case=Case(Decimal("123456789012345678.91"), 20, 2))

@@ -43,7 +43,7 @@ def outcome(read: Callable[[bytes], Any], record: str) -> str:
         return str(error)
 
 
-@settings(max_examples=300, deadline=None, derandomize=True)
+@settings(max_examples=300, deadline=None)
 @given(st.dictionaries(NAMES, st.sampled_from(TYPES), max_size=2), st.lists(objects(VALUES), min_size=1, max_size=6))
 def test_both_paths_agree(declared: dict[str, Any], records: list[str]) -> None:
     columns = [Column(*column) for column in declared.items()]

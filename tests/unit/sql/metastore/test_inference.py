@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import Any
-from uuid import uuid4
 
 import pytest
 from msgspec.structs import replace
 
+from harness import names
 from harness.processes import free_port
 from harness.sql_columns import EVERY_TYPE, ROW, columns_of, create_source
 from ottla.formats.registry_client import Reference, RegistryClient
@@ -44,7 +44,9 @@ class Topic:
     """A topic's subjects, and the statements about it."""
 
     def __init__(self, url: str) -> None:
-        self.name, self.url, self.client = uuid4().hex, url, RegistryClient(url)
+        self.name = names.unique("inferred").replace("-", "_")  # Also valid as the name of a column.
+        self.url = url
+        self.client = RegistryClient(url)
         self.schemas = Schemas(RegistryClient(url))
 
     async def create(self, options: str, columns: str = "") -> Relation:
@@ -145,7 +147,7 @@ async def test_a_key_and_an_unwrapped_value_are_one_column(topic: Topic) -> None
 async def test_a_schema_id_keeps_the_case_and_is_copied_with_its_references(topic: Topic) -> None:
     topic.client.register(f"{topic.name}-page", PAGE)
     references = [Reference("Page", f"{topic.name}-page", 1)]
-    number = topic.client.register(uuid4().hex, record("Visit", seen="Page"), references=references)
+    number = topic.client.register(names.unique("inferred"), record("Visit", seen="Page"), references=references)
     relation = await topic.create(f"VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID={number}")
     assert relation.columns == columns_of("`seen` STRUCT<`page` STRING, `views` INT>")
     writer = await topic.writer(relation)
@@ -164,7 +166,9 @@ async def test_a_schema_id_keeps_the_case_and_is_copied_with_its_references(topi
     ],
 )
 async def test_the_columns_of_a_query_must_match_a_given_schema(topic: Topic, columns: str, reason: str) -> None:
-    relation = await topic.create(f"VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID={topic.client.register(uuid4().hex, PAGE)}")
+    relation = await topic.create(
+        f"VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID={topic.client.register(names.unique('inferred'), PAGE)}"
+    )
     await check_given_schemas(replace(relation, columns=columns_of("page STRING")), topic.schemas)
     with pytest.raises(SqlError, match=reason) as raised:
         await check_given_schemas(replace(relation, columns=columns_of(columns)), topic.schemas)
@@ -188,7 +192,7 @@ async def test_inference_fails_with_its_cause(topic: Topic, options: str, column
 
 
 async def test_a_deleted_schema_is_registered_again(topic: Topic) -> None:
-    relation = await topic.create("VALUE_FORMAT='AVRO'", f"c{topic.name} INT")
+    relation = await topic.create("VALUE_FORMAT='AVRO'", f"{topic.name} INT")
     await topic.writer(relation)
     for query in ("", "?permanent=true"):
         topic.client.ask("DELETE", f"/subjects/{topic.name}-value{query}")

@@ -446,7 +446,11 @@ def perform(model: Model, step: tuple) -> None:
 EXAMPLES = int(os.environ.get("OTTLA_CLEANING_EXAMPLES", "100"))
 
 
-@settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(
+    max_examples=EXAMPLES,
+    deadline=None,
+    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
+)
 @given(steps=st.lists(action, min_size=3, max_size=40))
 def test_a_cleaned_log_reads_as_the_last_value_of_every_key(clean_log, scratch, steps):
     with TemporaryDirectory(dir=scratch) as directory:
