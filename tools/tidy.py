@@ -3,7 +3,8 @@
 Pure packages hold no coroutines, no clock, no files, no unseeded randomness, and never iterate over a bare set (its
 order differs from run to run). Tasks are started by a supervisor or a TaskGroup. Functions, files and folders have a
 size limit, class names have a meaning, every module has a docstring. Comments name the part of the program that acts,
-not "somebody". `python tools/tidy.py` prints each breach as `path:line: text`.
+not "somebody". `tidy_tests.py` has the rules for `tests`. `python tools/tidy.py` prints each breach as
+`path:line: text`.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import tidy_tests
+
 SOURCE = Path(__file__).resolve().parent.parent / "src"
+TESTS = SOURCE.with_name("tests")
 
 PURE_PACKAGES = frozenset(
     {
@@ -94,6 +98,16 @@ def check_tree(source: Path) -> list[Breach]:
         name = path.relative_to(package).as_posix()
         breaches += check_module(name, path.read_text(encoding="utf-8"))
     return breaches + check_folders(package)
+
+
+def check_tests(tests: Path) -> list[Breach]:
+    """Return all breaches below a directory of tests."""
+    breaches: list[Breach] = []
+    for path in sorted(tests.rglob("*.py")):
+        name = path.relative_to(tests).as_posix()
+        found = tidy_tests.check_module(name, path.read_text(encoding="utf-8"))
+        breaches += [Breach(path=name, line=line, text=text) for line, text in found]
+    return breaches
 
 
 def check_folders(package: Path) -> list[Breach]:
@@ -288,9 +302,10 @@ def _last_name(node: ast.expr) -> str:
 
 def main() -> int:
     """Print the breaches; exit 1 when there are any."""
-    breaches = check_tree(SOURCE)
+    breaches = [f"src/ottla/{breach}" for breach in check_tree(SOURCE)]
+    breaches += [f"tests/{breach}" for breach in check_tests(TESTS)]
     for breach in breaches:
-        print(f"src/ottla/{breach}")
+        print(breach)
     return 1 if breaches else 0
 
 
