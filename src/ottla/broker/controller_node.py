@@ -23,7 +23,8 @@ from ottla.broker.kraft.bootstrap import (
 from ottla.broker.kraft.metadata_loader import MetadataLoader
 from ottla.broker.kraft.quorum_handlers import quorum_handlers
 from ottla.broker.kraft.raft_driver import RaftDriver
-from ottla.broker.metrics.endpoint import MetricsEndpoint, MetricSources
+from ottla.broker.metrics.endpoint import MetricsEndpoint
+from ottla.broker.metrics.sources import MetricSources
 from ottla.broker.server.authorization import Authorization
 from ottla.broker.server.listeners import Listeners
 from ottla.config.broker import BrokerConfig

@@ -44,7 +44,8 @@ from ottla.broker.logs.log_dir_moves import ReplicaMoves
 from ottla.broker.logs.missing_bucket import report_missing_bucket
 from ottla.broker.logs.upgrade import upgrade_directories
 from ottla.broker.metrics.counters import BrokerCounters
-from ottla.broker.metrics.endpoint import MetricsEndpoint, MetricSources
+from ottla.broker.metrics.endpoint import MetricsEndpoint
+from ottla.broker.metrics.sources import MetricSources
 from ottla.broker.replicas.hosted_partitions import Partitions, log_config
 from ottla.broker.replicas.isr_proposals import isr_proposals
 from ottla.broker.replicas.leader_hints import LeaderHints

@@ -6,21 +6,19 @@ module.
 """
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.config.definitions import require_broker_key
 from ottla.config.key import ConfigError
+from ottla.config.roles import NodeRoles
 from ottla.security.sasl.bearer import BearerSettings, ClaimRules
 from ottla.security.sasl.jaas import parse_jaas
 from ottla.security.sasl.plain import PlainUsers
 from ottla.security.tls.settings import ServerTlsSettings
 from ottla.settings.errors import SettingError
-
-if TYPE_CHECKING:
-    from ottla.config.broker import BrokerConfig
 
 JAAS: Final = "sasl.jaas.config"
 UNSECURED_TOKENS: Final = "ottla.sasl.oauthbearer.allow.unsecured.tokens"
@@ -125,7 +123,7 @@ class ListenerSettings:
         return ConfigError(name, f"{name}: {reason}")
 
 
-def read_authentication(config: "BrokerConfig") -> AuthenticationConfig:
+def read_authentication(config: NodeRoles) -> AuthenticationConfig:
     """Return the settings of all listeners that the node serves or connects to. Raises ``ConfigError``."""
     properties, protocols = config.properties, config.security_protocols
     served = [listener.name for listener in (*config.broker_listeners, *config.controller_listeners)]
@@ -154,7 +152,7 @@ def read_authentication(config: "BrokerConfig") -> AuthenticationConfig:
     return AuthenticationConfig(listeners=listeners, logins=logins, warnings=tuple(warnings))
 
 
-def _has_other_nodes(config: "BrokerConfig") -> bool:
+def _has_other_nodes(config: NodeRoles) -> bool:
     has_both_roles = config.is_broker and config.is_controller
     return config.has_other_voters or len(config.quorum.bootstrap_servers) > 1 or not has_both_roles
 

@@ -1,14 +1,12 @@
 """The settings of the authorizer."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
 
 from msgspec import Struct
 
 from ottla.config.key import ConfigError
-
-if TYPE_CHECKING:
-    from ottla.config.broker import BrokerConfig
+from ottla.config.roles import NodeRoles
 
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 OF_THE_AUTHORIZER: Final = frozenset(("allow.everyone.if.no.acl.found", "super.users"))
@@ -36,16 +34,18 @@ class AuthorizationConfig(Struct, frozen=True, kw_only=True):
             raise ConfigError("super.users", f"super.users: {error}") from error
 
 
-def check_node_is_super_user(config: "BrokerConfig", certified_principal: Callable[[], str] | None = None) -> None:
+def check_node_is_super_user(
+    config: NodeRoles, authorization: AuthorizationConfig | None, certified_principal: Callable[[], str] | None = None
+) -> None:
     """Refuse a voter that the other voters would not let vote: the ACLs are in the log, which needs a leader first.
 
     ``certified_principal`` returns the user of the node's certificate, if it logs in with that.
     """
     has_peers = config.has_other_voters or len(config.quorum.bootstrap_servers) > 1
-    if config.authorization is None or not has_peers or not config.controller_listeners:
+    if authorization is None or not has_peers or not config.controller_listeners:
         return
     principal = _principal_at_controllers(config) if certified_principal is None else certified_principal()
-    if principal is not None and principal not in config.authorization.super_users:
+    if principal is not None and principal not in authorization.super_users:
         raise ConfigError(
             "super.users",
             f"this node connects to controllers as {principal}, which is not in super.users. The controllers could "
@@ -53,7 +53,7 @@ def check_node_is_super_user(config: "BrokerConfig", certified_principal: Callab
         )
 
 
-def _principal_at_controllers(config: "BrokerConfig") -> str | None:
+def _principal_at_controllers(config: NodeRoles) -> str | None:
     """Return None if the principal is in a certificate or a token, which the configuration does not contain."""
     name = config.controller_listener_names[0]
     if config.security_protocols[name] == "PLAINTEXT":

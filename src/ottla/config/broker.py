@@ -15,7 +15,6 @@ from ottla.config.key import ConfigError, Value
 from ottla.config.listeners import (
     Listener,
     MetricsAccess,
-    Voter,
     parse_addresses,
     parse_listeners,
     parse_metrics_access,
@@ -26,6 +25,7 @@ from ottla.config.listeners import (
 from ottla.config.log import LogConfig
 from ottla.config.quotas import QuotaConfig
 from ottla.config.remote_storage import RemoteStorageConfig, parse_remote_storage
+from ottla.config.roles import NodeRoles, QuorumConfig
 from ottla.config.security_checks import check_security
 
 FIT_BROKERS = -1
@@ -57,29 +57,6 @@ class NetworkConfig(Struct, frozen=True, kw_only=True):
     request_timeout_ms: int
     setup_timeout_ms: int
     stop_timeout_ms: int
-
-
-class QuorumConfig(Struct, frozen=True, kw_only=True):
-    """The metadata quorum and its log."""
-
-    voters: tuple[Voter, ...]
-    bootstrap_servers: tuple[tuple[str, int], ...]
-    """Where a node finds the quorum if the voters are not configured, but in the log (kraft.version 1)."""
-    auto_join: bool
-    fast_failover: bool
-    election_timeout_ms: int
-    election_backoff_ms_max: int
-    fetch_timeout_ms: int
-    append_linger_ms: int
-    batch_bytes_max: int
-    log_segment_bytes: int
-    log_segment_ms: int
-    snapshot_after_bytes: int
-    snapshot_interval_ms_max: int
-    retention_bytes: int
-    retention_ms: int
-    delete_delay_ms: int
-    idle_interval_ms_max: int
 
 
 class RegistrationConfig(Struct, frozen=True, kw_only=True):
@@ -213,25 +190,17 @@ class TransactionsConfig(Struct, frozen=True, kw_only=True):
     state_log_load_buffer_bytes: int
 
 
-class BrokerConfig(Struct, frozen=True, kw_only=True):
+class BrokerConfig(NodeRoles, frozen=True, kw_only=True):
     """All settings that a node needs at its start."""
 
-    node_id: int
     cluster_id: str
     """The id of a new cluster; empty: the node finds one (``broker.format``)."""
-    roles: tuple[str, ...]
     rack: str | None
-    listeners: tuple[Listener, ...]
     advertised_listeners: tuple[Listener, ...]
     """The configured ones. If empty, the broker advertises its listeners with their actual ports."""
-    controller_listener_names: tuple[str, ...]
-    inter_broker_listener_name: str
-    security_protocols: Mapping[str, str]
-    """The protocol of each listener name, also of those that only other nodes serve."""
     log_dirs: tuple[str, ...]
     metadata_log_dir: str
     network: NetworkConfig
-    quorum: QuorumConfig
     registration: RegistrationConfig
     quotas: QuotaConfig
     topics: TopicsConfig
@@ -249,56 +218,6 @@ class BrokerConfig(Struct, frozen=True, kw_only=True):
     metrics_listener: tuple[str, int] | None
     """Host and port of the Prometheus endpoint."""
     metrics_access: MetricsAccess
-    properties: Mapping[str, str]
-    """The settings as configured, and ``broker.id``, which Kafka adds too: the static values of DescribeConfigs."""
-
-    @property
-    def is_broker(self) -> bool:
-        return "broker" in self.roles
-
-    @property
-    def is_controller(self) -> bool:
-        return "controller" in self.roles
-
-    @property
-    def broker_listeners(self) -> tuple[Listener, ...]:
-        """The listeners for clients and other brokers."""
-        return tuple(one for one in self.listeners if one.name not in self.controller_listener_names)
-
-    @property
-    def controller_listeners(self) -> tuple[Listener, ...]:
-        """The listeners of the metadata quorum. They need not be in ``listeners``: a configured voter then listens at
-        its address in ``controller.quorum.voters``, and another controller at the port after that for clients."""
-        configured = tuple(one for one in self.listeners if one.name in self.controller_listener_names)
-        own = next((voter for voter in self.quorum.voters if voter.node_id == self.node_id), None)
-        if configured or not self.is_controller:
-            return configured
-        clients = self.broker_listeners
-        if own is not None:
-            host, port = own.host, own.port
-        elif self.quorum.bootstrap_servers and clients:
-            host, port = clients[0].host, clients[0].port and clients[0].port + 1
-        else:
-            return ()
-        name = self.controller_listener_names[0]
-        return (Listener(name=name, host=host, port=port, protocol=self.security_protocols[name]),)
-
-    @property
-    def is_secured(self) -> bool:
-        """True if the node serves, or connects to, a listener with TLS or SASL."""
-        names = (*(listener.name for listener in self.listeners), self.controller_listener_names[0])
-        return any(self.security_protocols[name] != "PLAINTEXT" for name in names)
-
-    @property
-    def has_other_voters(self) -> bool:
-        """True if other nodes are voters of the metadata quorum."""
-        return any(voter.node_id != self.node_id for voter in self.quorum.voters)
-
-    @property
-    def is_clustered(self) -> bool:
-        """True if other nodes may belong to the cluster: this node knows their controllers, or has a listener for
-        them."""
-        return self.has_other_voters or bool(self.quorum.bootstrap_servers or self.controller_listeners)
 
     @classmethod
     def parse(cls, properties: Mapping[str, str], origins: Mapping[str, str] | None = None) -> Self:
@@ -607,7 +526,7 @@ def _check(config: BrokerConfig, read: _Reader) -> None:
     _check_advertised(config)
     _check_log(read)
     check_security(config)
-    check_node_is_super_user(config)
+    check_node_is_super_user(config, config.authorization)
     if config.network.connections_per_ip_max == 0 and not config.network.connections_per_ip_overrides:
         raise RequirementFailed(
             "max.connections.per.ip",

@@ -1,13 +1,11 @@
 """The rules that keep a node from starting with less security than its configuration asks for."""
 
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.config.key import ConfigError
 from ottla.config.listeners import parse_protocol_map
-
-if TYPE_CHECKING:
-    from ottla.config.broker import BrokerConfig
+from ottla.config.roles import NodeRoles
 
 _RESTRICTIONS: Final = (
     *("ssl.client.auth", "ssl.enabled.protocols", "ssl.cipher.suites", "ssl.principal.mapping.rules"),
@@ -31,7 +29,7 @@ def refuse_misspelt_restriction(unknown_key: str, origin: str) -> None:
         raise ConfigError(unknown_key, f"Unknown configuration: {unknown_key}", origin=origin, suggestion=suggestion)
 
 
-def check_security(config: "BrokerConfig") -> None:
+def check_security(config: NodeRoles) -> None:
     """Check the settings of TLS and SASL, without opening a file. Raises ``ConfigError``."""
     _check_client_auth(config)
     _check_placeholders(config)
@@ -42,7 +40,7 @@ def check_security(config: "BrokerConfig") -> None:
         read_authentication(config)
 
 
-def check_protocols_kept(before: "BrokerConfig", after: "BrokerConfig") -> None:
+def check_protocols_kept(before: NodeRoles, after: NodeRoles) -> None:
     """Raise ``ConfigError`` if a dynamic setting changes the protocol of a listener, which needs a restart."""
     for listener in (*before.listeners, *before.controller_listeners):
         if after.security_protocols.get(listener.name, listener.protocol) != listener.protocol:
@@ -50,7 +48,7 @@ def check_protocols_kept(before: "BrokerConfig", after: "BrokerConfig") -> None:
             raise ConfigError("listener.security.protocol.map", message)
 
 
-def _check_placeholders(config: "BrokerConfig") -> None:
+def _check_placeholders(config: NodeRoles) -> None:
     """Refuse the placeholder of a config provider in a credential, where its text would be the secret."""
     for key, value in config.properties.items():
         is_used = config.is_secured or key.startswith("ottla.")
@@ -62,7 +60,7 @@ def _check_placeholders(config: "BrokerConfig") -> None:
             )
 
 
-def _check_client_auth(config: "BrokerConfig") -> None:
+def _check_client_auth(config: NodeRoles) -> None:
     """Refuse a demand for client certificates that no listener can make."""
     with_tls = [listener.name.lower() for listener in config.listeners if listener.protocol.endswith("SSL")]
     without_tls = [listener.name.lower() for listener in config.listeners if not listener.protocol.endswith("SSL")]
@@ -74,7 +72,7 @@ def _check_client_auth(config: "BrokerConfig") -> None:
             raise ConfigError(key, f"{key} asks for client certificates, but needs a listener with SSL or SASL_SSL")
 
 
-def _check_controller_protocol(config: "BrokerConfig") -> None:
+def _check_controller_protocol(config: NodeRoles) -> None:
     """Require an explicit protocol for the controllers' listener, as Kafka does: an open one bypasses all logins."""
     key = "listener.security.protocol.map"
     named = parse_protocol_map(config.properties.get(key, "SSL:SSL,SASL_SSL:SASL_SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"))

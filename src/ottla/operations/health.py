@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.metadata.features import FRESH_METADATA_VERSION
 from ottla.model.counts import count_text
+from ottla.operations.findings import ok, problem, shown_names, warning
 from ottla.operations.rows import ClusterHealth, ClusterInfo, HealthRow, Quorum, QuorumReplica
 
 if TYPE_CHECKING:
@@ -23,27 +24,12 @@ PLAUSIBLE_MS: Final = 978_307_200_000
 """The year 2001. An earlier timestamp is probably in seconds instead of milliseconds."""
 DISK_FREE_MIN: Final = 0.05
 TRANSACTION_AGE_MS: Final = 15 * 60_000
-NAMES_SHOWN: Final = 5
 REACH: Final = "check that the broker is running and reachable."
 PERMIT: Final = "run the check as a user with Describe and DescribeConfigs on the cluster and its topics."
 TOO_OLD: Final = "not supported by this broker version"
 SPREAD: Final = "`ottla partition balance` balances replicas and leaders."
 UPGRADED: Final = ("metadata.version", "group.version", "transaction.version")
 STUCK_STATES: Final = frozenset(("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"))
-
-
-def ok(check: str, finding: str) -> HealthRow:
-    return HealthRow(check=check, healthy=True, severity="ok", finding=finding, fix=None)
-
-
-def warning(check: str, finding: str, fix: str) -> HealthRow:
-    """Return a row for something that works but will cause trouble."""
-    return HealthRow(check=check, healthy=True, severity="warning", finding=finding, fix=fix)
-
-
-def problem(check: str, finding: str, fix: str) -> HealthRow:
-    """Return a row for something that does not work."""
-    return HealthRow(check=check, healthy=False, severity="error", finding=finding, fix=fix)
 
 
 def verdict(rows: list[HealthRow]) -> ClusterHealth:
@@ -520,9 +506,3 @@ async def _transactions(admin: "Admin", topics: "Sequence[TopicMetadata]") -> li
         fix = "`ottla txn find-hanging` lists them, `ottla txn abort` aborts one."
         return [problem("transactions", f"{len(stuck)} hanging, blocking read_committed consumers of: {names}", fix)]
     return [ok("transactions", "none hanging")]
-
-
-def shown_names(names: list[str] | list[int]) -> str:
-    """Return the first names and the number of the others."""
-    shown = ", ".join(map(str, names[:NAMES_SHOWN]))
-    return shown if len(names) <= NAMES_SHOWN else f"{shown} and {len(names) - NAMES_SHOWN} more"

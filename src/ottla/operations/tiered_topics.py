@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from ottla.model.internal_topics import REMOTE_LOG_METADATA
 from ottla.operations.errors import OperationError
-from ottla.operations.health import shown_names
+from ottla.operations.findings import shown_names
 
 if TYPE_CHECKING:
     from ottla.client import Admin

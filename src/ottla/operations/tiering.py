@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from ottla.model import TopicPartition
 from ottla.model.counts import count_text
 from ottla.model.internal_topics import REMOTE_LOG_METADATA
-from ottla.operations.health import ok, problem, shown_names, warning
+from ottla.operations.findings import ok, problem, shown_names, warning
 from ottla.operations.rows import HealthRow, TierRow
 from ottla.operations.tiered_topics import (
     FORGETS,

@@ -54,7 +54,7 @@ class NodeAuthentication:
         name = config.controller_listener_names[0]
         if config.security_protocols[name] == "SSL" and name in self.listeners and (tls := self.listeners[name].tls):
             try:
-                check_node_is_super_user(config, lambda: tls.own_identity().principal)
+                check_node_is_super_user(config, config.authorization, lambda: tls.own_identity().principal)
             except AuthenticationFailed as error:
                 raise ConfigError("ssl.principal.mapping.rules", f"this node's certificate: {error}") from None
 

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 from ottla.broker.authorization import audit
-from ottla.broker.server.authorization import NOT_ASKED
+from ottla.broker.server.authorized_operations import NOT_ASKED
 from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.image import ClusterImage
 from ottla.model import Uuid

@@ -1,14 +1,12 @@
-"""The steps that rules have in common: refuse a request or some of its items, and change a handler's response."""
+"""The steps that rules have in common: refuse a request or some of its items."""
 
-import inspect
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 from msgspec.structs import replace
 
 from ottla.broker.authorization.access import Access, Denial
-from ottla.broker.server.dispatch import NO_RESPONSE
-from ottla.net.deferred import Deferred
+from ottla.broker.server.results import amend
 from ottla.wire.apis import API_SPECS
 
 ItemT = TypeVar("ItemT")
@@ -70,18 +68,3 @@ def split(
     checked = [(item, check(item)) for item in items]
     allowed = [item for item, denial in checked if denial is None]
     return allowed, [(item, denial) for item, denial in checked if denial is not None]
-
-
-def amend(result: Any, change: Callable[[Any], None]) -> Any:
-    """Return a handler's result in the same form, with ``change`` applied to the response as soon as there is one."""
-    if isinstance(result, Deferred):
-        return result.map(lambda response: amend(response, change))
-    if inspect.isawaitable(result):
-        return _amend_later(result, change)
-    if result is not NO_RESPONSE:
-        change(result)
-    return result
-
-
-async def _amend_later(result: Awaitable[Any], change: Callable[[Any], None]) -> Any:
-    return amend(await result, change)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from msgspec import Struct
 
 from ottla.broker.coordinators.group.coordinator import GroupCoordinator
-from ottla.broker.server.authorization import GROUP_OPERATIONS, NOT_ASKED
+from ottla.broker.server.authorized_operations import GROUP_OPERATIONS, NOT_ASKED
 from ottla.broker.server.request_context import RequestContext
 from ottla.groups.commands import DescribedConsumerGroup, DescribedConsumerMember
 from ottla.model import Uuid

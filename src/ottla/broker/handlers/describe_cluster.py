@@ -13,7 +13,7 @@ from collections.abc import Callable
 from msgspec import Struct
 
 from ottla.broker.cluster.metadata_view import brokers_on, contact_id
-from ottla.broker.server.authorization import CLUSTER_OPERATIONS
+from ottla.broker.server.authorized_operations import CLUSTER_OPERATIONS
 from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.image import ClusterImage
 from ottla.wire.errors import ErrorCode

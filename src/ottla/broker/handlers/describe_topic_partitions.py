@@ -12,7 +12,7 @@ from collections.abc import Callable
 from msgspec import Struct
 
 from ottla.broker.cluster.metadata_view import view_partition
-from ottla.broker.server.authorization import TOPIC_OPERATIONS
+from ottla.broker.server.authorized_operations import TOPIC_OPERATIONS
 from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.topics import topic_name_problem
 from ottla.metadata.image import ClusterImage, TopicImage

@@ -24,7 +24,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from msgspec import Struct
 
 from ottla.broker.cluster.metadata_view import brokers_on, contact_id, view_partition
-from ottla.broker.server.authorization import CLUSTER_OPERATIONS, TOPIC_OPERATIONS
+from ottla.broker.server.authorized_operations import CLUSTER_OPERATIONS, TOPIC_OPERATIONS
 from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.topics import topic_name_problem
 from ottla.metadata.image import ClusterImage, TopicImage

@@ -34,8 +34,8 @@ from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
 from ottla.broker.replicas.partition import Partition
 from ottla.broker.replicas.timeouts import Timeouts
-from ottla.broker.server.dispatch import NO_RESPONSE, NoResponse
 from ottla.broker.server.request_context import RequestContext
+from ottla.broker.server.results import NO_RESPONSE, NoResponse
 from ottla.model import TopicPartition
 from ottla.net.connection import CloseConnection
 from ottla.net.deferred import Deferred

@@ -9,9 +9,8 @@ from binascii import b2a_base64
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from msgspec import Struct
-
-from ottla.broker.server.listeners import AddressError, Listeners
+from ottla.broker.metrics.sources import MetricSources
+from ottla.broker.server.listeners import AddressError
 from ottla.config.addresses import authority, metrics_url
 from ottla.config.key import ConfigError
 from ottla.model.hosts import is_loopback
@@ -19,15 +18,9 @@ from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 
 if TYPE_CHECKING:
-    from ottla.broker.kraft.raft_driver import RaftDriver
-    from ottla.broker.metrics.counters import BrokerCounters
     from ottla.broker.metrics.node_metrics import NodeMetrics
-    from ottla.broker.replicas.hosted_partitions import Partitions
-    from ottla.broker.server.authorization import Authorization
-    from ottla.broker.tiered.service import TieredStorage
     from ottla.config.broker import BrokerConfig
     from ottla.runtime.tls.server import ServerTls
-    from ottla.storage.log_store import LogStore
 
 log = get_logger(__name__)
 
@@ -36,18 +29,6 @@ HEAD_BYTES_MAX: Final = 16 * 1024
 REQUEST_SECONDS: Final = 10.0
 """From accepting a connection to the end of its response: Prometheus' default scrape timeout."""
 ACCEPT_BACKOFF_SECONDS: Final = 0.2
-
-
-class MetricSources(Struct, frozen=True):
-    """The parts of a node that a scrape reads. A controller-only node lacks the optional ones."""
-
-    driver: "RaftDriver"
-    listeners: Listeners
-    store: "LogStore"
-    authorization: "Authorization"
-    partitions: "Partitions | None" = None
-    counters: "BrokerCounters | None" = None
-    tiered: "TieredStorage | None" = None
 
 
 class MetricsEndpoint:

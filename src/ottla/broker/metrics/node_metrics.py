@@ -6,9 +6,9 @@ from typing import Final
 
 from ottla import __version__
 from ottla.broker.kraft.raft_driver import RaftDriver
-from ottla.broker.metrics.endpoint import MetricSources
 from ottla.broker.metrics.replicas import add_replica_metrics, add_traffic_metrics
 from ottla.broker.metrics.requests import RequestTimer
+from ottla.broker.metrics.sources import MetricSources
 from ottla.broker.metrics.tiering import add_tiering_metrics
 from ottla.metadata.image import NO_LEADER, ClusterImage
 from ottla.net.listener import Listener

@@ -10,9 +10,9 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
-from ottla.broker.authorization.responses import amend
 from ottla.broker.quotas.addresses import literal_address, resolve
 from ottla.broker.server.request_context import RequestContext
+from ottla.broker.server.results import amend
 from ottla.config.quotas import QuotaConfig
 from ottla.net.connection import Connection
 from ottla.runtime.clock import Clock

@@ -1,11 +1,7 @@
-"""The authorization of a node's requests. Without an authorizer it changes no route and imports no rule.
-
-Responses report the authorized operations (KIP-430) as a bit field, with one bit for the code of each ACL operation.
-A handler sets all the bits below, and the API's rule clears those that are denied.
-"""
+"""The authorization of a node's requests. Without an authorizer it changes no route and imports no rule."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from ottla.broker.kraft.metadata_loader import MetadataLoader
 from ottla.broker.server.dispatch import Route
@@ -16,15 +12,6 @@ if TYPE_CHECKING:
     from ottla.broker.authorization.guard import Guard
 
 log = get_logger(__name__)
-
-NOT_ASKED: Final = -(2**31)
-"""The value of the field if the request did not ask for it."""
-TOPIC_OPERATIONS: Final = 0xDF8
-"""Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs."""
-GROUP_OPERATIONS: Final = 0xD48
-"""Read, Delete, Describe, DescribeConfigs, AlterConfigs."""
-CLUSTER_OPERATIONS: Final = 0x1FA0
-"""Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite."""
 
 
 class Authorization:

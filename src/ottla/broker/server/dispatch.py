@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol, Self, cast
 from msgspec import Struct
 
 from ottla.broker.server.request_context import RequestContext
+from ottla.broker.server.results import NO_RESPONSE
 from ottla.net.connection import LENGTH_BYTES, Answer, CloseConnection, Connection, Overlapping, Segments
 from ottla.net.deferred import Deferred
 from ottla.runtime.clock import Clock
@@ -29,11 +30,6 @@ if TYPE_CHECKING:
 log = get_logger(__name__)
 
 
-class NoResponse:
-    """The result of a handler whose request is not answered (Produce with acks=0)."""
-
-
-NO_RESPONSE = NoResponse()
 OPEN = "open"
 """The authorization rule of an API that every client may use."""
 

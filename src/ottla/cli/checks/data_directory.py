@@ -12,7 +12,7 @@ from typing import Final
 from ottla.cli.calls import data_files
 from ottla.cli.output.printing import Progress, count_text
 from ottla.cli.output.rows import CheckpointRow, IndexRow
-from ottla.operations.health import NAMES_SHOWN, ok, problem, shown_names, warning
+from ottla.operations.findings import NAMES_SHOWN, ok, problem, shown_names, warning
 from ottla.operations.rows import HealthRow
 from ottla.records.batch import BATCH_OVERHEAD, MAGIC, read_header
 from ottla.settings.properties import parse_properties

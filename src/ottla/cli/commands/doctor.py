@@ -52,7 +52,7 @@ def _machine() -> list[HealthRow]:
     import importlib.metadata
 
     from ottla import __version__
-    from ottla.operations.health import ok, warning
+    from ottla.operations.findings import ok, warning
 
     version = ".".join(map(str, sys.version_info[:3]))
     rows = [ok("ottla", f"{__version__}, Python {version}, {os.cpu_count()} processors")]
@@ -80,7 +80,7 @@ def _machine() -> list[HealthRow]:
 
 def _scanner() -> HealthRow:
     """Report whether the compiled code that reads batches is installed."""
-    from ottla.operations.health import ok, warning
+    from ottla.operations.findings import ok, warning
     from ottla.records.scan import COMPILED
 
     if COMPILED:

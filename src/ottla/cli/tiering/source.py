@@ -9,7 +9,7 @@ from msgspec import Struct
 from ottla.model import TopicIdPartition, Uuid
 from ottla.model.counts import count_text
 from ottla.operations.errors import OperationError, Warn
-from ottla.operations.health import shown_names
+from ottla.operations.findings import shown_names
 from ottla.records.crc import crc32c
 from ottla.storage.buckets import Bucket
 from ottla.tiering.layout import (

@@ -8,8 +8,9 @@ from functools import partial
 from typing import Any, Final, TypeAlias
 
 from ottla.broker.authorization.access import Access, Denial
-from ottla.broker.authorization.responses import Handle, Rule, amend, refuse, response_to
-from ottla.broker.server.authorization import NOT_ASKED
+from ottla.broker.authorization.responses import Handle, Rule, refuse, response_to
+from ottla.broker.server.authorized_operations import NOT_ASKED
+from ottla.broker.server.results import amend
 from ottla.security.acls.model import CLUSTER, Operation
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.alter_client_quotas_request import AlterClientQuotasRequest

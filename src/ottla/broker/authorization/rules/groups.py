@@ -3,7 +3,8 @@
 from typing import Any, Final
 
 from ottla.broker.authorization.access import Access, Denial, group, topic, transactional_id
-from ottla.broker.authorization.responses import Handle, amend, refuse, refuse_items
+from ottla.broker.authorization.responses import Handle, refuse, refuse_items
+from ottla.broker.server.results import amend
 from ottla.security.acls.model import CLUSTER, Operation
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages import consumer_group_describe_response, describe_groups_response

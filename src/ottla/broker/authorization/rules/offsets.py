@@ -6,7 +6,8 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ottla.broker.authorization.access import Access, Denial, group, topic, transactional_id
-from ottla.broker.authorization.responses import Handle, amend, refuse, refuse_items, response_to, split
+from ottla.broker.authorization.responses import Handle, refuse, refuse_items, response_to, split
+from ottla.broker.server.results import amend
 from ottla.security.acls.model import Operation
 from ottla.wire.messages.offset_commit_request import OffsetCommitRequest, OffsetCommitRequestTopic
 from ottla.wire.messages.offset_commit_response import OffsetCommitResponsePartition, OffsetCommitResponseTopic

@@ -6,8 +6,9 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ottla.broker.authorization.access import Access, Denial, topic
-from ottla.broker.authorization.responses import Handle, amend, refuse_items
+from ottla.broker.authorization.responses import Handle, refuse_items
 from ottla.broker.authorization.rules.cluster import cluster_operations
+from ottla.broker.server.results import amend
 from ottla.model import Uuid
 from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.security.acls.model import CLUSTER, Operation

@@ -3,8 +3,9 @@
 from typing import Any, Final
 
 from ottla.broker.authorization.access import Access, Denial, group, topic, transactional_id
-from ottla.broker.authorization.responses import Handle, amend, refuse, refuse_items
+from ottla.broker.authorization.responses import Handle, refuse, refuse_items
 from ottla.broker.authorization.rules import cluster
+from ottla.broker.server.results import amend
 from ottla.security.acls.model import CLUSTER, Operation, ResourceType
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.add_offsets_to_txn_request import AddOffsetsToTxnRequest

@@ -6,8 +6,9 @@ Renewing and expiring a token need no ACL: the controller lets only its owner an
 from typing import Any
 
 from ottla.broker.authorization.access import Access, Denial
-from ottla.broker.authorization.responses import Handle, amend, refuse, response_to
+from ottla.broker.authorization.responses import Handle, refuse, response_to
 from ottla.broker.authorization.rules.cluster import requires
+from ottla.broker.server.results import amend
 from ottla.security.acls.model import Operation, Resource, ResourceType
 from ottla.wire.messages.alter_user_scram_credentials_request import AlterUserScramCredentialsRequest
 from ottla.wire.messages.alter_user_scram_credentials_response import AlterUserScramCredentialsResult
