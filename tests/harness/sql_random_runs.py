@@ -60,7 +60,7 @@ class Run:
         keys = [None if key is None else write_key([key]) for key, _, _ in records]
         values = [None if value is None else write_value(value) for _, value, _ in records]
         if writer_schemas(relation):
-            asyncio.run(self._schemas.fetch_for(relation.topic, keys, "key"))
+            asyncio.run(self._schemas.fetch_for(relation.topic, "key", keys))
         self._run.enqueue(Output(relation.topic, keys, values, [timestamp for _, _, timestamp in records]))
 
     def process(self, *, lags: bool) -> None:

@@ -8,17 +8,19 @@ from collections import Counter, deque
 from contextlib import closing
 from dataclasses import dataclass, replace
 from decimal import Decimal
+from itertools import repeat
 from typing import Any, cast
 
 from harness.memory_registry import MemoryRegistry
 from harness.sql_log import CommandLog
 from ottla.client import TopicPartition
+from ottla.formats.framing import Part
 from ottla.formats.registry_client import RegistryClient
 from ottla.formats.serdes import Serde
 from ottla.formats.types.model import DataType
 from ottla.sql.execution.transient_run import TransientRun
 from ottla.sql.formats.layout import registered_layouts
-from ottla.sql.formats.samples import Sample
+from ottla.sql.formats.samples import Sample, Sampled
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.formats.serdes import value_serde, writer_schemas
 from ottla.sql.metastore.inference import check_given_schemas, infer_columns
@@ -149,7 +151,7 @@ class Session:
         with closing(TransientRun(plan, environment, lambda error: self.errors.append(str(error)))) as run:
             for output in self._history:
                 if source := next((source for source in plan.sources if source.topic == output.topic), None):
-                    self._fetch(source, output.keys, output.values)
+                    self._fetch(source, output.keys, output.values, output.headers)
                     start, end = offsets[output.topic], offsets[output.topic] + len(output.keys)
                     offsets[output.topic] = end
                     columns = output.keys, output.values, output.timestamps, list(range(start, end))
@@ -160,11 +162,15 @@ class Session:
         self.rows += [{"deleted": _plain(row)} if deleted else _plain(row) for row, deleted in changes[: select.limit]]
 
     async def _sample(self, topic: str) -> Sample:
-        outputs = [output for output in self._history if output.topic == topic]
-        return {
-            "key": [key for output in outputs for key in output.keys if key is not None],
-            "value": [value for output in outputs for value in output.values if value is not None],
-        }
+        sample: dict[Part, list[Sampled]] = {"key": [], "value": []}
+        for output in self._history:
+            if output.topic == topic:
+                for key, value, headers in zip(output.keys, output.values, output.headers or repeat(()), strict=False):
+                    if key is not None:
+                        sample["key"].append(Sampled(key, headers))
+                    if value is not None:
+                        sample["value"].append(Sampled(value, headers))
+        return sample
 
     def _start(self, query: Query) -> None:
         """Start a query, with the state of the one that it replaces."""
@@ -202,10 +208,16 @@ class Session:
         for schema in writer_schemas(relation):
             asyncio.run(self._schemas.fetch(schema))
 
-    def _fetch(self, relation: Relation, keys: list[bytes | None], values: list[bytes | None]) -> None:
+    def _fetch(
+        self,
+        relation: Relation,
+        keys: list[bytes | None],
+        values: list[bytes | None],
+        headers: list[Headers] | None = None,
+    ) -> None:
         for layout in registered_layouts(relation):
             serialized = keys if layout.part == "key" else values
-            asyncio.run(self._schemas.fetch_for(relation.topic, serialized, layout.part))
+            asyncio.run(self._schemas.fetch_for(relation.topic, layout.part, serialized, headers))
 
     def _deliver(self, output: Output) -> None:
         self._history.append(output)
@@ -217,7 +229,7 @@ class Session:
         for running in self._running.values():
             for source in dict.fromkeys(running.query.plan.sources):
                 if source.topic == output.topic:
-                    self._fetch(source, output.keys, output.values)
+                    self._fetch(source, output.keys, output.values, output.headers)
                     running.run.run(Task.process, running.run.enqueue(output))
 
 

@@ -12,7 +12,7 @@ import pytest
 from harness import clusters, names
 from harness.services import Service, serving
 from ottla.client.sync import Admin, Consumer
-from ottla.formats.avro import AvroDeserializer, AvroSerializer
+from ottla.formats import AvroSerializer, SchemaDeserializer
 from ottla.formats.registry_client import RegistryClient, RegistryClientError
 
 schema_registry = pytest.importorskip("confluent_kafka.schema_registry")
@@ -43,7 +43,7 @@ def test_confluents_serialisers_and_ours_read_each_other(registry: Service) -> N
     theirs, ours = schema_registry.SchemaRegistryClient({"url": registry.url}), RegistryClient(registry.url)
     context = SerializationContext(topic, MessageField.VALUE)
     written = TheirSerializer(theirs, ORDER)({"id": 7}, context)
-    assert AvroDeserializer(ours)(written) == {"id": 7}
+    assert SchemaDeserializer(ours)(written) == {"id": 7}
     assert AvroSerializer(ours, ORDER, subject=f"{topic}-value")({"id": 7}) == written
     assert TheirDeserializer(theirs)(written, context) == {"id": 7}
 

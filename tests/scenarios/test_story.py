@@ -36,12 +36,12 @@ SERVICES = ("registry", "connect", "sql", "console")
 
 PROGRAM = """
 import sys
-from ottla.formats.avro import AvroDeserializer
+from ottla.formats import SchemaDeserializer
 from ottla.formats.registry_client import RegistryClient
 from ottla.streams import App, Serde
 
 bootstrap, registry, state = sys.argv[1:]
-avro = Serde("avro", bytes, AvroDeserializer(RegistryClient(registry)))
+avro = Serde("avro", bytes, SchemaDeserializer(RegistryClient(registry)))
 app = App("shop", bootstrap, exactly_once=True, state_dir=state)
 users = app.table("users", key=str, value=str, name="users")
 (app.stream("db-orders", value=avro)

@@ -6,6 +6,7 @@ the class, or of any other one with these fields, or dictionaries.
 
 import io
 from collections.abc import Callable, Mapping
+from functools import lru_cache
 from typing import Any, Unpack
 
 import fastavro
@@ -13,7 +14,6 @@ import fastavro
 from ottla.formats.avro_classes import avro_schema_of
 from ottla.formats.avro_faults import fault_in
 from ottla.formats.avro_schema import AvroError, parse_avro
-from ottla.formats.framing import unframe
 from ottla.formats.python_values import plain
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 from ottla.formats.schema_files import schema_text
@@ -36,25 +36,6 @@ class AvroSerializer(SchemaSerializer):
         super().__init__(registry, declared, lambda latest: declared_avro(latest.text, latest.references), options)
 
 
-class AvroDeserializer:
-    """Reads values by the schema whose id stands before them, as dictionaries."""
-
-    def __init__(self, registry: RegistryClient, subject: str | None = None) -> None:
-        """Ids are resolved in the context of ``subject``."""
-        self._registry = registry
-        self._subject = subject
-        self._readers: dict[int, Callable[[bytes], Any]] = {}
-
-    def __call__(self, data: bytes) -> Any:
-        schema_id, payload = unframe(data)
-        if schema_id not in self._readers:
-            registered = self._registry.schema(schema_id, self._subject)
-            if registered.type != "AVRO":
-                raise ValueError(f"schema {schema_id} is of type {registered.type}, not AVRO")
-            self._readers[schema_id] = avro_reader(registered)
-        return self._readers[schema_id](payload)
-
-
 def avro_reader(schema: RegisteredSchema, *, name_records: bool = False) -> Callable[[bytes], Any]:
     """Return what makes plain values of bytes that were written with a schema.
 
@@ -67,6 +48,26 @@ def avro_reader(schema: RegisteredSchema, *, name_records: bool = False) -> Call
             fastavro.schemaless_reader(io.BytesIO(payload), parsed, None, return_record_name=True), names
         )
     return lambda payload: fastavro.schemaless_reader(io.BytesIO(payload), parsed, None)
+
+
+def is_one_value(schema: RegisteredSchema, data: bytes) -> bool:
+    """Return True if bytes are a value of a schema, with none left over."""
+    parsed = _parsed_for_skipping(schema.text, tuple(schema.references.values()))
+    if parsed is None:
+        return True
+    buffer = io.BytesIO(data)
+    try:
+        fastavro.schemaless_reader(buffer, parsed, None)
+    except Exception:  # Of any kind: fastavro raises whatever the bytes lead to.
+        return False
+    return buffer.tell() == len(data)
+
+
+@lru_cache(maxsize=64)
+def _parsed_for_skipping(text: str, references: tuple[str, ...]) -> Any:
+    """Return a schema for fastavro, or None for plain ``bytes``, which Confluent's serializers write as they are."""
+    declared = parse_avro(text, list(references), check_names=False)
+    return None if declared.kind == "bytes" else fastavro_schema(declared)
 
 
 def declared_avro(text: str, references: Mapping[str, str], ready: Callable[[Any], Any] = plain) -> Declared:

@@ -133,11 +133,6 @@ def print_avro(schema: AvroSchema, known: Sequence[AvroSchema] = ()) -> str:
     return "".join(text)
 
 
-def named_types(schema: AvroSchema) -> Iterator[AvroSchema]:
-    """Yield the records, enums and fixed types of a schema, each once."""
-    return (one for one in all_types(schema) if one.name)
-
-
 def all_types(*schemas: AvroSchema) -> Iterator[AvroSchema]:
     """Yield schemas and all types that they contain, each once."""
     seen: set[int] = set()

@@ -1,54 +1,18 @@
 """Deserializes keys and values that carry a schema id: Avro, JSON and Protobuf."""
 
-from collections.abc import Callable, Sequence
-from typing import Any, Final
+from collections.abc import Callable
+from functools import partial
+from typing import Any
 from uuid import UUID
 
-from ottla.formats.framing import Framed, Part, framed, read_indexes, unframe
+from ottla.formats.framing import Headers, Part
 from ottla.formats.python_values import is_model, object_maker, read_model
-from ottla.formats.registry_client import RegisteredSchema, RegistryClient, SchemaKey, topic_subject
+from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
+from ottla.formats.registry.readers import Message, SchemaReaders
+from ottla.formats.registry_client import RegisteredSchema, RegistryClient, topic_subject
 from ottla.formats.values.json_numbers import decode_json, exceeds_double, json_decoder
 
-Header = tuple[str, bytes | None]
 Read = Callable[[bytes], Any]
-_MAX: Final = 10_000
-"""Readers that are kept; those of more schemas are made again."""
-
-
-class SchemaNeeded(Exception):
-    """The registry has to be asked for a schema before a value can be read: ``fetch`` does it, and may block."""
-
-    def __init__(self, number: int | UUID, fetch: Callable[[], None]) -> None:
-        super().__init__(f"schema {number} is not known yet")
-        self.fetch = fetch
-
-
-class SchemaReaders:
-    """Reads values whose schemas are known. ``kind`` is the class of the objects; without one they are dictionaries.
-    ``for_json`` is that of ``reader_of``."""
-
-    def __init__(self, kind: Any = None, *, for_json: bool = False) -> None:
-        self._for_json = for_json
-        self._kind = kind
-        self._made: dict[tuple[int, tuple[int, ...]], tuple[Read, RegisteredSchema]] = {}
-        """By the identity of the schema, which is kept alive here: its id is unique only within a context."""
-
-    def read(self, schema: RegisteredSchema, value: Framed) -> Any:
-        """Return a value. Raises ``ValueError``, and what the format's library raises."""
-        payload = value.payload
-        message: tuple[int, ...] = ()
-        if schema.type == "PROTOBUF":
-            if value.indexes is None:
-                message, payload = read_indexes(payload)
-            else:
-                message, _ = read_indexes(value.indexes)
-        made = self._made.get((id(schema), message))
-        if made is None:
-            if len(self._made) >= _MAX:
-                self._made.clear()
-            reader = reader_of(schema, message, self._kind, for_json=self._for_json)
-            made = self._made[id(schema), message] = reader, schema
-        return made[0](payload)
 
 
 class SchemaDeserializer:
@@ -63,47 +27,44 @@ class SchemaDeserializer:
     """
 
     def __init__(self, registry: RegistryClient | str, kind: Any = None, *, subject: str | None = None) -> None:
-        self._registry = RegistryClient(registry) if isinstance(registry, str) else registry
+        client = RegistryClient(registry) if isinstance(registry, str) else registry
         self._subject = subject
-        self._schemas: dict[SchemaKey, RegisteredSchema] = {}
-        self._failures: dict[SchemaKey, Exception] = {}
-        """Why schemas could not be had, until that has been said."""
-        self._readers = SchemaReaders(kind)
+        self._cache = SchemaCache(lambda: client)
+        self._compile_reader = partial(reader_of, kind=kind)
+        self._readers = SchemaReaders(lambda name: self._cache.load(name, subject), self._compile_reader)
 
     def __call__(self, data: bytes) -> Any:
         """Return the value that stands behind the id of its schema. Raises ``ValueError`` and
         ``RegistryClientError``."""
-        value = Framed(*unframe(data))
-        key = value.schema, self._subject
-        if key not in self._schemas:
-            self._schemas[key] = self._registry.schema(*key)
-        return self._readers.read(self._schemas[key], value)
+        return self._readers.read(data)
 
-    def for_part(self, part: Part, topic: str | None = None) -> Callable[[bytes, Sequence[Header]], Any]:
+    def read_record(self, part: Part, data: bytes, headers: Headers) -> Any:
+        """Return the ``"key"`` or the ``"value"`` of a record, whose headers may name its schema. Raises as a call."""
+        return self._readers.read_record(part, data, headers)
+
+    def for_part(self, part: Part, topic: str | None = None) -> Callable[[bytes, Headers], Any]:
         """Return the function that reads the keys or the values of a topic's records, given with their headers. It
         never blocks: it raises ``SchemaNeeded``."""
         subject = self._subject or (None if topic is None else topic_subject(topic, part))
+        # Why a schema could not be fetched. The next read raises that, and the one after it asks the registry again.
+        failures: dict[int | UUID, Exception] = {}
 
-        def read(data: bytes, headers: Sequence[Header]) -> Any:
-            value = framed(part, data, headers)
-            key = value.schema, subject
-            schema = self._schemas.get(key)
+        def fetch(name: int | UUID) -> None:
+            try:
+                self._cache.load(name, subject)
+            except Exception as error:
+                failures[name] = error
+
+        def schema_of(name: int | UUID) -> RegisteredSchema:
+            schema = self._cache.find(name, subject)
             if schema is None:
-                raise self._failures.pop(key, None) or SchemaNeeded(value.schema, lambda: self._fetch(key))
-            return self._readers.read(schema, value)
+                raise failures.pop(name, None) or SchemaNeeded(name, partial(fetch, name))
+            return schema
 
-        return read
-
-    def _fetch(self, key: SchemaKey) -> None:
-        try:
-            self._schemas[key] = self._registry.schema(*key)
-        except Exception as error:
-            self._failures[key] = error
+        return partial(SchemaReaders(schema_of, self._compile_reader).read_record, part)
 
 
-def reader_of(
-    schema: RegisteredSchema, message: tuple[int, ...] = (), kind: Any = None, *, for_json: bool = False
-) -> Read:
+def reader_of(schema: RegisteredSchema, message: Message = (), kind: Any = None, *, for_json: bool = False) -> Read:
     """Return the reader for a schema; of a Protobuf schema, ``message`` is the position of their message.
 
     ``for_json`` keeps what Python's values would lose: which record of a union it is, and nanoseconds.
@@ -121,7 +82,7 @@ def reader_of(
 
         read = avro_reader(schema, name_records=for_json)
     else:
-        raise ValueError(f"schema {schema.id} is of type {schema.type}, which is neither AVRO, JSON nor PROTOBUF")
+        raise ValueError(f"schema {schema.label} is of type {schema.type}, which is neither AVRO, JSON nor PROTOBUF")
     if kind is None:
         return read
     make = object_maker(kind)

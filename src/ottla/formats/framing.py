@@ -5,11 +5,13 @@ and a header of the record has the schema's GUID. Of a Protobuf value both also 
 """
 
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import lru_cache
 from typing import Final, Literal, NamedTuple
 from uuid import UUID
 
 Part = Literal["key", "value"]
+Headers = Sequence[tuple[str, bytes | None]]
 _FRAME: Final = struct.Struct(">bI")
 FRAME_BYTES: Final = _FRAME.size
 HEADERS: Final[Mapping[Part, str]] = {"key": "__key_schema_id", "value": "__value_schema_id"}
@@ -37,17 +39,47 @@ class Framed(NamedTuple):
     schema: int | UUID
     payload: bytes
     indexes: bytes | None = None
-    """Of Protobuf: which message it is, if the header says that. Otherwise it stands before the payload."""
+    """What follows the GUID in a header: which Protobuf message it is. None if the schema's id is in a prefix."""
 
 
-def framed(part: Part, data: bytes, headers: Sequence[tuple[str, bytes | None]] = ()) -> Framed:
+def framed(part: Part, data: bytes, headers: Headers = ()) -> Framed:
     """Return what a key or a value says of its schema, in its header or in front. Raises ``ValueError``."""
+    content = schema_header(part, headers)
+    if content is None:
+        return Framed(*unframe(data))
+    guid, indexes = read_header(content)
+    return Framed(guid, data, indexes)
+
+
+def may_have_prefix(data: bytes) -> bool:
+    """Return True if bytes begin like the prefix of a plausible id, which is below 2**24."""
+    return data[:2] == b"\0\0" and len(data) >= FRAME_BYTES
+
+
+def schema_header(part: Part, headers: Headers) -> bytes | None:
+    """Return the header that names a schema. Of several the last counts: a serializer appends its own."""
     wanted = HEADERS[part]
+    found = None
     for name, content in headers:
-        if name == wanted and content is not None:
-            guid, indexes = read_header(content)
-            return Framed(guid, data, indexes)
-    return Framed(*unframe(data))
+        if name == wanted:
+            found = content
+    return found
+
+
+def has_schema_header(part: Part, column: Iterable[Headers]) -> bool:
+    """Return True if any of the records with these headers names the schema of a part in a header."""
+    wanted = HEADERS[part]
+    for headers in filter(None, column):
+        for name, _ in headers:
+            if name == wanted:
+                return True
+    return False
+
+
+def without_schema_headers(parts: Collection[Part], headers: Headers) -> tuple[tuple[str, bytes | None], ...]:
+    """Return the headers for a record whose ``parts`` no longer have the bytes that the headers came with."""
+    stale = [HEADERS[part] for part in parts]
+    return tuple([header for header in headers if header[0] not in stale])
 
 
 def header_value(guid: UUID, indexes: bytes = b"") -> bytes:
@@ -55,10 +87,11 @@ def header_value(guid: UUID, indexes: bytes = b"") -> bytes:
     return _GUID + guid.bytes + indexes
 
 
+@lru_cache(maxsize=1024)  # Making a UUID takes longer than decoding a small record.
 def read_header(content: bytes) -> tuple[UUID, bytes]:
     """Return the GUID of a schema, and the indexes behind it. Raises ``ValueError``."""
     if content[:1] != _GUID or len(content) < _GUID_SIZE:
-        raise ValueError(f"the header with the schema's GUID begins with {content[:8]!r}")
+        raise ValueError(f"the header with the schema's GUID is malformed: it begins with {content[:8]!r}")
     return UUID(bytes=content[1:_GUID_SIZE]), content[_GUID_SIZE:]
 
 
@@ -71,6 +104,8 @@ def write_indexes(indexes: Sequence[int]) -> bytes:
 
 def read_indexes(data: bytes) -> tuple[tuple[int, ...], bytes]:
     """Return the position of a message, and what stands behind it. Raises ``ValueError``."""
+    if data[:1] == b"\0":
+        return (0,), data[1:]
     try:
         count, at = _read_zigzag(data, 0)
         if not 0 <= count <= INDEXES_MAX:

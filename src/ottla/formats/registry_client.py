@@ -16,6 +16,7 @@ from ottla.formats.registry.config import configured_url, registry_config, split
 from ottla.formats.registry.rest import RegistryClientError, RestService
 
 __all__ = [
+    "SCHEMAS_MAX",
     "Reference",
     "RegisteredSchema",
     "RegisteredVersion",
@@ -29,6 +30,8 @@ __all__ = [
 
 _CONTEXT: Final = ":."
 """How a subject begins that names its context: ``:.shop:orders-value``."""
+SCHEMAS_MAX: Final = 10_000
+"""How many schemas are kept in memory by id or GUID."""
 SchemaKey = tuple[int | UUID, str | None]
 """An id or a GUID, and the subject in whose context it is resolved."""
 T = TypeVar("T")
@@ -52,6 +55,11 @@ class RegisteredSchema(Struct, frozen=True):
     """The texts of the schemas that it refers to, by name; those that are used first come first."""
     guid: str | None = None
     """The same in every registry. Registries before version 8 have none."""
+
+    @property
+    def label(self) -> str:
+        """The id for messages, or the GUID of a schema that was found by it: ``id`` is 0 then."""
+        return str(self.id or self.guid or 0)
 
 
 class RegisteredVersion(Struct, frozen=True):
@@ -143,9 +151,12 @@ class RegistryClient:
         (``:.shop:orders-value``, or just ``:.shop:``), or else in the one where that subject has the id.
         """
         key = number, (subject if isinstance(number, int) else None)
-        if key not in self._schemas:
-            self._schemas[key] = self._fetch(*key)
-        return self._schemas[key]
+        schema = self._schemas.get(key)
+        if schema is None:
+            if len(self._schemas) >= SCHEMAS_MAX:
+                self._schemas.clear()
+            schema = self._schemas[key] = self._fetch(*key)
+        return schema
 
     def latest(self, subject: str) -> RegisteredSchema:
         """Return the newest schema of a subject, as it is now. Raises ``RegistryClientError``."""

@@ -1,14 +1,18 @@
 """Values with a registered schema as JSON texts, in both directions: what `ottla produce` reads and `ottla consume`
 prints."""
 
-import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+import time
+from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache, partial
+from math import inf
 from typing import Final, Unpack
 
 import msgspec
 
-from ottla.formats.deserializer import Header, SchemaReaders
-from ottla.formats.framing import Part, framed
+from ottla.formats.deserializer import reader_of
+from ottla.formats.framing import Headers, Part
+from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
+from ottla.formats.registry.readers import Message, SchemaReaders, locate
 from ottla.formats.registry_client import (
     RegisteredSchema,
     RegistryClient,
@@ -25,6 +29,8 @@ IDS_MAX: Final = 20
 """New ids that are looked up at once. Bytes that only look like ids could be any number of them."""
 RETRY_SECONDS: Final = 30.0
 """How long the registry is not asked again for an id that it does not have, or for anything if it did not answer."""
+SUBJECTS_MAX: Final = 100
+"""The subjects whose readers are kept."""
 
 
 class TextSerializer(SchemaSerializer):
@@ -83,68 +89,58 @@ class SchemaTexts:
     not answer, stays bytes."""
 
     def __init__(self, registry: RegistryClient) -> None:
-        self._registry = registry
-        self._schemas: dict[SchemaKey, RegisteredSchema] = {}
-        self._readers = SchemaReaders(for_json=True)
-        self._missing: dict[SchemaKey, float] = {}
-        """When to ask again for ids that the registry did not have."""
-        self._next_try = 0.0
+        self._cache = SchemaCache(lambda: registry)
+        self._readers = lru_cache(SUBJECTS_MAX)(self._readers_of)
+        self._failed_at = -inf
 
-    async def fetch(self, keys: Iterable[SchemaKey | None]) -> None:
-        """Ask the registry for schemas, as far as they are not here. Raises ``RegistryClientError`` if it does not
-        answer, and then not again for some time."""
-        now = asyncio.get_running_loop().time()
-        self._missing = {key: again for key, again in self._missing.items() if again > now}
-        wanted = [key for key in dict.fromkeys(keys) if key is not None and not self.knows(key)]
-        wanted = [key for key in wanted if key not in self._missing][:IDS_MAX]
-        if not wanted or now < self._next_try:
+    async def fetch(
+        self, topic: str, part: Part, column: Sequence[bytes | None], headers: Sequence[Headers] | None = None
+    ) -> None:
+        """Fetch the schemas of keys or values, given with the headers of each record. Raises ``RegistryClientError`` if
+        the registry does not answer, and then not again for some time."""
+        if time.monotonic() - self._failed_at < RETRY_SECONDS:
             return
         try:
-            found = await asyncio.to_thread(self._look_up, wanted)
+            await self._cache.prefetch(topic, part, column, headers, choose=self._worth_asking)
         except RegistryClientError:
-            self._next_try = now + RETRY_SECONDS
+            self._failed_at = time.monotonic()
             raise
-        self._schemas |= found
-        self._missing |= dict.fromkeys(set(wanted) - found.keys(), now + RETRY_SECONDS)
 
-    def knows(self, key: SchemaKey | None) -> bool:
-        """Return True if a schema is here."""
-        return key in self._schemas
+    def kind(self, topic: str, part: Part, data: bytes | None, headers: Headers = ()) -> str | None:
+        """Return the type of the schema of a key or a value if that schema is here: AVRO, JSON or PROTOBUF."""
+        if data is None or (data[:1] != b"\0" and not headers):
+            return None
+        subject = topic_subject(topic, part)
+        try:
+            name = locate(part, data, headers, partial(self._cache.get, subject=subject)).schema
+        except (ValueError, SchemaNeeded):
+            return None
+        schema = self._cache.find(name, subject)
+        return None if schema is None else schema.type
 
-    def kind(self, key: SchemaKey | None) -> str | None:
-        """Return the type of a schema that is here: AVRO, JSON or PROTOBUF."""
-        return self._schemas[key].type if key is not None and self.knows(key) else None
-
-    def text(self, topic: str, part: Part, data: bytes, headers: Sequence[Header] = ()) -> bytes | None:
+    def text(self, topic: str, part: Part, data: bytes, headers: Headers = ()) -> bytes | None:
         """Return a key or a value as JSON. Return None if its schema is not here. Raises an exception of any kind if it
         does not match its schema."""
-        key = schema_named(topic, part, data, headers)
-        if key is None or not self.knows(key):
+        if self.kind(topic, part, data, headers) is None:
             return None
-        value = framed(part, data, headers)
-        schema = self._schemas[key]
-        if schema.type == "JSON":
-            msgspec.json.decode(value.payload, type=msgspec.Raw)
-            return value.payload
-        return encode_json(self._readers.read(schema, value))
+        return self._readers(topic, part).read_record(part, data, headers)
 
-    def _look_up(self, keys: Iterable[SchemaKey]) -> Mapping[SchemaKey, RegisteredSchema]:
-        found = {}
-        for key in keys:
-            try:
-                found[key] = self._registry.schema(*key)
-            except RegistryClientError as error:
-                if error.retriable or error.fatal:
-                    raise
-        return found
+    def _readers_of(self, topic: str, part: Part) -> SchemaReaders[bytes]:
+        return SchemaReaders(partial(self._cache.get, subject=topic_subject(topic, part)), _text_reader)
+
+    def _worth_asking(self, missing: list[SchemaKey]) -> list[SchemaKey]:
+        """Here the format is not known. Most numbers begin with five zeros, and no schema has the id 0."""
+        keys = [key for key in missing if key[0] != 0 and not self._cache.was_unknown(key, RETRY_SECONDS)]
+        return keys[:IDS_MAX]
 
 
-def schema_named(topic: str, part: Part, data: bytes | None, headers: Sequence[Header] = ()) -> SchemaKey | None:
-    """Return what names the schema of a key or a value, if that may be a schema's name."""
-    if data is None or (data[:1] != b"\0" and not headers):
-        return None
-    try:
-        number = framed(part, data, headers).schema
-    except ValueError:
-        return None
-    return (number, topic_subject(topic, part)) if number else None
+def _text_reader(schema: RegisteredSchema, message: Message) -> Callable[[bytes], bytes]:
+    if schema.type == "JSON":
+        return _checked_json
+    read = reader_of(schema, message, for_json=True)
+    return lambda payload: encode_json(read(payload))
+
+
+def _checked_json(payload: bytes) -> bytes:
+    msgspec.json.decode(payload, type=msgspec.Raw)
+    return payload

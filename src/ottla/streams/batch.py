@@ -8,6 +8,7 @@ from typing import Any, Generic, TypeVar
 
 from msgspec import Struct
 
+from ottla.formats.framing import Part, has_schema_header, without_schema_headers
 from ottla.formats.serdes import Serde
 
 K = TypeVar("K")
@@ -143,7 +144,18 @@ class Output(Struct, frozen=True):
         return Output(self.topic, *[_chosen(column, indexes) for column in columns])
 
 
-class CompositeKeySerde(Serde, frozen=True, kw_only=True):
+class HeaderSerde(Serde, frozen=True, kw_only=True):
+    """A serde whose bytes may need a header of their record, which names their registered schema.
+
+    What it serializes needs none, so stores, changelogs and repartition topics are read with ``deserialize``.
+    """
+
+    deserialize_record: Callable[[Part, bytes, Headers], Any] | None = None
+    consumes_header: bool = False
+    """Whether a source removes that header, so that it cannot reach an output that is written as ``bytes``."""
+
+
+class CompositeKeySerde(HeaderSerde, frozen=True, kw_only=True):
     """The serde of a key of which only a part selects the partition, as the inner key of a windowed key does."""
 
     partition_key: Callable[[bytes], bytes]
@@ -156,6 +168,17 @@ class BulkSerde(Serde, frozen=True, kw_only=True):
     """
 
     deserialize_all: Callable[[list[Any]], list[Any]]
+
+
+def drop_schema_headers(parts: Iterable[Part], column: list[Headers] | None) -> list[Headers] | None:
+    """Return the headers of records without those that name the registered schemas of some parts."""
+    if column is None:
+        return None
+    stale = [part for part in parts if has_schema_header(part, column)]
+    if not stale:
+        return column
+    kept = [without_schema_headers(stale, headers) for headers in column]
+    return kept if any(kept) else None
 
 
 def concatenated(outputs: Iterable[Output]) -> list[Output]:

@@ -10,9 +10,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
+from ottla.formats.framing import Part, has_schema_header
 from ottla.formats.serdes import STRING, Serde
 from ottla.services.errors import is_bad_record
-from ottla.streams.batch import Batch, BulkSerde, Input, joined
+from ottla.streams.batch import Batch, BulkSerde, Headers, HeaderSerde, Input, drop_schema_headers, joined
 from ottla.streams.durations import timestamp_ms
 from ottla.streams.topology import Source, walk
 
@@ -113,26 +114,40 @@ class InputQueue:
                 raise error
             errors.setdefault(index, error)
 
-        keys = _deserialized(source.key, records.keys, "key", note)
-        values = _deserialized(source.value, records.values, "value", note)
+        keys = _deserialized(source.key, records.keys, records.headers, "key", note)
+        values = _deserialized(source.value, records.values, records.headers, "value", note)
         timestamps = records.timestamps
         if (extract := source.timestamp) is not None:
             extracted = _converted(lambda value: timestamp_ms(extract(value)), values, note)
             # A tombstone has no value to extract from.
             timestamps = [own if found is None else found for found, own in zip(extracted, timestamps, strict=True)]
         self._errors = deque(sorted(errors.items()))
-        self._batch = Batch(keys, values, timestamps, records.headers, records.offsets)
+        headers = drop_schema_headers(_consumed_headers(source), records.headers)
+        self._batch = Batch(keys, values, timestamps, headers, records.offsets)
         return self._batch
 
 
+def _consumed_headers(source: Source) -> list[Part]:
+    serdes: dict[Part, Serde] = {"key": source.key, "value": source.value}
+    return [part for part, serde in serdes.items() if isinstance(serde, HeaderSerde) and serde.consumes_header]
+
+
 def _deserialized(
-    serde: Serde, column: list[bytes | None], part: str, note: Callable[[int, Exception], None]
+    serde: Serde,
+    column: list[bytes | None],
+    headers: list[Headers] | None,
+    part: Part,
+    note: Callable[[int, Exception], None],
 ) -> list[Any]:
     def fail(index: int, cause: Exception) -> None:
         error = DeserializationError(f"the {part} cannot be deserialized as {serde.name}: {cause}")
         error.__cause__ = cause
         note(index, error)
 
+    read_record = serde.deserialize_record if isinstance(serde, HeaderSerde) else None
+    if read_record is not None and headers is not None and has_schema_header(part, headers):
+        records = [None if data is None else (data, own) for data, own in zip(column, headers, strict=True)]
+        return _converted(lambda record: read_record(part, *record), records, fail)
     if isinstance(serde, BulkSerde) and None not in column:
         with suppress(Exception):  # Its record is found below.
             return serde.deserialize_all(column)

@@ -4,6 +4,8 @@ An output topic's schema is registered under its usual subject. What the applica
 and repartition topics, is registered under a subject of its own for each schema, ``ottla-streams-CHECKSUM``. So it
 never adds a version to the subject of an input topic, and never fails another application's compatibility check.
 
+An input may name its schema in a header instead. Whatever is written has its id in a prefix, and needs no header.
+
 The registry is asked when a schema is first needed, on the processing thread. An outage is a retriable error.
 """
 
@@ -12,24 +14,25 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import cache, partial
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, Literal, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
 from ottla import formats
+from ottla.formats.deserializer import SchemaDeserializer
+from ottla.formats.framing import Part
 from ottla.formats.registry_client import RegistryClient, RegistryClientError, topic_subject
 from ottla.formats.serdes import Serde, T
+from ottla.streams.batch import HeaderSerde
 from ottla.streams.errors import TopologyError
 
 if TYPE_CHECKING:
     from ottla.formats.serializer import SchemaSerializer, SerializerOptions
 
-Part = Literal["key", "value"]
 
-
-class RegistrySerde(Serde[T], frozen=True, kw_only=True):
+class RegistrySerde(HeaderSerde, frozen=True, kw_only=True):
     """A serde whose subject depends on the topic."""
 
-    for_input: Callable[[str, Part], Serde[T]]
-    for_output: Callable[[str, Part], Serde[T]]
+    for_input: Callable[[str, Part], Serde[Any]]
+    for_output: Callable[[str, Part], Serde[Any]]
 
 
 def Avro(  # noqa: N802 - used like a type
@@ -74,7 +77,19 @@ def Protobuf(  # noqa: N802 - used like a type
 
 def input_serde(serde: Serde[T], topic: str, part: Part) -> Serde[T]:
     """Return the serde for reading a topic, and for storing what was read."""
-    return serde.for_input(topic, part) if isinstance(serde, RegistrySerde) else serde
+    if isinstance(serde, RegistrySerde):
+        return serde.for_input(topic, part)
+    if isinstance(serde.deserialize, SchemaDeserializer):
+        read_record = serde.deserialize.read_record
+        return HeaderSerde(
+            serde.name,
+            serde.serialize,
+            serde.deserialize,
+            serde.immutable,
+            deserialize_record=read_record,
+            consumes_header=True,
+        )
+    return serde
 
 
 def output_serde(serde: Serde[T], topic: str, part: Part) -> Serde[T]:
@@ -100,8 +115,16 @@ def _registry_serde(
         internal = _on_first_use(serializer_class(client, schema, **{**options, "subject": subject}), "", "value")
 
     def make(serialize: Callable[[Any], bytes], subject: str | None) -> Serde[Any]:
-        deserialize = formats.SchemaDeserializer(client, kind, subject=options.get("subject", subject))
-        return RegistrySerde(name, serialize, deserialize, for_input=for_input, for_output=for_output)
+        deserialize = SchemaDeserializer(client, kind, subject=options.get("subject", subject))
+        return RegistrySerde(
+            name,
+            serialize,
+            deserialize,
+            deserialize_record=deserialize.read_record,
+            consumes_header=True,
+            for_input=for_input,
+            for_output=for_output,
+        )
 
     @cache
     def for_output(topic: str, part: Part) -> Serde[Any]:

@@ -10,9 +10,10 @@ from datetime import datetime
 from itertools import groupby, repeat
 from typing import TYPE_CHECKING, Any, Self, cast
 
-from ottla.formats.serdes import serde_of
+from ottla.formats.framing import Part
+from ottla.formats.serdes import Serde, serde_of
 from ottla.streams import durations
-from ottla.streams.batch import Headers, Output, Record
+from ottla.streams.batch import Headers, HeaderSerde, Output, Record
 from ottla.streams.local import LocalRun
 from ottla.streams.operators.sinks import partition_keys
 from ottla.streams.operators.stateless import batch_of, check_record
@@ -152,11 +153,12 @@ class TestDriver:
         if topic not in self._topics and not self._writes_any_topic:
             topics = ", ".join(sorted(self._topics))
             raise ValueError(f"the application does not write {topic!r}; it writes {topics}")
-        read_key, read_value = serde_of(key).deserialize, serde_of(value).deserialize
+        key_serde = serde_of(key)
+        value_serde = serde_of(value)
         return [
             Record(
-                None if record.key is None else read_key(record.key),
-                None if record.value is None else read_value(record.value),
+                _read(key_serde, "key", record.key, record.headers),
+                _read(value_serde, "value", record.value, record.headers),
                 record.timestamp,
                 record.headers,
             )
@@ -212,6 +214,14 @@ class TestDriver:
 
     def _restart(self, task: Task, stores: dict[str, Store]) -> None:
         self._run.start_task(task.topology, task.partition, stores, self._marks[task.topology.number, task.partition])
+
+
+def _read(serde: Serde, part: Part, data: bytes | None, headers: Headers) -> Any:
+    if data is None:
+        return None
+    if isinstance(serde, HeaderSerde) and serde.deserialize_record is not None:
+        return serde.deserialize_record(part, data, headers)
+    return serde.deserialize(data)
 
 
 def _as_columns(topic: str, records: list[Serialized], sources: Mapping[str, Source]) -> Output:

@@ -20,7 +20,7 @@ from msgspec import Meta, Struct
 
 from harness.memory_registry import MemoryRegistry
 from ottla.formats import AvroSerializer, JsonSerializer, ProtobufSerializer, SchemaDeserializer
-from ottla.formats.deserializer import SchemaNeeded
+from ottla.formats.registry.cache import SchemaNeeded
 from ottla.formats.registry_client import Reference, RegistryClientError
 
 AT = datetime(2026, 1, 2, 3, 4, 5, 678, tzinfo=UTC)

@@ -7,7 +7,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from ottla.client.sync import Consumer, Producer
-from ottla.formats.avro import AvroDeserializer, AvroSerializer
+from ottla.formats import AvroSerializer, SchemaDeserializer
 from ottla.formats.registry_client import RegistryClient, RegistryClientError
 from ottla.testing import KafkaBroker
 
@@ -26,7 +26,7 @@ def test_records_with_schemas(kafka: KafkaBroker) -> None:
     with Producer(kafka.bootstrap_servers) as producer:
         producer.send(topic, value=AvroSerializer(registry, ORDER, subject=f"{topic}-value")({"id": 7}))
     with Consumer(kafka.bootstrap_servers, topics=[topic], auto_offset_reset="earliest") as consumer:
-        assert AvroDeserializer(registry)(next(iter(consumer)).value) == {"id": 7}
+        assert SchemaDeserializer(registry)(next(iter(consumer)).value) == {"id": 7}
 
 
 def test_confluents_client_in_the_same_process(kafka: KafkaBroker) -> None:

@@ -12,6 +12,7 @@ from ottla.cli.connection import DEFAULT_BOOTSTRAP, Connection
 from ottla.cli.options import Failure
 from ottla.cli.output.printing import say
 from ottla.cli.records.ndjson import JsonText
+from ottla.formats.framing import without_schema_headers
 
 if TYPE_CHECKING:
     from ottla.cli.records.parsers import Parse, Parsed
@@ -85,21 +86,31 @@ class Readable:
         ):
             return batch
         from ottla.formats.registry_client import RegistryClientError
-        from ottla.formats.texts import SchemaTexts, schema_named
+        from ottla.formats.texts import SchemaTexts
 
         if self._texts is None:
             self._texts = SchemaTexts(registry_client(self._url, self._config))
-        numbers = {schema_named(batch.topic, "value", record.value, record.headers) for record in batch}
-        numbers |= {schema_named(batch.topic, "key", record.key, record.headers) for record in batch}
+        texts = self._texts
+        headers = batch.headers
+        columns: dict[Literal["key", "value"], list[bytes | None]] = {
+            "key": batch.keys.to_list(),
+            "value": batch.values.to_list(),
+        }
         try:
-            await self._texts.fetch(numbers)
+            for part, column in columns.items():
+                await texts.fetch(batch.topic, part, column, headers)
         except RegistryClientError as error:
             if self._required:
                 raise _failure(error) from None
             if not self._warned:
                 say(f"values with a registered schema are printed as bytes: {error}")
             self._warned = True
-        return batch.through(self._record) if any(map(self._texts.knows, numbers)) else batch
+        has_schemas = any(
+            texts.kind(batch.topic, part, data, own)
+            for part, column in reversed(columns.items())
+            for data, own in zip(column, headers, strict=True)
+        )
+        return batch.through(self._record) if has_schemas else batch
 
     def _record(self, record: "ConsumerRecord") -> "ConsumerRecord":
         key, value = self._text("key", record.key, record), self._text("value", record.value, record)
@@ -192,6 +203,9 @@ class Schemas:
             key = encode_text("key", self._encoders["key"], key)
         if "value" in self._encoders:
             value = encode_text("value", self._encoders["value"], value)
+        if headers:
+            # A line of `consume -f json` has the header of the schema that the record had before.
+            headers = without_schema_headers(self._encoders, headers)
         return key, value, headers, partition, timestamp
 
     def parser(self, parse: "Parse") -> "Parse":

@@ -223,6 +223,7 @@ class RecordBatch(Sequence[ConsumerRecord]):
         "_columns",
         "_given",
         "_header",
+        "_headers",
         "_make",
         "_one",
         "_records",
@@ -252,6 +253,7 @@ class RecordBatch(Sequence[ConsumerRecord]):
         self._one = one
         self._make = make
         self._records: list[ConsumerRecord] | None = None
+        self._headers: list[tuple[Header, ...]] | None = None
         self._given = records
         self.next_offset = header.base_offset + header.last_offset_delta + 1
         """The offset after the batch. Compacted batches and those of transactions may skip offsets."""
@@ -285,8 +287,11 @@ class RecordBatch(Sequence[ConsumerRecord]):
         where = self._fields[6]
         if not where:
             return [()] * len(self.offsets)
-        body = self._body = bytes(self._body)
-        return [read_header_fields(body, where[index]) if index in where else () for index in range(len(self.offsets))]
+        if self._headers is None:
+            body = self._body = bytes(self._body)
+            indexes = range(len(self.offsets))
+            self._headers = [read_header_fields(body, where[index]) if index in where else () for index in indexes]
+        return list(self._headers)
 
     @property
     def leader_epoch(self) -> int:

@@ -9,12 +9,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import ConfigError, Converter, DataType, PermanentError
-from ottla.formats.framing import Part
+from ottla.formats.framing import Headers, Part
+from ottla.formats.registry.cache import SchemaCache
 from ottla.formats.registry.config import registry_config
+from ottla.formats.registry.readers import SchemaReaders
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError, topic_subject
 from ottla.formats.serializer import SUBJECTS, Declared, SchemaSerializer, SerializerOptions, framed_writer
 from ottla.formats.types.conversion import Convert
-from ottla.formats.types.registered import TypedDeserializer
+from ottla.formats.types.registered import typed_reader
 from ottla.settings.errors import InvalidSettingsError
 
 _FULL_NAMES: Final = {"url": "schema.registry.url"}
@@ -48,7 +50,8 @@ class RegistryConverter(Converter):
         self._registry_settings = registry
         self._choice = choice
         self._part: Part = "key" if is_key else "value"
-        self._reader = lru_cache(CACHE_SIZE)(self._compile_reader)
+        self._schemas = SchemaCache(lambda: self._registry)
+        self._readers = lru_cache(CACHE_SIZE)(self._readers_of)
         self._writer = lru_cache(CACHE_SIZE)(self._compile_writer)
 
     def to_bytes(self, topic: str, value: Any, schema: DataType | None) -> bytes | None:
@@ -59,7 +62,11 @@ class RegistryConverter(Converter):
         return self._writer(topic, schema)(value)
 
     def from_bytes(self, topic: str, data: bytes | None) -> tuple[Any, DataType | None]:
-        return (None, None) if data is None else self._reader(topic)(data)
+        return (None, None) if data is None else self._readers(topic).read(data)
+
+    def from_record(self, topic: str, data: bytes | None, headers: Headers) -> tuple[Any, DataType | None]:
+        """Do as ``from_bytes`` does, for a record whose headers may name the schema."""
+        return (None, None) if data is None else self._readers(topic).read_record(self._part, data, headers)
 
     @abstractmethod
     def declare(self, schema: DataType, registered: RegisteredSchema | None) -> Declared:
@@ -77,9 +84,10 @@ class RegistryConverter(Converter):
         except ValueError as error:
             raise PermanentError(f"{self._part}.converter: {error}") from None
 
-    def _compile_reader(self, topic: str) -> Callable[[bytes], tuple[Any, DataType]]:
-        schema_of = partial(self._registry.schema, subject=topic_subject(topic, self._part))
-        return TypedDeserializer(self.kind, schema_of, name_records=True).with_type
+    def _readers_of(self, topic: str) -> SchemaReaders[tuple[Any, DataType]]:
+        subject = topic_subject(topic, self._part)
+        compile_reader = partial(typed_reader, name_records=True)
+        return SchemaReaders(lambda name: self._schemas.load(name, subject), compile_reader, self.kind)
 
     def _compile_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
         schema, convert = self.prepare(schema)

@@ -5,7 +5,7 @@ Synchronous, and used in one of the task's threads at a time, because converters
 
 import time
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Any, Final, Protocol, runtime_checkable
 
 from msgspec import Struct
 
@@ -14,7 +14,9 @@ from ottla.connect.api.records import Header, Record, SinkRecord, SourceRecord
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.config.connector_settings import check_topic_name
 from ottla.connect.tasks.error_policy import ErrorPolicy, Failure, Stage, record_bytes
+from ottla.formats.framing import HEADERS, Headers, Part, schema_header
 from ottla.formats.types.json_values import schemaless_json
+from ottla.formats.types.model import DataType
 from ottla.formats.values.json_numbers import encode_json
 from ottla.services.errors import describe, is_bad_record
 
@@ -30,6 +32,13 @@ class Outgoing(Struct, frozen=True, gc=False):
 
     record: SourceRecord
     serialized: ProducerRecord
+
+
+@runtime_checkable
+class _RecordConverter(Protocol):
+    """A converter with a schema registry. The header that names a schema belongs to the bytes that it converts."""
+
+    def from_record(self, topic: str, data: bytes | None, headers: Headers) -> tuple[Any, DataType | None]: ...
 
 
 class _StageError(Exception):
@@ -56,6 +65,11 @@ class Pipeline:
         self._config = config
         self._policy = policy
         self._key, self._value, self._header = (config.converters[part].converter() for part in _STAGES)
+        self._read_key = self._key.from_record if isinstance(self._key, _RecordConverter) else None
+        self._read_value = self._value.from_record if isinstance(self._value, _RecordConverter) else None
+        readers: dict[Part, object] = {"key": self._read_key, "value": self._read_value}
+        self._schema_headers = {HEADERS[part] for part, read in readers.items() if read is not None}
+        """The headers that do not pass the converters: they would name the schema of other bytes."""
         self._valid_topics: set[str] = set()
         self._last_headers: tuple[tuple[Header, ...], str, tuple[tuple[str, bytes | None], ...]] = (), "", ()
 
@@ -130,7 +144,11 @@ class Pipeline:
     def _serialize_headers(self, topic: str, headers: tuple[Header, ...]) -> tuple[tuple[str, bytes | None], ...]:
         """Convert headers, unless they are those of the previous record: change events all have the same."""
         if headers is not self._last_headers[0] or topic != self._last_headers[1]:
-            converted = tuple((name, self._header.to_bytes(topic, value, schema)) for name, value, schema in headers)
+            converted = tuple(
+                (name, self._header.to_bytes(topic, value, schema))
+                for name, value, schema in headers
+                if name not in self._schema_headers
+            )
             self._last_headers = headers, topic, converted
         return self._last_headers[2]
 
@@ -148,13 +166,19 @@ class Pipeline:
     def _deserialize(self, record: "ConsumerRecord[bytes, bytes]") -> SinkRecord:
         topic, part = record.topic, "key"
         try:
-            key, key_schema = self._key.from_bytes(topic, record.key)
+            if record.headers and self._read_key is not None:
+                key, key_schema = self._read_key(topic, record.key, record.headers)
+            else:
+                key, key_schema = self._key.from_bytes(topic, record.key)
             part = "value"
-            value, value_schema = self._value.from_bytes(topic, record.value)
+            if record.headers and self._read_value is not None:
+                value, value_schema = self._read_value(topic, record.value, record.headers)
+            else:
+                value, value_schema = self._value.from_bytes(topic, record.value)
             part = "header"
             headers = self._deserialize_headers(topic, record.headers) if record.headers else ()
         except Exception as error:
-            raise self._conversion_error(part, error, getattr(record, part, None)) from error
+            raise self._conversion_error(part, error, getattr(record, part, None), record.headers) from error
         return SinkRecord(
             topic=topic,
             value=value,
@@ -169,13 +193,17 @@ class Pipeline:
         )
 
     def _deserialize_headers(self, topic: str, headers: Iterable[tuple[str, bytes | None]]) -> tuple[Header, ...]:
-        return tuple(Header(name, *self._header.from_bytes(topic, data)) for name, data in headers)
+        convert = self._header.from_bytes
+        return tuple(Header(name, *convert(topic, data)) for name, data in headers if name not in self._schema_headers)
 
-    def _conversion_error(self, part: str, error: Exception, data: bytes | None = None) -> _StageError:
+    def _conversion_error(
+        self, part: str, error: Exception, data: bytes | None = None, headers: Headers = ()
+    ) -> _StageError:
         class_name = self._config.converters[part].class_name
         name = class_name.rpartition(".")[2]
         message = f"has a {part} that {name} cannot convert: {error}"
-        if data is not None and data.startswith(MAGIC_BYTE) and name not in REGISTRY_CONVERTERS:
+        has_schema_header = schema_header("key" if part == "key" else "value", headers) is not None
+        if data is not None and (data.startswith(MAGIC_BYTE) or has_schema_header) and name not in REGISTRY_CONVERTERS:
             choices = " or ".join(REGISTRY_CONVERTERS)
             message += f". It appears to be in the Schema Registry wire format: try {part}.converter={choices}"
         elif data is not None and name != "StringConverter" and part == "key":

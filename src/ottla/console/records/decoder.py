@@ -10,7 +10,7 @@ from msgspec import Struct
 from ottla.client import ConsumerRecord
 from ottla.console.records.masking import masked
 from ottla.console.records.rendering import TEXT_MAX, Decoding, Rendered, show, show_as, without_escapes
-from ottla.formats.framing import Part
+from ottla.formats.framing import Headers, Part, schema_header
 
 if TYPE_CHECKING:
     from ottla.console.records.schema_values import RegisteredValues
@@ -57,18 +57,17 @@ class RecordDecoder:
         """Fetch the schemas of records."""
         if self._registered is None:
             return
-        framed = [
-            (part, data, record.headers)
-            for record in records
-            for part, data in _parts(record)
-            if data is not None and (data[:1] == b"\0" or record.headers)
-        ]
-        await self._registered.fetch_for(self._topic, framed)
-        for part, data, headers in framed:
-            # Eight bytes are more likely a number, unless other records of the topic have a schema.
-            if part in self._with_schema or (len(data) == NUMBER_BYTES and not headers):
-                continue
-            if self._registered.knows(self._topic, part, data, headers):
+        headers = [record.headers for record in records]
+        columns: dict[Part, list[bytes | None]] = {
+            "key": [record.key for record in records],
+            "value": [record.value for record in records],
+        }
+        for part, column in columns.items():
+            await self._registered.fetch_for(self._topic, part, column, headers)
+            if part not in self._with_schema and any(
+                _is_likely_framed(part, data, own) and self._registered.knows(self._topic, part, data, own)
+                for data, own in zip(column, headers, strict=True)
+            ):
                 self._with_schema.add(part)
 
     def decode(self, record: Record) -> DecodedRecord:
@@ -117,8 +116,13 @@ class RecordDecoder:
         return decoded or show(data, characters_max)
 
 
-def _parts(record: Record) -> tuple[tuple[Part, bytes | None], ...]:
-    return ("key", record.key), ("value", record.value)
+def _is_likely_framed(part: Part, data: bytes | None, headers: Headers) -> bool:
+    if data is None:
+        return False
+    if headers and schema_header(part, headers) is not None:
+        return True
+    # Eight bytes are more likely a number, unless other records of the topic have a schema.
+    return data[:1] == b"\0" and len(data) != NUMBER_BYTES
 
 
 def _base64(data: bytes | None) -> Rendered | None:

@@ -1,22 +1,18 @@
-"""Keys and values that have the id of a registered schema in front, as text.
+"""Keys and values that have a registered schema, as text.
 
 The registry may be served by this very process, so it is asked in a thread, before the records are shown. What it does
 not know, and everything while it does not answer, is shown as bytes.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from ottla.console.records.rendering import TEXT_MAX, Rendered, show_text
-from ottla.formats.deserializer import Header
-from ottla.formats.framing import Part
+from ottla.formats.framing import Headers, Part
 from ottla.formats.registry_client import RegistryClient, RegistryClientError
-from ottla.formats.texts import SchemaTexts, schema_named
+from ottla.formats.texts import SchemaTexts
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
-
-Content = tuple[Part, bytes | None] | tuple[Part, bytes | None, Sequence[Header]]
-"""A key or a value, and the headers of its record, which may name its schema."""
 
 
 class RegisteredValues:
@@ -25,19 +21,21 @@ class RegisteredValues:
     def __init__(self, registry: RegistryClient) -> None:
         self._texts = SchemaTexts(registry)
 
-    async def fetch_for(self, topic: str, contents: Iterable[Content]) -> None:
-        """Fetch the schemas of a topic's keys and values, unless they are cached."""
+    async def fetch_for(
+        self, topic: str, part: Part, column: Sequence[bytes | None], headers: Sequence[Headers] | None = None
+    ) -> None:
+        """Fetch the schemas of a topic's keys or values, unless they are cached."""
         try:
-            await self._texts.fetch(schema_named(topic, *content) for content in contents)
+            await self._texts.fetch(topic, part, column, headers)
         except RegistryClientError as error:
             log.warning("values with a registered schema are shown as bytes", reason=error)
 
-    def knows(self, topic: str, part: Part, value: bytes | None, headers: Sequence[Header] = ()) -> bool:
+    def knows(self, topic: str, part: Part, value: bytes | None, headers: Headers = ()) -> bool:
         """Return True if the schema of a value is cached."""
-        return self._texts.knows(schema_named(topic, part, value, headers))
+        return self._texts.kind(topic, part, value, headers) is not None
 
     def show(
-        self, topic: str, part: Part, value: bytes, headers: Sequence[Header] = (), characters_max: int = TEXT_MAX
+        self, topic: str, part: Part, value: bytes, headers: Headers = (), characters_max: int = TEXT_MAX
     ) -> Rendered | None:
         """Return a value as JSON, or None if it cannot be read with its schema."""
         try:

@@ -3,12 +3,11 @@
 
 import json
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
 from ottla.formats.deserializer import reader_of
-from ottla.formats.framing import read_indexes, unframe
 from ottla.formats.registry_client import RegisteredSchema
 from ottla.formats.serializer import Declared
 from ottla.formats.types.conversion import Convert
@@ -19,8 +18,6 @@ from ottla.formats.values.json_numbers import ExactFloat, encode_decimals
 
 if TYPE_CHECKING:
     from ottla.formats.types.protobuf import Nullables
-
-READERS_MAX: Final = 1_000
 
 
 def declare_avro(data_type: DataType, **options: Any) -> Declared:
@@ -107,48 +104,17 @@ def schema_type(
         raise ValueError("the schema and its references are nested too deeply") from None
 
 
-class TypedDeserializer:
-    """Reads values behind the id of a schema of one ``kind``, as values of that schema's type.
+def typed_reader(
+    schema: RegisteredSchema, message: tuple[int, ...], *, name_records: bool = False
+) -> Callable[[bytes], tuple[Any, DataType]]:
+    """Return the function that decodes a payload into a value of its schema's type, and returns both.
 
-    ``schema_of`` finds the schema of an id. ``name_records`` is that of ``avro_reader``.
+    ``name_records`` is that of ``avro_reader``.
     """
-
-    def __init__(self, kind: str, schema_of: Callable[[int], RegisteredSchema], *, name_records: bool = False) -> None:
-        self._kind = kind
-        self._schema_of = schema_of
-        self._name_records = name_records
-        self._readers: dict[tuple[int, tuple[int, ...]], tuple[Convert, DataType]] = {}
-
-    def __call__(self, data: bytes) -> Any:
-        """Return a value. Raises ``ValueError``, and what ``schema_of`` and the format's library raise."""
-        return self.with_type(data)[0]
-
-    def with_type(self, data: bytes) -> tuple[Any, DataType]:
-        """Return a value and the type of its schema."""
-        schema_id, payload = unframe(data)
-        message: tuple[int, ...] = ()
-        if self._kind == "PROTOBUF":
-            self._schema(schema_id)  # Another format's value would be reported as invalid indexes.
-            message, payload = read_indexes(payload)
-        reader = self._readers.get((schema_id, message))
-        if reader is None:
-            if len(self._readers) >= READERS_MAX:
-                self._readers.clear()
-            reader = self._readers[schema_id, message] = self._reader(self._schema(schema_id), message)
-        read, data_type = reader
-        return read(payload), data_type
-
-    def _schema(self, schema_id: int) -> RegisteredSchema:
-        schema = self._schema_of(schema_id)
-        if schema.type != self._kind:
-            raise ValueError(f"schema {schema_id} is of type {schema.type}, not {self._kind}")
-        return schema
-
-    def _reader(self, schema: RegisteredSchema, message: tuple[int, ...]) -> tuple[Convert, DataType]:
-        data_type = schema_type(schema.type, schema.text, schema.references, message)
-        decode = reader_of(schema, message, for_json=self._name_records and self._kind == "AVRO")
-        convert = _value_reader(schema.type, data_type)
-        return lambda payload: convert(decode(payload)), data_type
+    data_type = schema_type(schema.type, schema.text, schema.references, message)
+    decode = reader_of(schema, message, for_json=name_records and schema.type == "AVRO")
+    convert = _value_reader(schema.type, data_type)
+    return lambda payload: (convert(decode(payload)), data_type)
 
 
 def _value_reader(kind: str, data_type: DataType) -> Convert:

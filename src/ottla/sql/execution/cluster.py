@@ -43,9 +43,9 @@ async def fetch_schemas(batch: RecordBatch, sources: Iterable[Relation], schemas
     for source in sources:
         if source.topic == batch.topic:
             if source.key_columns and uses_registry(source.key_format):
-                await schemas.fetch_for(batch.topic, batch.keys, "key")
+                await schemas.fetch_for(batch.topic, "key", batch.keys.to_list(), batch.headers)
             if source.value_columns and uses_registry(source.value_format):
-                await schemas.fetch_for(batch.topic, batch.values)
+                await schemas.fetch_for(batch.topic, "value", batch.values.to_list(), batch.headers)
 
 
 def replicas_of(topic: TopicMetadata) -> int:

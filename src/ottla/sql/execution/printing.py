@@ -6,9 +6,8 @@ from functools import partial
 from typing import Final
 
 from ottla.client import Consumer, RecordBatch, TopicPartition
-from ottla.formats.framing import Part
+from ottla.formats.framing import Headers, Part
 from ottla.formats.registry_client import RegistryClientError
-from ottla.formats.texts import schema_named
 from ottla.runtime.slicing import time_sliced
 from ottla.sql.errors import SqlError, suggestion
 from ottla.sql.execution.cluster import Cluster
@@ -72,7 +71,8 @@ class TopicPrinter:
             if self._printed == self._statement.limit:
                 return
             record = batch[index]
-            key, value = self._keys.text(record.key), self._values.text(record.value)
+            key = self._keys.text(record.key, record.headers)
+            value = self._values.text(record.value, record.headers)
             formats = f"Key format: {self._keys.formats}", f"Value format: {self._values.formats}"
             yield from (line for line in formats if line not in self._announced)
             self._announced = set(formats)
@@ -81,17 +81,15 @@ class TopicPrinter:
 
     async def _fetch_schemas(self, batch: RecordBatch) -> None:
         if self._texts is not None:
-            columns = zip(_PARTS, (batch.keys, batch.values), strict=True)
             with suppress(RegistryClientError):  # The records are shown as bytes.
-                await self._texts.fetch(
-                    schema_named(batch.topic, part, data) for part, column in columns for data in column
-                )
+                await self._texts.fetch(batch.topic, "key", batch.keys.to_list(), batch.headers)
+                await self._texts.fetch(batch.topic, "value", batch.values.to_list(), batch.headers)
 
-    def _registered(self, part: Part, data: bytes) -> Readings:
+    def _registered(self, part: Part, data: bytes, headers: Headers) -> Readings:
         topic = self._statement.topic
-        kind = None if self._texts is None else self._texts.kind(schema_named(topic, part, data))
+        kind = None if self._texts is None else self._texts.kind(topic, part, data, headers)
         with suppress(Exception):  # Of any kind: other bytes can look as if they began with a schema id.
-            if self._texts is not None and kind is not None and (text := self._texts.text(topic, part, data)):
+            if self._texts is not None and kind is not None and (text := self._texts.text(topic, part, data, headers)):
                 return {"JSON_SR" if kind == "JSON" else kind: text.decode()}
         return {}
 

@@ -4,10 +4,10 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
-from ottla.client import Consumer, TopicPartition
+from ottla.client import Consumer, ConsumerRecord, TopicPartition
 from ottla.sql.errors import SqlError, suggestion
 from ottla.sql.execution.cluster import Cluster
-from ottla.sql.formats.samples import Sample
+from ottla.sql.formats.samples import Sample, Sampled
 
 RECORDS_MAX: Final = 500
 BYTES_MAX: Final = 2 * 1024 * 1024
@@ -37,18 +37,18 @@ async def sample_topic(name: str, cluster: Cluster) -> Sample:
             partition: ends[partition] - count for partition in filled if ends[partition] - count > starts[partition]
         }
         records = [*await _read(consumer, oldest, ends, count), *await _read(consumer, latest, ends, count)]
-    records.sort(key=lambda record: record[0])
+    records.sort(key=lambda record: record.timestamp)
     return {
-        "key": [key for _, key, _ in records if key is not None],
-        "value": [value for _, _, value in records if value is not None],
+        "key": [Sampled(record.key, record.headers) for record in records if record.key is not None],
+        "value": [Sampled(record.value, record.headers) for record in records if record.value is not None],
     }
 
 
 async def _read(
     consumer: Consumer, starts: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int], count: int
-) -> list[tuple[int, bytes | None, bytes | None]]:
-    """Return the timestamps, keys and values of up to ``count`` records of each partition."""
-    records: list[tuple[int, bytes | None, bytes | None]] = []
+) -> list[ConsumerRecord]:
+    """Return up to ``count`` records of each partition."""
+    records: list[ConsumerRecord] = []
     wanted, size_bytes, deadline = dict.fromkeys(starts, count), 0, time.monotonic() + SECONDS_MAX
     await consumer.assign(dict(starts))
     for partition in starts:
@@ -59,7 +59,7 @@ async def _read(
         for batch in await consumer.poll(POLL_SECONDS):
             partition = TopicPartition(batch.topic, batch.partition)
             for record in map(batch.__getitem__, range(min(len(batch), wanted.get(partition, 0)))):
-                records.append((record.timestamp, record.key, record.value))
+                records.append(record)
                 wanted[partition] -= 1
                 size_bytes += len(record.key or b"") + len(record.value or b"")
                 if size_bytes >= BYTES_MAX or len(records) == RECORDS_MAX:

@@ -42,7 +42,7 @@ def decoder(schema: RegisteredSchema, message: tuple[int, ...]) -> Convert:
         try:
             return fastavro.schemaless_reader(BytesIO(payload), parsed, None)
         except (EOFError, IndexError):
-            raise ValueError(f"the bytes do not match schema {schema.id}") from None
+            raise ValueError(f"the bytes do not match schema {schema.label}") from None
 
     return bytes if declared.kind == "bytes" and "logicalType" not in declared.properties else decode
 

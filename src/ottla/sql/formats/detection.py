@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from ottla.formats.framing import Part
+from ottla.formats.framing import Headers, Part
 from ottla.formats.java.numbers import double_text
 
 UNKNOWN: Final = "unknown"
@@ -26,9 +26,9 @@ Readings = dict[str, str]
 
 
 class FormatDetector:
-    """The keys or the values of one topic. ``registered`` reads bytes that have the id of a registered schema."""
+    """The keys or the values of one topic. ``registered`` reads bytes with a registered schema."""
 
-    def __init__(self, part: Part, registered: Callable[[bytes], Readings]) -> None:
+    def __init__(self, part: Part, registered: Callable[[bytes, Headers], Readings]) -> None:
         self._part = part
         self._registered = registered
         self._possible: list[str] = []
@@ -38,25 +38,26 @@ class FormatDetector:
         """The formats that fit all records since the last one that fitted none of them."""
         return " or ".join(self._possible) or UNKNOWN
 
-    def text(self, data: bytes | None) -> str:
+    def text(self, data: bytes | None, headers: Headers = ()) -> str:
         """Return a key or value as one line, and update ``formats``."""
         if data is None:
             return "<null>"
-        readings = (self._windowed(data) if self._part == "key" else {}) | self._plain(data)
+        readings = (self._windowed(data, headers) if self._part == "key" else {}) | self._plain(data, headers)
         self._possible = [name for name in self._possible if name in readings] or list(readings)
         text = readings[self._possible[0]] if readings else f"0x{data.hex()}"
         return text.replace("\n", "\\n").replace("\r", "\\r")
 
-    def _plain(self, data: bytes) -> Readings:
-        return self._registered(data) or _texts(data) | _numbers(data)
+    def _plain(self, data: bytes, headers: Headers) -> Readings:
+        return self._registered(data, headers) or _texts(data) | _numbers(data)
 
-    def _windowed(self, data: bytes) -> Readings:
+    def _windowed(self, data: bytes, headers: Headers) -> Readings:
         """A session's end and start follow the key; for other windows, only the start does."""
         readings: Readings = {}
         if len(data) > 16 and 0 <= (start := _long(data[-8:])) <= (end := _long(data[-16:-8])) < _TIMESTAMP_END:
-            readings |= {f"SESSION({name})": f"[{key}@{start}/{end}]" for name, key in self._plain(data[:-16]).items()}
+            for name, key in self._plain(data[:-16], headers).items():
+                readings[f"SESSION({name})"] = f"[{key}@{start}/{end}]"
         if len(data) > 8 and 0 <= (start := _long(data[-8:])) < _TIMESTAMP_END:
-            for name, key in self._plain(data[:-8]).items():
+            for name, key in self._plain(data[:-8], headers).items():
                 readings |= dict.fromkeys((f"HOPPING({name})", f"TUMBLING({name})"), f"[{key}@{start}/-]")
         return readings
 

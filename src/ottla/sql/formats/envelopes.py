@@ -13,8 +13,9 @@ from typing import Any, Final
 from msgspec import Raw
 from msgspec.json import Decoder
 
-from ottla.formats.framing import Part, unframe
-from ottla.formats.registry_client import RegisteredSchema, topic_subject
+from ottla.formats.framing import Part
+from ottla.formats.registry.readers import Message
+from ottla.formats.registry_client import RegisteredSchema
 from ottla.formats.types.connect_json import from_envelope_schema
 from ottla.formats.types.conversion import Convert, each_item, nullable, unchanged
 from ottla.formats.types.model import DataType
@@ -25,7 +26,7 @@ from ottla.sql.formats.coercion import Microseconds, row_coercer
 from ottla.sql.formats.foreign_schemas import rewritten, sql_type
 from ottla.sql.formats.json_rows import decode_value
 from ottla.sql.formats.layout import Layout, Read, Row
-from ottla.sql.formats.registered import schema_format
+from ottla.sql.formats.registered import RowReaders, schema_format
 from ottla.sql.formats.samples import json_type, json_values
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.plan.relation import Column
@@ -69,17 +70,21 @@ _SEMANTIC_TYPES: Final[Mapping[str | None, tuple[DataType, Convert]]] = {
 }
 
 
-def envelope_reader(layout: Layout, topic: str, schemas: Schemas, needed: Sequence[Column]) -> Read:
+def json_envelope_reader(layout: Layout, needed: Sequence[Column]) -> Read:
     """Return the function that reads the ``needed`` columns. It returns None for the event of a deletion."""
-    is_json, coerce = layout.format.name == "JSON", row_coercer(needed, exact=layout.format.is_sampled)
-    is_event = layout.format.envelope == "DEBEZIUM" and layout.part == "value"
-    decode = _json_decoder(is_event) if is_json else _avro_decoder(topic_subject(topic, layout.part), schemas, is_event)
+    return _row_reader(layout, needed, _json_decoder(_has_events(layout)))
 
-    def read(data: bytes) -> Row | None:
-        record = decode(data)
-        return None if record is None else coerce(record)
 
-    return read
+def avro_envelope_readers(layout: Layout, topic: str, schemas: Schemas, needed: Sequence[Column]) -> RowReaders:
+    """As ``json_envelope_reader``, by each record's registered schema."""
+
+    def compile_reader(schema: RegisteredSchema, message: Message) -> Read:
+        decode = schema_format("AVRO").decoder(schema, message)
+        assert decode is not None
+        unpack = _unpacker(_avro_type(schema), _has_events(layout))
+        return _row_reader(layout, needed, lambda payload: unpack(decode(payload)))
+
+    return schemas.readers(topic, layout.part, "AVRO", compile_reader)
 
 
 def has_envelope(value: Any) -> bool:
@@ -106,6 +111,20 @@ def sampled_row_type(serialized: Sequence[bytes], part: Part) -> DataType:
     if has_envelope(records[-1]):
         return _row_type(payload_type(list(filter(has_envelope, records))), part)
     return _row_type(json_type(records), part)
+
+
+def _has_events(layout: Layout) -> bool:
+    return layout.format.envelope == "DEBEZIUM" and layout.part == "value"
+
+
+def _row_reader(layout: Layout, needed: Sequence[Column], decode: Convert) -> Read:
+    coerce = row_coercer(needed, exact=layout.format.is_sampled)
+
+    def read(data: bytes) -> Row | None:
+        record = decode(data)
+        return None if record is None else coerce(record)
+
+    return read
 
 
 def _row_type(record: DataType, part: Part) -> DataType:
@@ -143,23 +162,6 @@ def _json_decoder(is_event: bool) -> Convert:
         fields = _decode_fields(data)
         schema, payload = (fields["schema"], fields["payload"]) if has_envelope(fields) and fields else (b"null", data)
         return unpacker(bytes(schema))(decode_value(payload))
-
-    return decode
-
-
-def _avro_decoder(subject: str, schemas: Schemas, is_event: bool) -> Convert:
-    @lru_cache(SCHEMAS_MAX)
-    def reader(number: int) -> Convert:
-        schema = schemas.schema(number, subject)
-        if schema.type != "AVRO":
-            raise ValueError(f"schema {number} is of type {schema.type}, not AVRO")
-        read, unpack = schema_format("AVRO").decoder(schema, ()), _unpacker(_avro_type(schema), is_event)
-        assert read is not None
-        return lambda payload: unpack(read(payload))
-
-    def decode(data: bytes) -> Any:
-        number, payload = unframe(data)
-        return reader(number)(payload)
 
     return decode
 

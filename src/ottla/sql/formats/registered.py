@@ -2,10 +2,11 @@
 # ruff: noqa: PLC0415
 
 from collections.abc import Sequence
-from functools import lru_cache
-from typing import Any, Final, Protocol
+from functools import lru_cache, partial
+from typing import Any, Protocol
 
-from ottla.formats.framing import frame, read_indexes, unframe
+from ottla.formats.framing import frame
+from ottla.formats.registry.readers import SchemaReaders
 from ottla.formats.registry_client import RegisteredSchema, topic_subject
 from ottla.formats.serializer import Declared
 from ottla.formats.types.conversion import Convert
@@ -18,7 +19,7 @@ from ottla.sql.formats.layout import FORMATS, Layout, Read, Row, Write
 from ottla.sql.formats.schemas import SchemaCopy, Schemas, WriterSchema
 from ottla.sql.plan.relation import Column
 
-READERS_MAX: Final = 1_000
+RowReaders = SchemaReaders[Row | None]
 
 
 class SchemaMismatch(SqlError, FatalError):
@@ -93,26 +94,10 @@ def foreign_writer(layout: Layout, schema: RegisteredSchema) -> Write:
     return _row_writer(layout, lambda value: encode(fit(value)), prefix)
 
 
-def registered_reader(layout: Layout, topic: str, schemas: Schemas, needed: Sequence[Column]) -> Read:
-    """Return the function that reads the ``needed`` columns by each record's schema, or raises ``SchemaMissing``."""
-    subject, kind = topic_subject(topic, layout.part), FORMATS[layout.format.name].schema_type
-    readers: dict[tuple[int, tuple[int, ...]], Read] = {}
-
-    def read(data: bytes) -> Row | None:
-        number, payload = unframe(data)
-        schema = schemas.schema(number, subject)
-        if schema.type != kind:
-            raise ValueError(f"schema {number} is of type {schema.type}, not {kind}")
-        message: tuple[int, ...] = ()
-        if kind == "PROTOBUF":
-            message, payload = read_indexes(payload)
-        if (number, message) not in readers:
-            if len(readers) >= READERS_MAX:
-                readers.clear()
-            readers[number, message] = _row_reader(layout, needed, schema, message)
-        return readers[number, message](payload)
-
-    return read
+def registered_readers(layout: Layout, topic: str, schemas: Schemas, needed: Sequence[Column]) -> RowReaders:
+    """Return the reader of the ``needed`` columns by each record's schema."""
+    schema_type = FORMATS[layout.format.name].schema_type
+    return schemas.readers(topic, layout.part, schema_type, partial(_row_reader, layout, needed))
 
 
 def unregistered_protobuf(layout: Layout, needed: Sequence[Column]) -> tuple[Write, Read]:

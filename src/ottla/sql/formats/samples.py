@@ -4,9 +4,9 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from ottla.formats.framing import Part
+from ottla.formats.framing import Headers, Part
 from ottla.formats.types.model import DataType
 from ottla.sql import types
 from ottla.sql.formats.coercion import FAILURES, by_upper_case
@@ -17,7 +17,15 @@ FIELDS_MAX: Final = 500
 DEPTH_MAX: Final = 20
 """Deeper values are read as their text."""
 
-Sample = Mapping[Part, Sequence[bytes]]
+
+class Sampled(NamedTuple):
+    """A key or a value, with the headers of its record, which may name its schema."""
+
+    data: bytes
+    headers: Headers = ()
+
+
+Sample = Mapping[Part, Sequence[Sampled]]
 """Some keys and values of a topic, without the nulls. Those of its latest records come last."""
 Sampler = Callable[[str], Awaitable[Sample]]
 """Takes the name of a topic. Raises ``SqlError`` if it does not exist."""

@@ -1,34 +1,27 @@
 """The schemas of a registry that this server has in memory.
 
-Queries process records without waiting, and the registry may be served by this very process, so serializers find
-schemas in memory only. A query calls ``Schemas.fetch_for`` with each batch before it processes it. A schema that is
-still not in memory raises ``SchemaMissing``; after ``Schemas.fetch`` the records are processed again.
-
-Invariant: a record is skipped for its schema id only if the registry denied that id after the record was read.
+Queries process records without waiting, and the registry may be served by this very process, so serdes find schemas in
+memory only. A query calls ``Schemas.fetch_for`` with each batch before it processes it (``formats/registry/cache`` has
+the rules), and ``Schemas.register`` finds the ids of writer schemas that ``Schemas.fetch`` has registered.
 """
 
 import asyncio
-from collections.abc import Iterable
-from contextlib import suppress
-from typing import Final, NamedTuple
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, NamedTuple, TypeVar
+from uuid import UUID
 
-from ottla.formats.framing import FRAME_BYTES, Part, unframe
+from ottla.formats.framing import Headers, Part
+from ottla.formats.registry.cache import SchemaCache
+from ottla.formats.registry.readers import Message, SchemaReaders
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError, topic_subject
 from ottla.formats.texts import SchemaTexts
-from ottla.services.errors import is_bad_record
 from ottla.sql.errors import SqlError
 
 URL: Final = "schema.registry.url"
 REGISTRY_DEFAULTS: Final = {"retries.wait.ms": 100}
 """Statements should fail promptly, and queries back off by themselves."""
-UNKNOWN_IDS_MAX: Final = 100_000
-
-
-class SchemaId(NamedTuple):
-    """An id, which is resolved in the context of a subject."""
-
-    number: int
-    subject: str
+T = TypeVar("T")
 
 
 class WriterSchema(NamedTuple):
@@ -47,13 +40,13 @@ class SchemaCopy(NamedTuple):
 
 
 class SchemaMissing(Exception):
-    """A schema that has to be fetched or registered."""
+    """A schema that has to be registered."""
 
     retriable = True
     """For ``services.errors.classify``: no record is at fault."""
 
-    def __init__(self, wanted: SchemaId | WriterSchema | SchemaCopy) -> None:
-        super().__init__(f"schema {wanted[0]} has not been fetched yet")
+    def __init__(self, wanted: WriterSchema | SchemaCopy) -> None:
+        super().__init__(f"the schema of {wanted.subject} has not been registered yet")
         self.wanted = wanted
 
 
@@ -62,9 +55,7 @@ class Schemas:
 
     def __init__(self, client: RegistryClient | None) -> None:
         self._client = client
-        self._by_id: dict[SchemaId, RegisteredSchema] = {}
-        self._unknown: set[SchemaId] = set()
-        """Ids that the registry did not have when it was last asked."""
+        self._cache = SchemaCache(self._required_client)
         self._ids: dict[WriterSchema | SchemaCopy, int] = {}
 
     @property
@@ -76,14 +67,19 @@ class Schemas:
         if self._client is None:
             raise SqlError(f"this format needs a schema registry: start the server with -X {URL}=http://HOST:PORT")
 
-    def schema(self, number: int, subject: str) -> RegisteredSchema:
-        """Return a fetched schema. Raises ``SchemaMissing``, and ``ValueError`` for one that does not exist."""
-        schema_id = SchemaId(number, subject)
-        if schema_id in self._by_id:
-            return self._by_id[schema_id]
-        if schema_id in self._unknown:
-            raise ValueError(f"the registry has no schema {number}")
-        raise SchemaMissing(schema_id)
+    def schema(self, name: int | UUID, subject: str) -> RegisteredSchema:
+        """Return a fetched schema. Raises ``SchemaNeeded``, and ``ValueError`` for one that does not exist."""
+        return self._cache.get(name, subject)
+
+    def readers(
+        self,
+        topic: str,
+        part: Part,
+        schema_type: str | None,
+        compile_reader: Callable[[RegisteredSchema, Message], Callable[[bytes], T]],
+    ) -> SchemaReaders[T]:
+        """Return the reader of a topic's keys or values whose schemas are fetched. It raises as ``schema`` does."""
+        return SchemaReaders(partial(self._cache.get, subject=topic_subject(topic, part)), compile_reader, schema_type)
 
     def register(self, schema: WriterSchema | SchemaCopy) -> int:
         """Return the id of a schema that was registered. Raises ``SchemaMissing``."""
@@ -91,20 +87,17 @@ class Schemas:
             raise SchemaMissing(schema)
         return self._ids[schema]
 
-    async def fetch(self, wanted: SchemaId | WriterSchema | SchemaCopy) -> None:
-        """Fetch a schema, or register one, also if it was registered before: its subject may have been deleted since.
+    async def fetch(self, wanted: WriterSchema | SchemaCopy) -> None:
+        """Register a schema, also if it was registered before: its subject may have been deleted since.
 
         Raises ``SqlError``, whose cause tells whether it is retriable.
         """
-        if isinstance(wanted, SchemaId):
-            await self._fetch_ids([wanted])
-            return
         try:
             if isinstance(wanted, WriterSchema):
                 number = await asyncio.to_thread(self._required_client().register_again, *wanted)
             else:
                 number = await asyncio.to_thread(self._required_client().register_copy, *wanted)
-                await self._fetch_ids([SchemaId(number, wanted.subject)])
+                await asyncio.to_thread(self._cache.load, number, wanted.subject)
             self._ids[wanted] = number
         except RegistryClientError as error:
             raise SqlError(str(error)) from error
@@ -154,26 +147,17 @@ class Schemas:
             if not error.missing:
                 raise SqlError(str(error)) from error
 
-    async def fetch_for(self, topic: str, serialized: Iterable[bytes | None], part: Part = "value") -> None:
-        """Fetch the missing schemas of a topic's keys or values. Raises ``SqlError`` as ``fetch`` does."""
-        wanted = set()
-        for prefix in {data[:FRAME_BYTES] for data in serialized if data}:
-            with suppress(ValueError):  # Reported when the record is read.
-                wanted.add(SchemaId(unframe(prefix)[0], topic_subject(topic, part)))
-        await self._fetch_ids([schema_id for schema_id in wanted if schema_id not in self._by_id])
+    async def fetch_for(
+        self, topic: str, part: Part, column: Sequence[bytes | None], headers: Sequence[Headers] | None = None
+    ) -> None:
+        """Fetch the missing schemas of a topic's keys or values, given with the headers of each record.
 
-    async def _fetch_ids(self, schema_ids: Iterable[SchemaId]) -> None:
-        unknown = set()
-        for schema_id in schema_ids:
-            try:
-                self._by_id[schema_id] = await asyncio.to_thread(self._required_client().schema, *schema_id)
-            except RegistryClientError as error:
-                if not is_bad_record(error):
-                    raise SqlError(str(error)) from error
-                unknown.add(schema_id)
-        if unknown and len(self._unknown) > UNKNOWN_IDS_MAX:
-            self._unknown.clear()
-        self._unknown |= unknown
+        Raises ``SqlError`` as ``fetch`` does.
+        """
+        try:
+            await self._cache.prefetch(topic, part, column, headers)
+        except RegistryClientError as error:
+            raise SqlError(str(error)) from error
 
     def _required_client(self) -> RegistryClient:
         self.require()

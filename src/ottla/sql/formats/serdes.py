@@ -5,7 +5,7 @@ bytes no row: for a key without columns, a single NULL that is not wrapped, and 
 be read raises an error for which ``services.errors.is_bad_record`` is true.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from ottla.formats import serdes as java
@@ -15,13 +15,19 @@ from ottla.formats.types.model import Kind
 from ottla.sql.errors import SqlError
 from ottla.sql.formats.coercion import FAILURES
 from ottla.sql.formats.delimited import delimited_reader, delimited_writer
-from ottla.sql.formats.envelopes import envelope_reader
+from ottla.sql.formats.envelopes import avro_envelope_readers, json_envelope_reader
 from ottla.sql.formats.json_rows import ObjectReader, json_reader, json_writer
 from ottla.sql.formats.layout import Layout, registered_layouts
-from ottla.sql.formats.registered import registered_reader, registered_writer, unregistered_protobuf, writer_schema
+from ottla.sql.formats.registered import (
+    RowReaders,
+    registered_readers,
+    registered_writer,
+    unregistered_protobuf,
+    writer_schema,
+)
 from ottla.sql.formats.schemas import SchemaCopy, Schemas, WriterSchema
 from ottla.sql.plan.relation import Column, Format, Relation
-from ottla.streams.batch import BulkSerde
+from ottla.streams.batch import BulkSerde, HeaderSerde
 
 _KAFKA: Final[Mapping[Kind, Serde]] = {
     "boolean": java.BOOLEAN,
@@ -86,10 +92,11 @@ def _nothing(_: object) -> Any:
 
 def _serde(layout: Layout, topic: str, schemas: Schemas | None, needed: Sequence[int]) -> Serde:
     columns = [layout.columns[index] for index in needed]
+    schemas = schemas or Schemas(None)
     if layout.format.envelope is not None:
-        return Serde(
-            layout.format.name.lower(), _refuse, envelope_reader(layout, topic, schemas or Schemas(None), columns)
-        )
+        if layout.format.name == "JSON":
+            return Serde("json", _refuse, json_envelope_reader(layout, columns))
+        return _registered(layout, _refuse, avro_envelope_readers(layout, topic, schemas, columns))
     match layout.format.name:
         case "NONE":
             raise SqlError(f"{layout.option} cannot hold any column, but there is {layout.columns[0].name}")
@@ -108,9 +115,13 @@ def _serde(layout: Layout, topic: str, schemas: Schemas | None, needed: Sequence
             write, read = unregistered_protobuf(layout, columns)
         case name:
             _check_map_keys(layout, strings_only=name != "PROTOBUF")
-            schemas = schemas or Schemas(None)
-            write, read = registered_writer(layout, topic, schemas), registered_reader(layout, topic, schemas, columns)
+            write = registered_writer(layout, topic, schemas)
+            return _registered(layout, write, registered_readers(layout, topic, schemas, columns))
     return Serde(layout.format.name.lower(), write, read)  # type: ignore[arg-type]
+
+
+def _registered(layout: Layout, write: Callable[[Any], Any], readers: RowReaders) -> Serde:
+    return HeaderSerde(layout.format.name.lower(), write, readers.read, deserialize_record=readers.read_record)
 
 
 def _kafka(layout: Layout, copies: int) -> Serde:

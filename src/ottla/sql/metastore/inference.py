@@ -5,14 +5,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ottla.formats.framing import Part
+from ottla.formats.framing import Part, schema_header
 from ottla.formats.registry_client import RegisteredSchema, topic_subject
 from ottla.sql.errors import SqlError, first_duplicate
 from ottla.sql.formats.envelopes import registered_row_type, sampled_row_type
 from ottla.sql.formats.foreign_schemas import sql_type
 from ottla.sql.formats.layout import FORMATS, registered_layouts, unwraps_single, uses_registry
 from ottla.sql.formats.registered import foreign_writer, schema_format
-from ottla.sql.formats.samples import Sampler, no_sample
+from ottla.sql.formats.samples import Sampled, Sampler, json_values, no_sample
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.metastore.options import Inferred, InferredPart, topic_of
 from ottla.sql.metastore.with_clause import SOURCE_PROPERTIES, Defaults, check_properties, format_of
@@ -68,11 +68,11 @@ async def _infer_change_events(statement: CreateSource, schemas: Schemas, sample
                 row = await asyncio.to_thread(registered_row_type, schema, part)
             else:
                 sampled = sampled or await sample(topic)
-                if sampled[part] and sampled[part][-1].startswith(b"\0"):
+                if sampled[part] and _looks_like_avro(part, sampled[part][-1]):
                     raise SqlError(
                         f"the {part}s of topic {topic!r} are not JSON but have a schema id: set FORMAT='AVRO'"
                     )
-                row = await asyncio.to_thread(sampled_row_type, sampled[part], part)
+                row = await asyncio.to_thread(sampled_row_type, [data for data, _ in sampled[part]], part)
         except SqlError:
             raise
         except ValueError as error:
@@ -81,6 +81,13 @@ async def _infer_change_events(statement: CreateSource, schemas: Schemas, sample
         inferred[part] = InferredPart(columns, serialization)
         known |= {column.name for column in columns}
     return inferred
+
+
+def _looks_like_avro(part: Part, sampled: Sampled) -> bool:
+    if sampled.data.startswith(b"\0"):
+        return True
+    # With its schema in a header, a value of JSON Schema is plain JSON.
+    return schema_header(part, sampled.headers) is not None and not json_values([sampled.data])
 
 
 async def _schema(serialization: Format, topic: str, part: Part, schemas: Schemas) -> RegisteredSchema:
@@ -107,10 +114,11 @@ def registered_part(serialization: Format, part: Part, schema: RegisteredSchema)
     try:
         columns = _columns(serialization, part, schema)
     except ValueError as error:
-        raise SqlError(f"cannot infer the {part} columns from schema {schema.id}: {error}") from None
+        raise SqlError(f"cannot infer the {part} columns from schema {schema.label}: {error}") from None
     # Writing with the same schema adds no version to the subject, unless the statement asks for another one.
     is_renamed = serialization.schema_name is not None and serialization.name != "PROTOBUF"
-    if is_renamed or serialization.protobuf_nulls is not None:
+    was_found_by_guid = schema.id == 0
+    if is_renamed or was_found_by_guid or serialization.protobuf_nulls is not None:
         return InferredPart(columns, serialization)
     is_inferred = serialization.schema_id is None
     return InferredPart(columns, replace(serialization, schema_id=schema.id, is_inferred=is_inferred))

@@ -7,13 +7,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ottla.formats.framing import FRAME_BYTES, Part, unframe
+from ottla.formats.framing import Part, framed
+from ottla.formats.registry.readers import Message
 from ottla.formats.registry_client import RegisteredSchema, topic_subject
 from ottla.formats.types.model import DataType
 from ottla.sql import types
 from ottla.sql.errors import SqlError
 from ottla.sql.formats.envelopes import has_envelope, payload_type
-from ottla.sql.formats.samples import Sampler, json_type, json_values
+from ottla.sql.formats.samples import Sampled, Sampler, json_type, json_values
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.metastore.inference import registered_part
 from ottla.sql.metastore.options import InferredPart
@@ -40,10 +41,11 @@ async def _relation(name: str, topic: str, schemas: Schemas, sample: Sampler) ->
     sampled = await sample(topic)
     key = await _registered(topic, "key", sampled["key"], schemas)
     value = await _registered(topic, "value", sampled["value"], schemas)
-    value = value or await asyncio.to_thread(_json, sampled["value"]) or _primitive("value", sampled["value"])
+    values = [data for data, _ in sampled["value"]]
+    value = value or await asyncio.to_thread(_json, values) or _primitive("value", values)
     taken = {column.name for column in value.columns}
     if key is None or not taken.isdisjoint(column.name for column in key.columns):
-        key = _primitive("key", sampled["key"])
+        key = _primitive("key", [data for data, _ in sampled["key"]])
     return Relation(
         name=name,
         kind="STREAM",
@@ -54,20 +56,50 @@ async def _relation(name: str, topic: str, schemas: Schemas, sample: Sampler) ->
     )
 
 
-async def _registered(topic: str, part: Part, sample: Sequence[bytes], schemas: Schemas) -> InferredPart | None:
+async def _registered(topic: str, part: Part, sample: Sequence[Sampled], schemas: Schemas) -> InferredPart | None:
     """Return the columns of the schema of the latest record; for an empty topic, those of its subject."""
-    framed = [data for data in sample if len(data) >= FRAME_BYTES and data[0] == 0]
-    if not schemas.has_registry or 2 * len(framed) < len(sample):
+    named = [sampled for sampled in sample if _names_schema(part, sampled)]
+    if not schemas.has_registry or 2 * len(named) < len(sample):
         return None
-    schema = await schemas.find(topic_subject(topic, part), unframe(framed[-1])[0] if framed else None)
-    return None if schema is None else await asyncio.to_thread(_of_schema, schema, part)
+    if not named:
+        latest = await schemas.find(topic_subject(topic, part), None)
+        return None if latest is None else await asyncio.to_thread(_of_schema, latest, (), part)
+    data, headers = named[-1]
+    await schemas.fetch_for(topic, part, [data], [headers])
+    # These readers return the schema and the message of a record in place of its value.
+    readers = schemas.readers(topic, part, None, lambda schema, message: lambda _: (schema, message))
+    try:
+        schema, message = readers.read_record(part, data, headers)
+    except ValueError:
+        return None
+    return await asyncio.to_thread(_of_schema, schema, message, part)
 
 
-def _of_schema(schema: RegisteredSchema, part: Part) -> InferredPart:
+def _names_schema(part: Part, sampled: Sampled) -> bool:
+    try:
+        framed(part, sampled.data, sampled.headers)
+    except ValueError:
+        return False
+    return True
+
+
+def _of_schema(schema: RegisteredSchema, message: Message, part: Part) -> InferredPart:
     serialization = Format("JSON_SR" if schema.type == "JSON" else schema.type)
+    if message not in ((), (0,)):
+        serialization = replace(serialization, schema_name=_message_name(schema, message))
     with suppress(SqlError):
         return registered_part(serialization, part, schema)
     return registered_part(replace(serialization, wrap_single=False), part, schema)
+
+
+def _message_name(schema: RegisteredSchema, message: Message) -> str:
+    from ottla.formats.proto.indexes import message_at  # noqa: PLC0415 - only where it is used
+    from ottla.formats.protobuf import proto_names  # noqa: PLC0415
+
+    try:
+        return message_at(proto_names(schema.text, schema.references).file, message)
+    except ValueError as error:
+        raise SqlError(f"cannot infer columns from schema {schema.label}: {error}") from None
 
 
 def _json(sample: Sequence[bytes]) -> InferredPart | None:

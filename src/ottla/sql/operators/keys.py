@@ -1,15 +1,18 @@
 """The serdes of keys, with the window that follows their columns."""
 
+from collections.abc import Callable
 from typing import Any
 
 from msgspec.structs import replace
 
+from ottla.formats.framing import Part
 from ottla.formats.serdes import Serde
 from ottla.sql.formats.internal import INTERNAL
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.formats.serdes import key_serde
 from ottla.sql.plan.relation import KeyWindow, Relation
 from ottla.sql.plan.steps import KeyLayout
+from ottla.streams.batch import Headers, HeaderSerde
 from ottla.streams.windows.calendar import Calendar
 from ottla.streams.windows.keys import session_windowed_serde, time_windowed_serde
 
@@ -23,15 +26,23 @@ def relation_key(relation: Relation, schemas: Schemas | None) -> Serde:
     serde = _windowed(key_serde(relation.key_columns, relation.key_format, relation.topic, schemas), relation.window)
     if len(relation.key_columns) > 1 or relation.key_format.name == "KAFKA":
         return serde
-    read, is_windowed = serde.deserialize, relation.window is not None
+    is_windowed = relation.window is not None
+    read = serde.deserialize
+    read_record = serde.deserialize_record if isinstance(serde, HeaderSerde) else None
 
-    def deserialize(data: bytes) -> Any:
+    def deserialize(data: bytes, read: Callable[[bytes], Any] = read) -> Any:
         """A key whose only column is NULL is no key: it has no bytes that a store could keep it under."""
         key = read(data)
         columns = key.key if is_windowed else key
         return None if columns is None or columns[0] is None else key
 
-    return replace(serde, deserialize=deserialize)
+    if read_record is None:
+        return replace(serde, deserialize=deserialize)
+
+    def deserialize_record(part: Part, data: bytes, headers: Headers) -> Any:
+        return deserialize(data, lambda key: read_record(part, key, headers))
+
+    return replace(serde, deserialize=deserialize, deserialize_record=deserialize_record)
 
 
 def internal_key(layout: KeyLayout) -> Serde:

@@ -4,8 +4,9 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import Any
 
-from ottla.formats.serdes import Serde
-from ottla.streams.batch import Batch, CompositeKeySerde, Output
+from ottla.formats.framing import Part
+from ottla.formats.serdes import BYTES, Serde
+from ottla.streams.batch import Batch, CompositeKeySerde, Output, drop_schema_headers
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.hints import OutputTypeCheck
 from ottla.streams.registry_formats import output_serde
@@ -60,7 +61,10 @@ def serialized(context: Context, batch: Batch, topic: str, key: Serde, value: Se
     """Return the records that can be serialized; the others go to the error policy."""
     batch, keys = context.serialize(key, batch, batch.keys, f"a key for topic {topic!r}")
     batch, values = context.serialize(value, batch.with_keys(keys), batch.values, f"a value for topic {topic!r}")
-    return Output(topic, batch.keys, values, batch.timestamps, batch.headers, partition_keys(key, batch.keys))
+    # A header that names a registered schema describes the bytes of the input. Only ``bytes`` can still be those.
+    serdes: dict[Part, Serde] = {"key": key, "value": value}
+    headers = drop_schema_headers([part for part, serde in serdes.items() if serde is not BYTES], batch.headers)
+    return Output(topic, batch.keys, values, batch.timestamps, headers, partition_keys(key, batch.keys))
 
 
 def partition_keys(serde: Serde, keys: list[bytes | None]) -> list[bytes | None] | None:

@@ -6,9 +6,11 @@ from datetime import datetime
 from typing import Any, Final, Generic, TypeVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from ottla.formats.framing import Part
 from ottla.formats.serdes import Serde
-from ottla.streams.batch import CompositeKeySerde
+from ottla.streams.batch import CompositeKeySerde, Headers, HeaderSerde
 from ottla.streams.durations import as_datetime
 
 K = TypeVar("K")
@@ -49,36 +51,57 @@ def time_windowed_serde(inner: Serde, end_of: Callable[[int], int], *, padding: 
 
     A window store's changelog has a sequence number after these: its ``padding``.
     """
-    write_key, read_key, pack = inner.serialize, inner.deserialize, _START.pack
+    write_key = inner.serialize
+    pack = _START.pack
     suffix_bytes = _START.size + len(padding)
 
     def serialize(windowed: Windowed[Any]) -> bytes:
         return write_key(windowed.key) + pack(windowed.start) + padding
 
-    def deserialize(data: bytes) -> Windowed[Any]:
+    def deserialize(data: bytes, read_key: Callable[[bytes], Any] = inner.deserialize) -> Windowed[Any]:
         key = _inner_key(data, suffix_bytes)
         (start,) = _START.unpack_from(data, len(key))
         return Windowed(read_key(key), start, end_of(start))
 
     name = f"time-windowed {inner.name}"
-    return WindowedSerde(name, serialize, deserialize, partition_key=lambda data: data[:-suffix_bytes], inner=inner)
+    return _windowed_serde(name, inner, serialize, deserialize, suffix_bytes)
 
 
 def session_windowed_serde(inner: Serde) -> WindowedSerde:
     """Return the serde for the key followed by the session's end and start."""
-    write_key, read_key, pack = inner.serialize, inner.deserialize, _END_AND_START.pack
+    write_key = inner.serialize
+    pack = _END_AND_START.pack
     suffix_bytes = _END_AND_START.size
 
     def serialize(windowed: Windowed[Any]) -> bytes:
         return write_key(windowed.key) + pack(windowed.end, windowed.start)
 
-    def deserialize(data: bytes) -> Windowed[Any]:
+    def deserialize(data: bytes, read_key: Callable[[bytes], Any] = inner.deserialize) -> Windowed[Any]:
         key = _inner_key(data, suffix_bytes)
         end, start = _END_AND_START.unpack_from(data, len(key))
         return Windowed(read_key(key), start, end)
 
     name = f"session-windowed {inner.name}"
-    return WindowedSerde(name, serialize, deserialize, partition_key=lambda data: data[:-suffix_bytes], inner=inner)
+    return _windowed_serde(name, inner, serialize, deserialize, suffix_bytes)
+
+
+def _windowed_serde(
+    name: str,
+    inner: Serde,
+    serialize: Callable[[Windowed[Any]], bytes],
+    deserialize: Callable[..., Windowed[Any]],
+    suffix_bytes: int,
+) -> WindowedSerde:
+    """``deserialize`` takes the bytes, and optionally another function that reads the inner key."""
+    serde = WindowedSerde(name, serialize, deserialize, partition_key=lambda data: data[:-suffix_bytes], inner=inner)
+    if not isinstance(inner, HeaderSerde) or inner.deserialize_record is None:
+        return serde
+    read_inner = inner.deserialize_record
+
+    def deserialize_record(part: Part, data: bytes, headers: Headers) -> Windowed[Any]:
+        return deserialize(data, lambda key: read_inner(part, key, headers))
+
+    return replace(serde, deserialize_record=deserialize_record, consumes_header=inner.consumes_header)
 
 
 def _inner_key(data: bytes, suffix_bytes: int) -> bytes:

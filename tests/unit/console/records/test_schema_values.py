@@ -41,7 +41,8 @@ def values(registry: Registry) -> RegisteredValues:
 
 
 def text(values: RegisteredValues, data: bytes) -> str | None:
-    asyncio.run(values.fetch_for("t", [("value", data), ("key", None), ("key", b"text")]))
+    asyncio.run(values.fetch_for("t", "value", [data]))
+    asyncio.run(values.fetch_for("t", "key", [None, b"text"]))
     shown = values.show("t", "value", data) if values.knows("t", "value", data) else None
     return None if shown is None else shown.text
 

@@ -12,17 +12,18 @@ from msgspec.structs import replace
 
 from ottla.formats.avro_schema import parse_avro
 from ottla.formats.framing import frame
+from ottla.formats.registry.readers import SchemaReaders
 from ottla.formats.registry_client import RegisteredSchema
 from ottla.formats.serializer import Declared
 from ottla.formats.types.connect_json import from_envelope_schema, to_envelope_schema
 from ottla.formats.types.json_values import JsonStyle, json_reader, json_writer
 from ottla.formats.types.model import DataType, Field
 from ottla.formats.types.registered import (
-    TypedDeserializer,
     declare_avro,
     declare_json,
     declare_protobuf,
     schema_type,
+    typed_reader,
 )
 from ottla.formats.values.json_numbers import decode_json, encode_decimals
 
@@ -34,8 +35,8 @@ quick = settings(max_examples=60, suppress_health_check=[HealthCheck.too_slow])
 
 def read_back(declared: Declared, value: Any) -> Any:
     assert isinstance(declared.indexes, bytes)
-    read = TypedDeserializer(declared.kind, lambda number: RegisteredSchema(number, declared.kind, declared.text))
-    return read(frame(1, declared.indexes + declared.encode(value)))
+    readers = SchemaReaders(lambda _: RegisteredSchema(1, declared.kind, declared.text), typed_reader)
+    return readers.read(frame(1, declared.indexes + declared.encode(value)))[0]
 
 
 def comparable(data_type: DataType, **erased: Any) -> DataType:

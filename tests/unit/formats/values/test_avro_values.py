@@ -112,7 +112,7 @@ def test_json_names_a_record_only_where_its_fields_do_not_identify_it(registry: 
     text = b'[{"shop.Deleted":{"id":1}},{"to":"x"},{"shop.Created":{"id":2}}]'
     data = TextSerializer(registry, ("AVRO", schema), subject="s")(json.loads(text))
     texts = SchemaTexts(registry)
-    asyncio.run(texts.fetch([(1, "t-value")]))
+    asyncio.run(texts.fetch("t", "value", [data]))
     assert texts.text("t", "value", data or b"") == text
 
 

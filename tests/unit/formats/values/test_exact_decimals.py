@@ -25,8 +25,6 @@ from ottla.connect.connectors.jdbc.source.fields import numeric_field
 from ottla.connect.converters.json_converter import JsonCodec
 from ottla.console.records.rendering import show
 from ottla.formats import JSON, AvroSerializer, JsonSerializer, ProtobufSerializer, SchemaDeserializer, serde_of
-from ottla.formats.deserializer import SchemaReaders
-from ottla.formats.framing import framed
 from ottla.formats.texts import TextSerializer
 from ottla.formats.types.avro import to_avro
 from ottla.formats.types.model import DataType, struct_of
@@ -86,8 +84,7 @@ def command_line(kind: str, schema: Callable[[Case], str]) -> Callable[[Case], D
     def path(case: Case) -> Decimal:
         registry: Any = MemoryRegistry()
         data = encode_text("value", TextSerializer(registry, (kind, schema(case)), subject="s"), case.line)
-        value = framed("value", data or b"")
-        text = encode_json(SchemaReaders().read(registry.schema(value.schema), value))
+        text = encode_json(SchemaDeserializer(registry)(data or b""))
         return price_in(encode_bytes(JsonText(text)))
 
     return path

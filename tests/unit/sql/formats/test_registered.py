@@ -11,13 +11,14 @@ import pytest
 from harness.sql_columns import EVERY_TYPE, ROW, columns_of
 from ottla.formats.avro_schema import parse_avro, print_avro
 from ottla.formats.framing import frame
+from ottla.formats.registry.cache import SchemaNeeded
 from ottla.formats.registry_client import RegisteredSchema
 from ottla.formats.serdes import Serde
 from ottla.services.errors import is_bad_record
 from ottla.sql.errors import SqlError
 from ottla.sql.formats.layout import Layout
 from ottla.sql.formats.registered import writer_schema
-from ottla.sql.formats.schemas import SchemaId, SchemaMissing, Schemas, WriterSchema
+from ottla.sql.formats.schemas import SchemaMissing, Schemas, WriterSchema
 from ottla.sql.formats.serdes import value_serde
 from ottla.sql.plan.relation import Format
 
@@ -36,8 +37,8 @@ def serde_of(name: str, declarations: str = EVERY_TYPE, stored: tuple[str, Any] 
     own = schema_of(serialization, declarations)
     kind, text = (own.kind, own.text) if stored is None else (stored[0], json.dumps(stored[1]))
     schemas._ids[own] = 7
-    schemas._by_id[SchemaId(7, "s-value")] = RegisteredSchema(7, kind, text)
-    schemas._unknown.add(SchemaId(8, "s-value"))
+    schemas._cache._schemas[7, "s-value"] = RegisteredSchema(7, kind, text)
+    schemas._cache._unknown[8, "s-value"] = 0.0
     return value_serde(columns_of(declarations), serialization, "s", schemas)
 
 
@@ -165,9 +166,8 @@ def test_json_schema_tells_base64_decimals_and_the_branches_of_unions() -> None:
 
 def test_a_schema_that_is_not_in_memory_is_not_a_bad_record() -> None:
     serde = value_serde(columns_of("a INT"), Format("AVRO"), "s", Schemas(None))
-    with pytest.raises(SchemaMissing) as missing:
+    with pytest.raises(SchemaNeeded, match="schema 5 ") as missing:
         serde.deserialize(b"\0\0\0\0\5rest")
-    assert missing.value.wanted == SchemaId(5, "s-value")
     assert not is_bad_record(missing.value)
     with pytest.raises(SchemaMissing):
         serde.serialize([1])

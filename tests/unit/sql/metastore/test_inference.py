@@ -60,7 +60,7 @@ class Topic:
         return value_serde(relation.value_columns, relation.value_format, self.name, self.schemas)
 
     async def read(self, relation: Relation, data: bytes) -> list[Any]:
-        await self.schemas.fetch_for(self.name, [data, None])
+        await self.schemas.fetch_for(self.name, "value", [data, None])
         return list(
             value_serde(relation.value_columns, relation.value_format, self.name, self.schemas).deserialize(data)
         )
@@ -140,7 +140,7 @@ async def test_a_key_and_an_unwrapped_value_are_one_column(topic: Topic) -> None
     key = [{"PAGE": "a", "VIEWS": 1}]
     data = key_serde(relation.key_columns, relation.key_format, topic.name, topic.schemas).serialize(key)
     others = Schemas(topic.client)
-    await others.fetch_for(topic.name, [data], "key")
+    await others.fetch_for(topic.name, "key", [data])
     assert key_serde(relation.key_columns, relation.key_format, topic.name, others).deserialize(data) == key
 
 
@@ -201,7 +201,7 @@ async def test_a_deleted_schema_is_registered_again(topic: Topic) -> None:
 
 async def test_an_outage_is_retriable() -> None:
     schemas = Schemas(RegistryClient(f"http://127.0.0.1:{free_port()}", {"max.retries": 0}))
-    for request in (schemas.find("s-value", None), schemas.fetch_for("s", [b"\0\0\0\0\1"], "key")):
+    for request in (schemas.find("s-value", None), schemas.fetch_for("s", "key", [b"\0\0\0\0\1"])):
         with pytest.raises(SqlError) as raised:
             await request
         assert is_retriable(raised.value)
