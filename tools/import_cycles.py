@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
+from typing import Any
 
 from grimp import ImportGraph
 from importlinter import Contract, ContractCheck, fields, output
@@ -17,9 +18,9 @@ from importlinter.application import contract_utils
 class NoCycles(Contract):
     """Each import in `ignored_imports` must exist, so the list shrinks with the cycles."""
 
-    ignored_imports = fields.SetField(subfield=fields.ImportExpressionField(), required=False)
+    ignored_imports: Any = fields.SetField(subfield=fields.ImportExpressionField(), required=False)
 
-    def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:
+    def check(self, graph: ImportGraph, verbose: bool, **kwargs: Any) -> ContractCheck:
         contract_utils.remove_ignored_imports(graph, self.ignored_imports, contract_utils.AlertLevel.ERROR)
         cycle = find_cycle(graph)
         return ContractCheck(kept=not cycle, metadata={"cycle": cycle})
