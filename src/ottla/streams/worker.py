@@ -24,6 +24,7 @@ from ottla.client import (
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.errors import Backoff, is_retriable
+from ottla.services.offset_retention import keep_offsets
 from ottla.streams.batch import Output
 from ottla.streams.directories import StateDirectory, TemporaryState
 from ottla.streams.embedding import NoListener, Pacing, WorkerListener
@@ -166,6 +167,7 @@ class Worker(RebalanceListener):
         try:
             self._committer = Committer(app, self._settings, self._writer, self._consumer, self._restorer.extents)
             supervisor.spawn(self._restorer.run(), "restore")
+            supervisor.spawn(keep_offsets(partial(Admin, **self._settings.admin), self._groups_left), "keep offsets")
             if app.topology.repartition_topics():
                 supervisor.spawn(purge(self._committer.purgeable, self._settings), "purge")
             if not await self._load_global_tables(supervisor):
@@ -191,6 +193,10 @@ class Worker(RebalanceListener):
             health=self._health,
             is_rewinding=lambda: self._rewind_due,
         )
+
+    def _groups_left(self) -> list[str]:
+        """Return the group if this worker is outside it: it loads global tables, or has missed its poll interval."""
+        return [self._app.name] if self._consumer.group_metadata().generation_id < 0 else []
 
     async def _close(self) -> None:
         try:

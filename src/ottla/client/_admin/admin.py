@@ -286,12 +286,20 @@ class Admin:
         return await group_offsets(self._cluster, group, places, require_stable=require_stable)
 
     async def alter_group_offsets(
-        self, group: str, offsets: "Mapping[TopicPartition, int | OffsetAndMetadata]"
+        self,
+        group: str,
+        offsets: "Mapping[TopicPartition, int | OffsetAndMetadata]",
+        *,
+        retention_ms: int | None = None,
     ) -> dict[TopicPartition, KafkaError | None]:
-        """Commit offsets for a group that has no members."""
+        """Commit offsets for a group that has no members.
+
+        With ``retention_ms`` they are kept so long from now, instead of the broker's ``offsets.retention.minutes``,
+        and without their leader epochs.
+        """
         from ottla.client._admin.groups import alter_group_offsets
 
-        return await alter_group_offsets(self._cluster, group, offsets)
+        return await alter_group_offsets(self._cluster, group, offsets, retention_ms)
 
     async def delete_group_offsets(
         self, group: str, places: Iterable[TopicPartition]

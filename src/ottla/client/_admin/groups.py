@@ -41,6 +41,8 @@ from ottla.wire.messages.offset_fetch_request import (
 SECONDS: Final = 30.0
 BY_NAME_VERSION: Final = 9
 """The last version of OffsetCommit and OffsetFetch that identifies topics by name; later ones use ids."""
+RETENTION_VERSION: Final = 4
+"""The last version of OffsetCommit that has a retention time. It has no leader epochs."""
 MANY_MEMBERS_VERSION: Final = 3
 """From this version on, LeaveGroup takes many members, also by their instance id."""
 REASON_VERSION: Final = 5
@@ -88,6 +90,8 @@ class GroupDescription(Struct, frozen=True, kw_only=True):
     members: tuple[MemberDescription, ...]
     epoch: int = -1
     assignment_epoch: int = -1
+    protocol_type: str = ""
+    """That of a classic group, such as consumer or connect; empty if the group has never had members."""
 
 
 async def list_groups(cluster: Cluster, *, states: Sequence[str], types: Sequence[str]) -> list[GroupListing]:
@@ -165,8 +169,14 @@ async def group_offsets(
 
 
 async def alter_group_offsets(
-    cluster: Cluster, group_id: str, offsets: Mapping[TopicPartition, int | OffsetAndMetadata]
+    cluster: Cluster,
+    group_id: str,
+    offsets: Mapping[TopicPartition, int | OffsetAndMetadata],
+    retention_ms: int | None = None,
 ) -> dict[TopicPartition, KafkaError | None]:
+    if retention_ms is not None and not 0 < retention_ms < 2**62:
+        # The broker adds the current time to it, in 64 bits.
+        raise ValueError(f"retention_ms must be positive and less than 2**62, not {retention_ms}")
     topics: dict[str, OffsetCommitRequestTopic] = {}
     for partition, offset in offsets.items():
         given = OffsetAndMetadata(offset) if isinstance(offset, int) else offset
@@ -175,14 +185,18 @@ async def alter_group_offsets(
             OffsetCommitRequestPartition(
                 partition_index=partition.partition,
                 committed_offset=given.offset,
-                committed_leader_epoch=given.leader_epoch,
+                committed_leader_epoch=given.leader_epoch if retention_ms is None else -1,
                 committed_metadata=given.metadata,
             )
         )
 
     def request(peer: Peer) -> tuple[Message, int]:
+        message = OffsetCommitRequest(group_id=group_id, topics=list(topics.values()))
         version = min(peer.version_of(ApiKey.OFFSET_COMMIT), BY_NAME_VERSION)
-        return OffsetCommitRequest(group_id=group_id, topics=list(topics.values())), version
+        if retention_ms is not None:
+            message.retention_time_ms = retention_ms
+            version = min(version, RETENTION_VERSION)
+        return message, version
 
     answer = await _ask(cluster, group_id, ApiKey.OFFSET_COMMIT, request, _first_partition)
     return _by_partition(answer, offsets, f"offsets of group {group_id!r}")
@@ -336,6 +350,7 @@ def _classic(group: Any, coordinator: int) -> GroupDescription:
         assignor=group.protocol_data,
         coordinator=coordinator,
         members=members,
+        protocol_type=group.protocol_type,
     )
 
 

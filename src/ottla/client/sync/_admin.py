@@ -220,10 +220,14 @@ class Admin:
         return self._portal.run(self._client.group_offsets(group, places, require_stable=require_stable))
 
     def alter_group_offsets(
-        self, group: str, offsets: Mapping[TopicPartition, int | OffsetAndMetadata]
+        self, group: str, offsets: Mapping[TopicPartition, int | OffsetAndMetadata], *, retention_ms: int | None = None
     ) -> dict[TopicPartition, KafkaError | None]:
-        """Commit offsets for a group that has no members."""
-        return self._portal.run(self._client.alter_group_offsets(group, offsets))
+        """Commit offsets for a group that has no members.
+
+        With ``retention_ms`` they are kept so long from now, instead of the broker's ``offsets.retention.minutes``,
+        and without their leader epochs.
+        """
+        return self._portal.run(self._client.alter_group_offsets(group, offsets, retention_ms=retention_ms))
 
     def delete_group_offsets(
         self, group: str, places: Iterable[TopicPartition]

@@ -2,12 +2,14 @@
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
+from functools import partial
 from shutil import rmtree
 from typing import Any
 
-from ottla.client import ErrorCode
+from ottla.client import Admin, ErrorCode
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
+from ottla.services.offset_retention import keep_offsets
 from ottla.services.pool.pool import WorkerPool
 from ottla.sql.execution.cluster import Cluster
 from ottla.sql.execution.query_jobs import PersistentSpecification
@@ -32,6 +34,7 @@ class PersistentQueries:
         self._reconciling = asyncio.Lock()
         self._supervisor = Supervisor()
         self._has_pruned = False
+        self._keeping_offsets: asyncio.Task[None] | None = None
         if own := sorted(cluster.settings.clients.keys() & OWN_SETTINGS):
             log.warning("persistent queries override these settings", settings=own)
 
@@ -71,12 +74,19 @@ class PersistentQueries:
                 if query_id not in self.running:
                     self.running[query_id] = job = RemotePersistentQuery(self._pool, specification)
                     self._supervisor.spawn(job.run(), f"query {query_id}")
+            if self._keeping_offsets is None:
+                # A query that fails before it joins its group is retried for ever, and must resume where it was.
+                new_admin = partial(Admin.from_config, self._cluster.settings.clients)
+                self._keeping_offsets = self._supervisor.spawn(keep_offsets(new_admin, self._groups), "keep offsets")
 
     async def stop(self) -> None:
         """Stop all queries."""
         async with self._reconciling:
             await self._stop(list(self.running))
             await self._supervisor.stop()
+
+    def _groups(self) -> list[str]:
+        return [job.specification.application_id for job in self.running.values() if not job.is_stopped]
 
     async def clean_up(self, queries: Iterable[Query]) -> None:
         """Delete the internal topics and the groups of queries that were terminated."""

@@ -1,9 +1,12 @@
 """MirrorCheckpointConnector: translates the offsets of the source's consumer groups, so that they can fail over."""
 
+import asyncio
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
+from functools import partial
 from typing import Final
 
+from ottla import client
 from ottla.client import ErrorCode, KafkaError, OffsetAndMetadata, TopicPartition
 from ottla.client.sync import Admin, Consumer
 from ottla.connect.api import SourceContext, SourceRecord, SourceTask, Values
@@ -12,6 +15,7 @@ from ottla.connect.connectors.mirror.records import checkpoint, read_offset_sync
 from ottla.connect.connectors.mirror.source import BYTES
 from ottla.connect.connectors.mirror.translation import OffsetTranslation
 from ottla.runtime.logging import get_logger
+from ottla.services.offset_retention import OffsetKeeper, retention_ms_for
 
 log = get_logger(__name__)
 
@@ -51,6 +55,9 @@ class MirrorCheckpoints(SourceTask):
             if "upstream" in offset
         }
         self._emission, self._group_sync = flow.timer("emit.checkpoints"), flow.timer("sync.group.offsets")
+        self._synced: dict[str, set[TopicPartition]] = {}
+        """The groups of the target that the last sync had offsets for."""
+        self._keeper = OffsetKeeper()
         if self._emission.enabled and not context.dry_run:
             flow.create_internal_topic(self._target, flow.checkpoints_topic, "checkpoints")
         self._clients = clients.pop_all()
@@ -60,16 +67,28 @@ class MirrorCheckpoints(SourceTask):
             return []
         emits, commits = self._emission.is_due(), self._group_sync.is_due() and not self._context.dry_run
         records = []
+        synced = {}
         for group in self._groups() if emits or commits else ():
             translated = self._translate(group)
             if commits and translated:
+                synced[group] = set(translated)
                 self._commit(group, {remote: downstream for remote, (_, downstream) in translated.items()})
             if emits:
                 records += self._new_checkpoints(group, translated)
+        if commits:
+            self._synced = synced
+        if self._synced and self._keeper.is_due():
+            self._renew_offsets()
         return records
 
     def close(self) -> None:
         self._clients.close()
+
+    def _renew_offsets(self) -> None:
+        """Keep the translated offsets of idle groups: in the target they have no members until a failover."""
+        copies = set().union(*self._synced.values())
+        new_admin = partial(client.Admin.from_config, self._flow.client("target", "admin"))
+        asyncio.run(self._keeper.renew(new_admin, self._synced, copies.__contains__))
 
     def _read_syncs(self) -> bool:
         """Read new offset syncs. Return True once those that existed at the start are read."""
@@ -144,7 +163,11 @@ class MirrorCheckpoints(SourceTask):
                 if not isinstance(committed := current.get(remote), OffsetAndMetadata)
                 or committed.offset < offset.offset
             }
-            for error in filter(None, self._target.alter_group_offsets(group, ahead).values() if ahead else ()):
+            if not ahead:
+                return
+            retention_ms = retention_ms_for(self._target.describe_groups([group])[group])
+            results = self._target.alter_group_offsets(group, ahead, retention_ms=retention_ms)
+            for error in filter(None, results.values()):
                 raise error
         except KafkaError as error:
             if error.code not in _HAS_MEMBERS:
