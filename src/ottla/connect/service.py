@@ -14,6 +14,7 @@ from ottla.connect.runtime.config_store import Configs
 from ottla.connect.runtime.log_levels import LEVELS, LogLevels
 from ottla.connect.runtime.offset_store import Offsets
 from ottla.connect.runtime.runner import Runner
+from ottla.connect.runtime.sink_offset_keeper import SinkOffsetKeeper
 from ottla.connect.runtime.status_store import Status, Statuses
 from ottla.connect.runtime.status_writer import StatusWriter
 from ottla.connect.runtime.stored_json import TaskId
@@ -43,6 +44,7 @@ class Connect:
         self.authors = Authors(settings.clients)
         self.configs = Configs(self._config_changed, settings.restrictions)
         self.offsets, self.statuses = Offsets(), Statuses()
+        self.sink_offsets = SinkOffsetKeeper(settings, self.configs)
         self._config_driver = _driver(self.configs, settings.configs_topic, settings)
         self._offset_driver = _driver(
             self.offsets, settings.offsets_topic, settings, settings.offsets_replicas_max, SETTLE_SECONDS

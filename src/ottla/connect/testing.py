@@ -15,7 +15,7 @@ from typing import Any, Self, cast
 
 import msgspec
 
-from ottla.client import ConsumerRecord, ProducerRecord, TopicPartition
+from ottla.client import ConsumerRecord, OffsetAndMetadata, ProducerRecord, TopicPartition
 from ottla.connect.api.connector import SinkConnector, SinkTask, SourceConnector, SourceTask
 from ottla.connect.api.records import SinkRecord, SourceOffset, SourcePartition, SourceRecord
 from ottla.connect.config.connector_config import ConnectorConfig, ConnectorPlugin, Restrictions
@@ -24,6 +24,7 @@ from ottla.connect.tasks.contexts import SinkTaskContext, SourceTaskContext
 from ottla.connect.tasks.error_policy import ErrorPolicy
 from ottla.connect.tasks.offsets import partition_key
 from ottla.connect.tasks.pipeline import Pipeline
+from ottla.connect.tasks.sink_offsets import Commit, SinkOffsets
 from ottla.formats.types.model import DataType
 
 __all__ = ["SinkTester", "SourceTester"]
@@ -163,6 +164,7 @@ class SinkTester(_TaskTester):
         use the cluster themselves."""
         self.offsets: dict[TopicPartition, int] = dict(offsets or {})
         """The committed offsets."""
+        self._metadata: dict[TopicPartition, str] = {}
         self._kafka = kafka or {}
         self._log_ends = Counter(self.offsets)
         super().__init__(_validated(config, restrictions, None if connector is None else _plugin(connector)), task=0)
@@ -195,6 +197,7 @@ class SinkTester(_TaskTester):
         """Put records as they are, without converters and transforms, and commit what the task allows.
 
         As the consumer would, it skips those before the task's position: put all records again after a ``restart``.
+        If a task with a ``checkpoint`` has not finished a put, those records go to ``recover``.
         """
         self._put(records, [(record.topic_partition, record.offset) for record in records])
 
@@ -208,25 +211,73 @@ class SinkTester(_TaskTester):
 
     def flush(self, *, closing: bool = False) -> None:
         """Commit what the task allows. With ``closing``, it is told that an orderly stop follows."""
-        self.offsets |= self.task.flush(dict(self._consumed), closing=closing)
+        consumed = dict(self._progress.consumed)
+        durable = self.task.flush(dict(consumed), closing=closing)
+        self._progress.record_flush(consumed, durable)
+        self._commit(self._progress.decide_commit())
+        # A partition that the task has named is shown even if it is still at its start.
+        for partition in durable.keys() & consumed.keys():
+            self.offsets.setdefault(partition, self._progress.committed[partition])
 
     def _open(self) -> None:
         self._context = SinkTaskContext(self.config, self._policy, self._kafka, 0, 1)
-        self._consumed: dict[TopicPartition, int] = {}
+        self._progress = SinkOffsets()
         self.task = cast(SinkConnector, self.config.connector).open(self.config.values, self._context)
 
     def _put(self, records: Sequence[SinkRecord], positions: Sequence[tuple[TopicPartition, int]]) -> None:
-        new = {
-            partition: self.offsets.get(partition, 0) for partition, _ in positions if partition not in self._consumed
-        }
-        if new:
-            self._consumed |= new | dict(self.task.assigned(dict(new)))
-        if wanted := [record for record in records if record.offset >= self._consumed[record.topic_partition]]:
-            self.task.put(wanted)
+        ends: dict[TopicPartition, int] = {}
         for partition, offset in positions:
-            self._consumed[partition] = max(self._consumed[partition], offset + 1)
-            self._log_ends[partition] = max(self._log_ends[partition], offset + 1)
+            ends[partition] = max(ends.get(partition, 0), offset + 1)
+        if new := [partition for partition in ends if partition not in self._progress.consumed]:
+            self._take_on(new)
+            self._recover(new, records, ends)
+        unread = self._unread(ends)
+        if wanted := self._between(records, unread):
+            self._commit(self._progress.decide_checkpoint(self.task.checkpoint(), unread))
+            self.task.put(wanted)
+        self._progress.record_consumed(unread)
+        self._log_ends |= Counter(ends)
         self.flush()
+
+    def _take_on(self, partitions: Sequence[TopicPartition]) -> None:
+        stored = {
+            partition: OffsetAndMetadata(self.offsets[partition], self._metadata.get(partition, ""))
+            for partition in partitions
+            if partition in self.offsets
+        }
+        self._progress.record_commit(stored)
+        starts = {partition: self.offsets.get(partition, 0) for partition in partitions}
+        self._progress.record_start(starts, self.task.assigned(dict(starts)))
+
+    def _recover(
+        self, partitions: Sequence[TopicPartition], records: Sequence[SinkRecord], ends: Mapping[TopicPartition, int]
+    ) -> None:
+        recovery = self._progress.recovery(partitions)
+        if recovery is None:
+            return
+        begun = self._unread({partition: min(end, ends[partition]) for partition, end in recovery.ends.items()})
+        self.task.recover(recovery.checkpoint, self._between(records, begun))
+        self._progress.record_consumed(begun)
+        self.flush()
+
+    def _unread(self, ends: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
+        """Return those ends that are beyond the task's position."""
+        return {partition: end for partition, end in ends.items() if end > self._progress.consumed[partition]}
+
+    def _between(self, records: Sequence[SinkRecord], ends: Mapping[TopicPartition, int]) -> list[SinkRecord]:
+        """Return the records from the task's position up to ``ends``."""
+        consumed = self._progress.consumed
+        return [
+            record
+            for record in records
+            if consumed[record.topic_partition] <= record.offset < ends.get(record.topic_partition, 0)
+        ]
+
+    def _commit(self, commit: Commit) -> None:
+        for partition, stored in commit.items():
+            self.offsets[partition] = stored.offset
+            self._metadata[partition] = stored.metadata
+        self._progress.record_commit(commit)
 
 
 def _plugin(connector: type[SourceConnector | SinkConnector]) -> ConnectorPlugin:

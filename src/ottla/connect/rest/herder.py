@@ -7,6 +7,7 @@ from ottla.connect.config.worker_settings import WorkerSettings
 from ottla.connect.runtime.config_store import Configs
 from ottla.connect.runtime.log_levels import LogLevels
 from ottla.connect.runtime.offset_store import Offsets
+from ottla.connect.runtime.sink_offset_keeper import SinkOffsetKeeper
 from ottla.connect.runtime.status_store import Status, Statuses
 from ottla.connect.runtime.stored_json import TaskId
 from ottla.model.machine import Decision
@@ -22,6 +23,7 @@ class Herder(Protocol):
     settings: WorkerSettings
     configs: Configs
     offsets: Offsets
+    sink_offsets: SinkOffsetKeeper
     statuses: Statuses
     log_levels: LogLevels
     authors: Authors

@@ -16,6 +16,7 @@ from ottla.connect.rest.herder import Herder
 from ottla.connect.tasks.offsets import offset_record, sink_group
 from ottla.model.machine import Decision
 from ottla.services.http import HttpError, json_response, path_value, read_json
+from ottla.services.offset_retention import retention_ms_for
 
 ALTERED: Final = "The offsets for this connector have been altered successfully"
 RESET: Final = "The offsets for this connector have been reset successfully"
@@ -73,7 +74,7 @@ class OffsetsApi:
             known = [StoredOffset(entry["partition"], None) for entry in self._connect.offsets.every(name)]
             await self._store(name, known)
         else:
-            async with self._sink_admin(name) as (admin, group):
+            async with self._sink_admin(name) as (admin, group), self._connect.sink_offsets.lock(name):
                 (error,) = (await admin.delete_groups([group])).values()
             if error is not None and error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                 raise _refusal(error)
@@ -91,8 +92,9 @@ class OffsetsApi:
         given = {_topic_partition(entry.partition): entry.offset for entry in offsets}
         wanted = {partition: _offset(offset) for partition, offset in given.items() if offset is not None}
         forgotten = [partition for partition, offset in given.items() if offset is None]
-        async with self._sink_admin(name) as (admin, group):
-            results = await admin.alter_group_offsets(group, wanted) if wanted else {}
+        async with self._sink_admin(name) as (admin, group), self._connect.sink_offsets.lock(name):
+            retention_ms = retention_ms_for((await admin.describe_groups([group]))[group])
+            results = await admin.alter_group_offsets(group, wanted, retention_ms=retention_ms) if wanted else {}
             results |= await admin.delete_group_offsets(group, forgotten) if forgotten else {}
         for error in results.values():
             if error is not None:

@@ -13,6 +13,7 @@ from urllib.parse import quote
 from ottla.connect.config.secrets import without_secrets
 from ottla.connect.config.worker_settings import WorkerSettings
 from ottla.connect.runtime.log_levels import LogLevels
+from ottla.connect.runtime.sink_offset_keeper import SinkOffsetKeeper
 from ottla.connect.runtime.stored_json import TaskId
 from ottla.connect.tasks.messages import (
     ENTRY_POINT,
@@ -23,6 +24,7 @@ from ottla.connect.tasks.messages import (
     LevelsRequest,
     OffsetsRequest,
     Progress,
+    TakeoverRequest,
     TaskMessage,
     TaskSpecification,
 )
@@ -49,6 +51,7 @@ class RunnerHost(Protocol):
     settings: WorkerSettings
     pool: WorkerPool
     log_levels: LogLevels
+    sink_offsets: SinkOffsetKeeper
 
     async def fence_earlier_tasks(self, connector: str, task_count: int) -> None: ...
 
@@ -70,6 +73,8 @@ class Runner:
         self.state: State = "UNASSIGNED"
         self.trace: str | None = None
         self.failures = 0
+        self.holds_offsets = False
+        """Whether a run of this sink task renews its offsets itself."""
         self._task_count = task_count
         self._host = host
         settings = host.settings
@@ -121,6 +126,10 @@ class Runner:
                 await self._host.fence_earlier_tasks(self.task.connector, self._task_count)
             case OffsetsRequest():
                 return await self._host.settled_offsets(self.task.connector)
+            case TakeoverRequest():
+                self.holds_offsets = True
+                async with self._host.sink_offsets.lock(self.task.connector):
+                    pass  # A renewal that has begun must not land after the run's first commit.
             case LevelsRequest():
                 return self._host.log_levels.changes
             case Progress():
@@ -143,6 +152,7 @@ class Runner:
             log.info("task is waiting", task=self.task, reason=progress.waiting_for)
 
     def _run_failed(self, error: Exception) -> float | None:
+        self.holds_offsets = False
         # A task reports its own failure, unless it has lost its process.
         if not self._failure_reported:
             self._fail(Failed(reason=without_secrets(str(error), self.config)))

@@ -63,6 +63,7 @@ class Worker:
         self._restarted_at = self._configs.offset
         self._member = self._supervisor.spawn(self._be_member(), "worker group")
         self._supervisor.spawn(self._follow(), "connectors")
+        self._supervisor.spawn(self._host.sink_offsets.run(self._idle_tasks), "sink offsets")
 
     async def stop(self) -> None:
         """Stop the connectors, then leave the group, so that another worker takes them over at once."""
@@ -106,6 +107,7 @@ class Worker:
         """Stop all tasks."""
         self._assigned, self._leads, self._alone = frozenset(), False, False
         await self._reconcile()
+        await self._host.sink_offsets.wait_renewals()
 
     async def assigned(self, assignment: WorkerAssignment) -> None:
         """Start the tasks of a new assignment."""
@@ -199,6 +201,19 @@ class Worker:
             and self._configs.target(name) == "STARTED"
             and not self._is_resized(name)
         )
+
+    def _idle_tasks(self) -> list[TaskId]:
+        """Return the assigned tasks whose offsets no run has taken over."""
+        holding = {task for task, runner in self.runners.items() if runner.holds_offsets}
+        # After a resize, the tasks that still run have partitions of the new ones.
+        busy = {runner.task.connector for runner in self.runners.values() if self._has_to_stop(runner)}
+        return [
+            task
+            for task in self._assigned - holding
+            if task.connector in self._configs.connectors
+            and task.connector not in busy
+            and not self._is_resized(task.connector)
+        ]
 
     def _is_resized(self, name: str) -> bool:
         """Return True if the assignment does not know a connector's present number of tasks."""

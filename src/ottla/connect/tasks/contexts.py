@@ -14,6 +14,13 @@ OffsetUpdates = dict[bytes, tuple[SourcePartition, SourceOffset | None]]
 """By ``partition_key``. None deletes an offset."""
 
 
+def owner_of(name: str, number: int, task_count: int) -> int:
+    """Return the task that has a table, a file, or the partition ``number`` of a topic."""
+    # The partitions of a topic are spread evenly, and none moves when topics come and go.
+    digest = blake2b(name.encode(errors="surrogatepass"), digest_size=4).digest()
+    return (int.from_bytes(digest) + number) % task_count
+
+
 class Context:
     """What sources and sinks have in common."""
 
@@ -32,9 +39,7 @@ class Context:
         self._policy = policy
 
     def owns(self, name: str, number: int = 0) -> bool:
-        # The partitions of a topic are spread evenly, and none moves when topics come and go.
-        digest = blake2b(name.encode(errors="surrogatepass"), digest_size=4).digest()
-        return (int.from_bytes(digest) + number) % self.task_count == self.task
+        return owner_of(name, number, self.task_count) == self.task
 
     def waiting(self, reason: str | None) -> None:
         self.reason = reason

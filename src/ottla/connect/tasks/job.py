@@ -22,6 +22,7 @@ from ottla.connect.tasks.messages import (
     LevelsRequest,
     OffsetsRequest,
     Progress,
+    TakeoverRequest,
     TaskSpecification,
 )
 from ottla.connect.tasks.run import Run, Stopping
@@ -88,6 +89,9 @@ class _Owner:
     async def source_offsets(self) -> list[tuple[SourcePartition, SourceOffset]]:
         entries = await self._context.call(OffsetsRequest(), list[dict[str, Any]])
         return [(entry["partition"], entry["offset"]) for entry in entries]
+
+    async def take_over_offsets(self) -> None:
+        await self._context.emit(TakeoverRequest())
 
     async def progress(self, progress: Progress) -> None:
         if not self._has_failed:

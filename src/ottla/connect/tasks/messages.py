@@ -33,6 +33,10 @@ class OffsetsRequest(Struct, frozen=True, tag=True):
     """Asks for the offsets of a source, once all transactions of its earlier runs have ended."""
 
 
+class TakeoverRequest(Struct, frozen=True, tag=True):
+    """Asks to leave the offsets of a sink task to this run."""
+
+
 class LevelsRequest(Struct, frozen=True, tag=True):
     """Asks for the log levels that were set over the REST API."""
 
@@ -70,4 +74,4 @@ class Counts(Struct):
     retries: int = 0
 
 
-TaskMessage = FenceRequest | OffsetsRequest | LevelsRequest | Progress | Failed
+TaskMessage = FenceRequest | OffsetsRequest | TakeoverRequest | LevelsRequest | Progress | Failed

@@ -4,20 +4,17 @@ In a backlog, the next batch is converted in a second thread while the task wait
 Partitions are divided among the tasks by a fixed function, so the sink's consumer group has offsets but no members and
 no rebalances (decision 0053).
 
+``sink_offsets`` decides what is committed, and ``sink_group`` commits it and keeps it from expiring.
+
 A sink with a ``checkpoint`` writes in three steps: commit how far the batch goes with that checkpoint, put, commit that
 it is written. After a kill between the first step and the last, ``recover`` gets the same records again.
 """
 
 import asyncio
-import re
-from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from typing import Final, cast
 
-import msgspec
-from msgspec import Struct
-
-from ottla.client import Admin, Consumer, ConsumerRecord, KafkaError, OffsetAndMetadata, Producer, TopicPartition
+from ottla.client import Admin, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, TopicPartition
 from ottla.connect.api.connector import SinkConnector, SinkTask
 from ottla.connect.api.records import SinkRecord
 from ottla.connect.tasks.background import BackgroundWrite
@@ -25,9 +22,12 @@ from ottla.connect.tasks.contexts import SinkTaskContext
 from ottla.connect.tasks.offsets import sink_group
 from ottla.connect.tasks.pipeline import Pipeline
 from ottla.connect.tasks.run import IDLE_SECONDS, Run, Stopping
+from ottla.connect.tasks.sink_group import SinkGroup, Subscription
+from ottla.connect.tasks.sink_offsets import Offsets, Recovery
 from ottla.connect.tasks.source import send
 from ottla.connect.tasks.topic_creation import TopicCreation
 from ottla.runtime.futures import wait_for
+from ottla.runtime.supervisor import Supervisor
 
 GATHER_SECONDS: Final = 0.1
 GATHERED_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -39,15 +39,13 @@ TOPICS_SECONDS: Final = 10.0
 """How often to look for new partitions, and for new topics of a pattern."""
 CONSUMER_DEFAULTS: Final = {"auto.offset.reset": "earliest", "isolation.level": "read_committed"}
 
-Offsets = dict[TopicPartition, int]
-
 
 async def run_sink(run: Run) -> None:
     """Work until the run is to stop. Raises what goes wrong."""
     given, connector = run.specification, cast(SinkConnector, run.config.connector)
-    group = sink_group(given.name, run.clients.consumer)
+    group_id = sink_group(given.name, run.clients.consumer)
     consumer = Consumer.from_config(
-        {**CONSUMER_DEFAULTS, **run.clients.consumer, "group.id": group}, dialect="java", enable_auto_commit=False
+        {**CONSUMER_DEFAULTS, **run.clients.consumer, "group.id": group_id}, dialect="java", enable_auto_commit=False
     )
     pipeline = Pipeline(run.config, run.policy)
     async with Admin.from_config(run.clients.consumer_admin) as admin, consumer, AsyncExitStack() as stack:
@@ -58,66 +56,36 @@ async def run_sink(run: Run) -> None:
         context = SinkTaskContext(run.config, run.policy, run.clients.admin, given.task, given.task_count)
         task = await run.thread.call(lambda: connector.open(run.config.values, context))
         async with run.running(context, task.close):
-            subscription = _Subscription(run, admin, context)
-            await _Sink(run, subscription, consumer, task, pipeline, dead_letter_producer=producer).run()
-
-
-class Begun(Struct, frozen=True):
-    """Committed with an offset: records from there up to ``next`` may be written, after the checkpoint ``state``."""
-
-    next: int
-    state: str
-
-
-class _Subscription:
-    """The partitions of one task."""
-
-    def __init__(self, run: Run, admin: Admin, context: SinkTaskContext) -> None:
-        self.missing: list[str] = []
-        """The topics, or the pattern, for which nothing exists."""
-        self._admin, self._context = admin, context
-        self._topics = frozenset(run.config.values["topics"])
-        self._pattern = re.compile(run.config.values["topics.regex"])
-        self._topic_ids: dict[str, object] = {}
-
-    async def refresh(self) -> tuple[set[TopicPartition], set[str]]:
-        """Return the task's partitions, and the topics that were deleted and created again since the last call."""
-        topics = [topic for topic in await self._admin.list_topics() if self._is_wanted(topic.name)]
-        topic_ids: dict[str, object] = {topic.name: topic.topic_id for topic in topics}
-        recreated = {name for name, topic_id in topic_ids.items() if self._topic_ids.get(name, topic_id) != topic_id}
-        self._topic_ids = topic_ids
-        self.missing = sorted(self._topics - topic_ids.keys()) if self._topics or topics else [self._pattern.pattern]
-        partitions = (TopicPartition(topic.name, number) for topic in topics for number in topic.partitions)
-        return {partition for partition in partitions if self._context.owns(*partition)}, recreated
-
-    async def is_current(self, topics: set[str]) -> bool:
-        """Return True if none of these topics was deleted since the last refresh."""
-        try:
-            described = await self._admin.describe_topics(topics)
-        except KafkaError:
-            return False
-        return all(self._topic_ids.get(topic.name) == topic.topic_id for topic in described)
-
-    def _is_wanted(self, topic: str) -> bool:
-        return topic in self._topics if self._topics else self._pattern.fullmatch(topic) is not None
+            group = SinkGroup(run, admin, consumer, Subscription(run, admin, context))
+            await run.owner.take_over_offsets()
+            supervisor = Supervisor(log_failure=False)
+            try:
+                supervisor.spawn(group.keep_offsets(), "keep offsets")
+                sink = _Sink(run, group, consumer, task, pipeline, dead_letter_producer=producer)
+                await supervisor.run_unless_failed(sink.run())
+            finally:
+                await supervisor.stop()
 
 
 class _Sink:
     def __init__(
         self,
         run: Run,
-        subscription: _Subscription,
+        group: SinkGroup,
         consumer: Consumer,
         task: SinkTask,
         pipeline: Pipeline,
         *,
         dead_letter_producer: Producer | None,
     ) -> None:
-        self._run, self._subscription, self._consumer = run, subscription, consumer
-        self._task, self._pipeline, self._dead_letter_producer = task, pipeline, dead_letter_producer
-        self._consumed: Offsets = {}
-        """Of each partition, the offset after all that was put or skipped. Transaction markers count."""
-        self._committed: Offsets = {}
+        self._run = run
+        self._group = group
+        self._subscription = group.subscription
+        self._offsets = group.offsets
+        self._consumer = consumer
+        self._task = task
+        self._pipeline = pipeline
+        self._dead_letter_producer = dead_letter_producer
         self._writing: BackgroundWrite[None] = BackgroundWrite()
         self._flush_at = 0.0
 
@@ -130,7 +98,7 @@ class _Sink:
                     await self._writing.finish()
                     await self._refresh_partitions()
                     refresh_at = loop.time() + (MISSING_SECONDS if self._subscription.missing else TOPICS_SECONDS)
-                if self._consumed:
+                if self._offsets.consumed:
                     await self._next_batch()
                 else:
                     await wait_for(stopping, MISSING_SECONDS)
@@ -160,7 +128,7 @@ class _Sink:
 
     async def _advance(self, positions: Offsets) -> None:
         loop = asyncio.get_running_loop()
-        self._consumed |= positions
+        self._offsets.record_consumed(positions)
         if positions or loop.time() >= self._flush_at:
             await self._flush(closing=False)
             self._flush_at = loop.time() + FLUSH_SECONDS
@@ -181,10 +149,8 @@ class _Sink:
 
     def _positions(self) -> Offsets:
         """Return the consumer's positions in the partitions in which it has moved."""
-        positions = {partition: self._consumer.position(partition) for partition in self._consumed}
-        return {
-            partition: offset for partition, offset in positions.items() if 0 <= offset != self._consumed[partition]
-        }
+        positions = {partition: self._consumer.position(partition) for partition in self._offsets.consumed}
+        return self._offsets.moved(positions)
 
     async def _put(self, records: "list[ConsumerRecord[bytes, bytes]]") -> None:
         while records:
@@ -204,46 +170,26 @@ class _Sink:
 
     async def _write(self, records: list[SinkRecord], ends: Offsets) -> None:
         if records:
-            await self._store_checkpoint(ends)
+            checkpoint = await self._run.call(self._task.checkpoint)
+            await self._group.commit(self._offsets.decide_checkpoint(checkpoint, ends))
             await self._run.call(lambda: self._task.put(records), repeats_reports=True)
             self._run.counts.written += len(records)
-        self._consumed |= ends
+        self._offsets.record_consumed(ends)
         self._run.topics.update(partition.topic for partition in ends)
-
-    async def _store_checkpoint(self, ends: Offsets) -> None:
-        checkpoint = await self._run.call(self._task.checkpoint)
-        if checkpoint is not None:
-            # One request is stored whole or not at all.
-            await self._consumer.commit(
-                {
-                    partition: OffsetAndMetadata(
-                        self._consumed[partition], msgspec.json.encode(Begun(end, checkpoint)).decode()
-                    )
-                    for partition, end in ends.items()
-                }
-            )
 
     async def _flush(self, *, closing: bool) -> None:
         """Commit what the task has made durable, after its dead letters."""
-        consumed = dict(self._consumed)
-        durable = await self._run.call(lambda: self._task.flush(consumed, closing=closing))
+        consumed = dict(self._offsets.consumed)
+        durable = await self._run.call(lambda: self._task.flush(dict(consumed), closing=closing))
         if self._dead_letter_producer is not None:
             receipts = [
                 await send(self._dead_letter_producer, letter) for letter in self._run.policy.take_dead_letters()
             ]
             for receipt in receipts:
                 await receipt
-        await self._commit(
-            {partition: min(durable[partition], consumed[partition]) for partition in durable.keys() & consumed.keys()}
-        )
-
-    async def _commit(self, offsets: Offsets) -> None:
-        changed = {
-            partition: offset for partition, offset in offsets.items() if self._committed.get(partition) != offset
-        }
-        if changed:
-            await self._consumer.commit(changed)
-            self._committed |= changed
+        self._offsets.record_flush(consumed, durable)
+        if commit := self._offsets.decide_commit():
+            await self._group.commit(commit)
             self._run.has_committed = True
 
     async def _refresh_partitions(self, *, rewind: bool = False) -> None:
@@ -251,27 +197,23 @@ class _Sink:
         partitions, recreated = await self._subscription.refresh()
         missing = self._subscription.missing
         self._run.reason = f"no topic exists for {', '.join(missing)}" if missing else None
-        kept = {partition for partition in partitions & self._consumed.keys() if partition.topic not in recreated}
-        if kept == partitions == self._consumed.keys() and not rewind:
+        known = self._offsets.consumed.keys()
+        kept = {partition for partition in partitions & known if partition.topic not in recreated}
+        if kept == partitions == known and not rewind:
             return
-        self._consumed = {partition: self._consumed[partition] for partition in kept}
+        self._offsets.retain(kept)
         if new := partitions - kept:
             await self._take_on(new, recreated)
-        await self._consumer.assign(self._consumed)
+        await self._consumer.assign(dict(self._offsets.consumed))
 
     async def _take_on(self, partitions: set[TopicPartition], recreated: set[str]) -> None:
-        found = await self._consumer.committed(partitions)
-        stored = {
-            partition: offset for partition, offset in found.items() if offset and partition.topic not in recreated
-        }
+        stored = await self._group.load({partition for partition in partitions if partition.topic not in recreated})
         starts = {partition: offset.offset for partition, offset in stored.items()}
         starts |= await self._reset_offsets(partitions - stored.keys(), recreated)
-        self._committed |= starts
         chosen = await self._run.call(lambda: self._task.assigned(dict(starts)))
-        self._consumed |= {partition: chosen.get(partition, start) for partition, start in starts.items()}
-        begun = {partition: _begun(offset.metadata) for partition, offset in stored.items()}
-        if unfinished := {partition: mark for partition, mark in begun.items() if mark is not None}:
-            await self._recover(unfinished)
+        self._offsets.record_start(starts, chosen)
+        if (recovery := self._offsets.recovery(partitions)) is not None:
+            await self._recover(recovery)
 
     async def _reset_offsets(self, partitions: set[TopicPartition], recreated: set[str]) -> Offsets:
         """Return where to begin in partitions without a committed offset, as ``auto.offset.reset`` says."""
@@ -281,14 +223,14 @@ class _Sink:
         if at_end:
             starts |= (ends := await self._consumer.end_offsets(at_end))
             # Without this commit a restart would skip the records that arrive until then.
-            await self._consumer.commit(ends)
+            await self._group.commit({partition: OffsetAndMetadata(end) for partition, end in ends.items()})
         return starts
 
-    async def _recover(self, begun: Mapping[TopicPartition, Begun]) -> None:
+    async def _recover(self, recovery: Recovery) -> None:
         """Read the records again that an earlier run has begun to write, and have the task write those missing."""
-        log_ends = await self._consumer.end_offsets(begun)
-        ends = {partition: min(mark.next, log_ends[partition]) for partition, mark in begun.items()}
-        await self._consumer.assign({partition: self._consumed[partition] for partition in ends})
+        log_ends = await self._consumer.end_offsets(recovery.ends)
+        ends = {partition: min(end, log_ends[partition]) for partition, end in recovery.ends.items()}
+        await self._consumer.assign({partition: self._offsets.consumed[partition] for partition in ends})
         records = []
         while any(self._consumer.position(partition) < end for partition, end in ends.items()):
             if self._run.stopping.is_set():
@@ -299,9 +241,8 @@ class _Sink:
         converted, count = await self._convert(records := _in_order(records))
         if count < len(records):
             await self._convert(records[count:])  # Raises: the configuration has changed since.
-        checkpoint = next(iter(begun.values())).state
-        await self._run.call(lambda: self._task.recover(checkpoint, converted), repeats_reports=True)
-        self._consumed |= ends
+        await self._run.call(lambda: self._task.recover(recovery.checkpoint, converted), repeats_reports=True)
+        self._offsets.record_consumed(ends)
         await self._flush(closing=False)
 
 
@@ -313,11 +254,3 @@ def _in_order(records: "list[ConsumerRecord[bytes, bytes]]") -> "list[ConsumerRe
 def _ends(records: "list[ConsumerRecord[bytes, bytes]]") -> Offsets:
     last_offsets = {(record.topic, record.partition): record.offset for record in records}
     return {TopicPartition(*partition): offset + 1 for partition, offset in last_offsets.items()}
-
-
-def _begun(metadata: str) -> Begun | None:
-    """Return what a run of this kind has committed; other programs may commit what they like."""
-    try:
-        return msgspec.json.decode(metadata, type=Begun)
-    except msgspec.DecodeError:
-        return None
