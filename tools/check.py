@@ -73,6 +73,7 @@ def checks() -> tuple[Check, ...]:
             command=(python, "tools/generate_sync_client.py", "--check"),
             needs="tools/generate_sync_client.py",
         ),
+        Check(name="generated web types", command=(python, "tools/generate_console_types.py", "--check"), needs="web"),
         Check(name="types", command=(mypy,), slow=True),
         Check(name=TESTS, command=(python, "-m", "pytest", "-q", "-n", "auto", *UNIT_SUITES)),
     )

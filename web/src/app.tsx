@@ -5,9 +5,10 @@ import { OptionList } from "./components/fields";
 import { Header, Loaded, Notice } from "./components/layout";
 import { Palette } from "./components/palette";
 import { Toasts } from "./components/toast";
+import { AboutContext } from "./lib/about";
 import { messageOf, useQuery } from "./lib/api";
+import type { About } from "./lib/responses";
 import { href, useRoute } from "./lib/router";
-import { type About, AboutContext } from "./lib/types";
 import { type Page, SECTIONS, SERVICE_SETTINGS } from "./pages";
 
 const PAGES = Object.values(SECTIONS).flat();

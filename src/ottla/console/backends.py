@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 from ottla.client import Admin, Consumer, Producer
 from ottla.console.monitor.monitor import Monitor
@@ -25,6 +25,8 @@ REGISTRY_DEFAULTS: Final = {"max.retries": 0}
 PRODUCER_TIMEOUTS: Final = {"delivery.timeout.ms": 30_000, "request.timeout.ms": 15_000}
 """An HTTP client that gives up and retries would duplicate the records that were written. They depend on each other."""
 THREADS_MAX: Final = 16
+
+Service = Literal["registry", "connect", "sql"]
 
 
 class Backends:
@@ -58,9 +60,9 @@ class Backends:
         await self.admin.close()
 
     @property
-    def services(self) -> list[str]:
+    def services(self) -> list[Service]:
         """The names of the configured services."""
-        clients = {"registry": self._registry, "connect": self._connect, "sql": self._sql}
+        clients: dict[Service, object] = {"registry": self._registry, "connect": self._connect, "sql": self._sql}
         return [name for name, client in clients.items() if client is not None]
 
     @property

@@ -2,8 +2,8 @@
 
 import type { ComponentChildren } from "preact";
 import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { AboutContext } from "../lib/about";
 import { messageOf, refresh } from "../lib/api";
-import { AboutContext } from "../lib/types";
 import { type Fields, fieldsOf } from "./fields";
 import { Notice } from "./layout";
 import { toast } from "./toast";

@@ -1,7 +1,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
 import { bytes } from "../lib/format";
-import type { Series } from "../lib/types";
+import type { Series } from "../lib/responses";
 import { Card } from "./layout";
 
 const HEIGHT = 150;

@@ -4,19 +4,10 @@ import { Action, QuickAction } from "./action";
 import { Input, ParamCheckbox } from "./fields";
 import { Loaded } from "./layout";
 import { LocalList } from "./table";
+import type { ConfigEntry } from "../lib/responses";
 import { useRoute } from "../lib/router";
 
-interface Entry {
-  name: string;
-  value: string | null;
-  source: string;
-  default: boolean;
-  read_only: boolean;
-  sensitive: boolean;
-  documentation: string | null;
-}
-
-function Value({ name, value, sensitive }: Entry) {
+function Value({ name, value, sensitive }: ConfigEntry) {
   const readable = !sensitive && inUnits(name, value ?? "");
   return (
     <>
@@ -27,14 +18,14 @@ function Value({ name, value, sensitive }: Entry) {
 
 /** The configuration of a topic or a broker. The settings that it overrides come first. */
 export function Configuration({ source, kind }: { source: string; kind: "topic" | "broker" }) {
-  const query = useQuery<Entry[]>(source, 5000);
+  const query = useQuery<ConfigEntry[]>(source, 5000);
   const { changed } = useRoute().params;
   const alter = async (name: string, value: string | null) => {
     await request("PATCH", source, { config: { [name]: value } });
     return value === null ? `Reset ${name}.` : `Changed ${name}.`;
   };
-  const isOwn = (entry: Entry) => entry.source === kind;
-  const actions = (entry: Entry) => (
+  const isOwn = (entry: ConfigEntry) => entry.source === kind;
+  const actions = (entry: ConfigEntry) => (
     <div class="actions small">
       {isOwn(entry) && <QuickAction label="Reset" apply={() => alter(entry.name, null)} />}
       <Action

@@ -2,8 +2,8 @@
 
 import { useState } from "preact/hooks";
 import { get, usePolled, withParams } from "../lib/api";
+import type { Listing } from "../lib/responses";
 import { href, navigate } from "../lib/router";
-import type { Listing } from "../lib/types";
 import { Dialog } from "./action";
 
 export interface Destination {

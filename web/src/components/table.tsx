@@ -4,8 +4,8 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { type Params, useQuery, withParams } from "../lib/api";
 import { count } from "../lib/format";
+import type { Listing } from "../lib/responses";
 import { setParams, useRoute } from "../lib/router";
-import type { Listing } from "../lib/types";
 import { Card, Loaded } from "./layout";
 
 const PAGE_ROWS = 50;

@@ -1,7 +1,6 @@
 /** All pages, in the order of the navigation. */
 
 import type { ComponentType } from "preact";
-import type { Service } from "../lib/types";
 import { BrokerPage, Brokers } from "./cluster/brokers";
 import { Overview } from "./cluster/overview";
 import { Partitions } from "./cluster/partitions";
@@ -20,6 +19,7 @@ import { Users } from "./security/users";
 import { Sql } from "./sql/page";
 import { TopicPage } from "./topics/detail";
 import { Topics } from "./topics/list";
+import type { Service } from "../lib/about";
 
 export interface Page {
   path: string;

@@ -4,9 +4,8 @@ import { Card, Header, Loaded, Notice, toneOf } from "../components/layout";
 import { useQuery, withParams } from "../lib/api";
 import { compact, counted, rate } from "../lib/format";
 import { arrange, NODE_HEIGHT, NODE_WIDTH, type Place } from "../lib/graph";
-import type { Long } from "../lib/json";
+import type { LineageReport, Node } from "../lib/responses";
 import { href, setParams, useRoute } from "../lib/router";
-import type { Warnings } from "../lib/types";
 
 const NAME_CHARACTERS = 21;
 
@@ -17,21 +16,6 @@ const KINDS = {
   query: { label: "SQL query", link: (name: string) => href(["sql"], { tab: "queries", q: name }) },
   group: { label: "Consumer group", link: (name: string) => href(["groups", name]) },
 };
-
-interface Node {
-  id: string;
-  kind: keyof typeof KINDS;
-  name: string;
-  state: string;
-  rate: number | null;
-  lag: Long | null;
-}
-
-interface Graph extends Warnings {
-  nodes: Node[];
-  edges: { source: string; target: string; rate: number | null; lag: Long | null }[];
-  omitted: number;
-}
 
 export function Lineage() {
   const { focus, zoom } = useRoute().params;
@@ -55,7 +39,7 @@ export function Lineage() {
 }
 
 export const LineageGraph = ({ focus, isFullSize }: { focus?: string; isFullSize?: boolean }) => (
-  <Loaded query={useQuery<Graph>(withParams("lineage", { focus }))}>
+  <Loaded query={useQuery<LineageReport>(withParams("lineage", { focus }))}>
     {(graph) => (
       <>
         <Notice tone="warning">{graph.warnings.join(" ")}</Notice>
@@ -79,7 +63,7 @@ export const LineageGraph = ({ focus, isFullSize }: { focus?: string; isFullSize
   </Loaded>
 );
 
-function Drawing({ graph, focus, isFullSize }: { graph: Graph; focus?: string; isFullSize?: boolean }) {
+function Drawing({ graph, focus, isFullSize }: { graph: LineageReport; focus?: string; isFullSize?: boolean }) {
   // Rates change with each poll, the layout only with the structure.
   const ids = graph.nodes.map(({ id }) => id);
   const structure = JSON.stringify([ids, graph.edges.map(({ source, target }) => [source, target])]);

@@ -10,10 +10,14 @@ from starlette.requests import Request
 from ottla import __version__
 from ottla.console.backends import Backends
 from ottla.console.monitor.history import TOTAL
+from ottla.console.monitor.tiers import TieredPartition
+from ottla.console.monitor.topics import PartitionSummary
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
-from ottla.console.routes.listing import ListParameters, listing
+from ottla.console.routes.listing import Listing, ListParameters, listing
+from ottla.console.routes.responses import About, BrokerList, Summary
 from ottla.operations.configs import alter_config, describe_config
 from ottla.operations.health import judge_cluster
+from ottla.operations.rows import ClusterHealth, ConfigEntry
 from ottla.services.http import HttpError, path_value
 
 TOP_ROWS: Final = 6
@@ -35,40 +39,40 @@ class ConfigChanges(Input, frozen=True, kw_only=True):
     config: dict[str, str | None]
 
 
-async def about(_: Request, backends: Backends) -> Any:
-    return {"version": __version__, "read_only": backends.read_only, "services": backends.services}
+async def about(_: Request, backends: Backends) -> About:
+    return About(version=__version__, read_only=backends.read_only, services=backends.services)
 
 
-async def overview(_: Request, backends: Backends) -> Any:
+async def overview(_: Request, backends: Backends) -> Summary:
     monitor = backends.monitor
     cluster, sample = await asyncio.gather(monitor.cluster.get(), monitor.sample())
     topics = [topic for topic in sample.topics.values() if not topic.internal]
-    return {
-        "cluster": cluster,
-        "topics": len(topics),
-        "partitions": sum(topic.partitions for topic in topics),
-        "groups": len(sample.groups),
-        "rate": monitor.rate_history.series(TOTAL),
-        "lag": monitor.lag_history.series(TOTAL),
-        "size": monitor.size_history.series(TOTAL),
-        "busiest_topics": heapq.nlargest(TOP_ROWS, topics, key=attrgetter("rate", "records")),
-        "lagging_groups": heapq.nlargest(TOP_ROWS, sample.groups.values(), key=lambda group: group.lag or 0),
-    }
+    return Summary(
+        cluster=cluster,
+        topics=len(topics),
+        partitions=sum(topic.partitions for topic in topics),
+        groups=len(sample.groups),
+        rate=monitor.rate_history.series(TOTAL),
+        lag=monitor.lag_history.series(TOTAL),
+        size=monitor.size_history.series(TOTAL),
+        busiest_topics=heapq.nlargest(TOP_ROWS, topics, key=attrgetter("rate", "records")),
+        lagging_groups=heapq.nlargest(TOP_ROWS, sample.groups.values(), key=lambda group: group.lag or 0),
+    )
 
 
-async def health(request: Request, backends: Backends) -> Any:
+async def health(request: Request, backends: Backends) -> ClusterHealth:
     if parameters(request, HealthParameters).deep:
         return await judge_cluster(backends.admin, None, deep=True)
     return await backends.monitor.health.get()
 
 
-async def brokers(_: Request, backends: Backends) -> Any:
+async def brokers(_: Request, backends: Backends) -> BrokerList:
     monitor = backends.monitor
     cluster, (directories, _errors) = await asyncio.gather(monitor.cluster.get(), monitor.directories.get())
-    return {"brokers": cluster.brokers, "directories": directories}
+    return BrokerList(brokers=cluster.brokers, directories=directories)
 
 
-async def broker_config(request: Request, backends: Backends) -> Any:
+async def broker_config(request: Request, backends: Backends) -> list[ConfigEntry]:
     return await describe_config(backends.admin, "broker", await _broker(request, backends))
 
 
@@ -78,7 +82,7 @@ async def alter_broker_config(request: Request, backends: Backends) -> Any:
     return changes
 
 
-async def partitions(request: Request, backends: Backends) -> Any:
+async def partitions(request: Request, backends: Backends) -> Listing[PartitionSummary]:
     wanted, sample = parameters(request, PartitionParameters), await backends.monitor.sample()
     rows = (
         row
@@ -92,7 +96,7 @@ async def partitions(request: Request, backends: Backends) -> Any:
     return listing(rows, attrgetter("topic"), wanted)
 
 
-async def tiers(request: Request, backends: Backends) -> Any:
+async def tiers(request: Request, backends: Backends) -> Listing[TieredPartition]:
     return listing(await backends.monitor.tiers.get(), attrgetter("topic"), parameters(request, ListParameters))
 
 

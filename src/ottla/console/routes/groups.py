@@ -8,10 +8,12 @@ from starlette.requests import Request
 
 from ottla.client import Admin, ErrorCode, KafkaError, TopicPartition
 from ottla.console.backends import Backends
+from ottla.console.monitor.groups import GroupSummary
 from ottla.console.records.selection import parse_cursor, refuse_beyond_end
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
 from ottla.console.routes.lineage import connectors
-from ottla.console.routes.listing import ListParameters, listing
+from ottla.console.routes.listing import Listing, ListParameters, listing
+from ottla.console.routes.responses import GroupDetail, OffsetReset
 from ottla.console.routes.topics import Offset
 from ottla.operations import groups, offset_reset
 from ottla.operations.errors import raise_first
@@ -48,15 +50,15 @@ class Commit(Input, frozen=True, kw_only=True):
     cursor: str
 
 
-async def list_groups(request: Request, backends: Backends) -> Any:
+async def list_groups(request: Request, backends: Backends) -> Listing[GroupSummary]:
     wanted, listed = parameters(request, GroupParameters), (await backends.monitor.sample()).groups
     rows = (row for row in listed.values() if not wanted.topic or any(lag.topic == wanted.topic for lag in row.topics))
     return listing(rows, attrgetter("name"), wanted)
 
 
-async def describe_group(request: Request, backends: Backends) -> Any:
+async def describe_group(request: Request, backends: Backends) -> GroupDetail:
     group, _ = await asyncio.gather(existing_group(request, backends.admin), backends.monitor.sample())
-    return {"group": group, "lag": backends.monitor.lag_history.series(group.group)}
+    return GroupDetail(group=group, lag=backends.monitor.lag_history.series(group.group))
 
 
 async def delete_group(request: Request, backends: Backends) -> Any:
@@ -67,7 +69,7 @@ async def delete_group(request: Request, backends: Backends) -> Any:
     return {"name": name, "warnings": warnings}
 
 
-async def reset_offsets(request: Request, backends: Backends) -> Any:
+async def reset_offsets(request: Request, backends: Backends) -> OffsetReset:
     name, wanted = path_value(request, "group"), await body(request, Reset)
     if sum(target is not None for target in (wanted.to, wanted.to_group, wanted.offsets)) != 1:
         raise HttpError(400, "set exactly one of to, to_group and offsets")
@@ -89,7 +91,7 @@ async def reset_offsets(request: Request, backends: Backends) -> Any:
             name,
             {TopicPartition(row.topic, row.partition): row.after or 0 for row in rows if row.change != 0},
         )
-    return {"rows": rows, "warnings": warnings}
+    return OffsetReset(rows=rows, warnings=warnings)
 
 
 async def commit_cursor(request: Request, backends: Backends) -> Any:

@@ -11,6 +11,7 @@ from ottla.console.backends import Backends
 from ottla.console.lineage import Processor, build_graph
 from ottla.console.rest_client import RestClient
 from ottla.console.routes.endpoint import Endpoint, Input, parameters
+from ottla.console.routes.responses import LineageReport
 from ottla.services.http import HttpError
 
 
@@ -18,7 +19,7 @@ class LineageParameters(Input, frozen=True, kw_only=True):
     focus: str = ""
 
 
-async def lineage(request: Request, backends: Backends) -> Any:
+async def lineage(request: Request, backends: Backends) -> LineageReport:
     focus = parameters(request, LineageParameters).focus
     processors: list[Processor] = []
     warnings = []
@@ -29,7 +30,8 @@ async def lineage(request: Request, backends: Backends) -> Any:
             except HttpError as error:
                 warnings.append(error.message)
     sample = await backends.monitor.sample()
-    return structs.asdict(build_graph(sample.topics, sample.groups, processors, focus)) | {"warnings": warnings}
+    graph = build_graph(sample.topics, sample.groups, processors, focus)
+    return LineageReport(**structs.asdict(graph), warnings=warnings)
 
 
 async def connectors(connect: RestClient) -> list[Processor]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from operator import attrgetter
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Generic, TypeVar
 
 from msgspec import Meta, Struct
 
@@ -21,8 +21,15 @@ class ListParameters(Input, frozen=True, kw_only=True):
     size: Annotated[int, Meta(ge=1, le=100_000)] = 50
 
 
-def listing(rows: Iterable[Row], name: Callable[[Row], str], wanted: ListParameters) -> dict[str, Any]:
-    """Return one page of ``rows``, and the ``total`` of all pages. Rows are in the order of their names by default."""
+class Listing(Struct, Generic[Row], frozen=True, kw_only=True):
+    """One page of rows, and the ``total`` of all pages."""
+
+    rows: list[Row]
+    total: int
+
+
+def listing(rows: Iterable[Row], name: Callable[[Row], str], wanted: ListParameters) -> Listing[Row]:
+    """Return one page of ``rows``. They are in the order of their names by default."""
     needle = wanted.q.lower()
     matching = sorted((row for row in rows if needle in name(row).lower()), key=lambda row: name(row).lower())
     if matching and (field := wanted.sort.removeprefix("-")):
@@ -31,4 +38,4 @@ def listing(rows: Iterable[Row], name: Callable[[Row], str], wanted: ListParamet
         value = attrgetter(field)
         known = sorted((row for row in matching if value(row) is not None), key=value, reverse=wanted.sort[0] == "-")
         matching = known + [row for row in matching if value(row) is None]
-    return {"rows": matching[(wanted.page - 1) * wanted.size : wanted.page * wanted.size], "total": len(matching)}
+    return Listing(rows=matching[(wanted.page - 1) * wanted.size : wanted.page * wanted.size], total=len(matching))

@@ -1,6 +1,6 @@
 """Partition reassignments: plan, start, follow and cancel; and preferred leader elections."""
 
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
 from msgspec import Meta
 from starlette.requests import Request
@@ -8,10 +8,12 @@ from starlette.requests import Request
 from ottla.client import ErrorCode, TopicPartition
 from ottla.console.backends import Backends
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
+from ottla.console.routes.responses import LeadersElected, MovesCancelled, MovesStarted, RunningMove
 from ottla.operations import reassignment
 from ottla.operations.errors import raise_first
 from ottla.operations.partitions import moves_in_progress, picture, replica_sizes
 from ottla.operations.reassignment_plan import Layout, NotEnoughBrokers, Plan
+from ottla.operations.rows import MoveRow
 from ottla.services.http import HttpError
 
 
@@ -36,24 +38,24 @@ class Moves(Input, frozen=True, kw_only=True):
     throttle: Annotated[int, Meta(ge=1)] | None = None
 
 
-async def list_reassignments(_: Request, backends: Backends) -> Any:
+async def list_reassignments(_: Request, backends: Backends) -> list[RunningMove]:
     moves = await moves_in_progress(backends.admin)
     sizes = await replica_sizes(backends.admin, sorted(moves)) if moves else {}
     return [
-        {
-            "topic": partition.topic,
-            "partition": partition.partition,
-            "replicas": move.replicas,
-            "adding": move.adding,
-            "removing": move.removing,
-            "bytes_to_copy": len(move.adding) * max(sizes.get((partition, broker), 0) for broker in move.replicas),
-            "bytes_copied": sum(sizes.get((partition, broker), 0) for broker in move.adding),
-        }
+        RunningMove(
+            topic=partition.topic,
+            partition=partition.partition,
+            replicas=list(move.replicas),
+            adding=list(move.adding),
+            removing=list(move.removing),
+            bytes_to_copy=len(move.adding) * max(sizes.get((partition, broker), 0) for broker in move.replicas),
+            bytes_copied=sum(sizes.get((partition, broker), 0) for broker in move.adding),
+        )
         for partition, move in sorted(moves.items())
     ]
 
 
-async def plan(request: Request, backends: Backends) -> Any:
+async def plan(request: Request, backends: Backends) -> list[MoveRow]:
     """Return the moves that reach a goal. Partitions without a leader cannot move."""
     wanted, now = parameters(request, Goal), await picture(backends.admin)
     chosen = [partition for partition in sorted(now.partitions) if wanted.topic in ("", partition.topic)]
@@ -76,7 +78,7 @@ def _moves_for(wanted: Goal, layout: Layout) -> Plan:
     return layout.resized(wanted.number)
 
 
-async def start(request: Request, backends: Backends) -> Any:
+async def start(request: Request, backends: Backends) -> MovesStarted:
     wanted, now = await body(request, Moves), await picture(backends.admin)
     moves = {TopicPartition(move.topic, move.partition): move.replicas for move in wanted.partitions}
     if unknown := sorted(map(str, moves.keys() - now.partitions.keys())):
@@ -84,10 +86,10 @@ async def start(request: Request, backends: Backends) -> Any:
     warnings: list[str] = []
     rejected = await reassignment.start(backends.admin, now, moves, wanted.throttle, warnings.append)
     warnings += [f"{partition} was rejected: {error}" for partition, error in rejected.items()]
-    return {"started": len(moves) - len(rejected), "warnings": warnings}
+    return MovesStarted(started=len(moves) - len(rejected), warnings=warnings)
 
 
-async def cancel(request: Request, backends: Backends) -> Any:
+async def cancel(request: Request, backends: Backends) -> MovesCancelled:
     """Cancel the reassignments in progress, if there are any, and remove the throttle."""
     parameters(request, Input)
     moves, warnings = sorted(await moves_in_progress(backends.admin)), list[str]()
@@ -95,17 +97,17 @@ async def cancel(request: Request, backends: Backends) -> Any:
         raise_first(await reassignment.cancel(backends.admin, moves, warnings.append))
     else:
         await reassignment.remove_throttle(backends.admin, warnings.append)
-    return {"cancelled": len(moves), "warnings": warnings}
+    return MovesCancelled(cancelled=len(moves), warnings=warnings)
 
 
-async def elect_leaders(_: Request, backends: Backends) -> Any:
+async def elect_leaders(_: Request, backends: Backends) -> LeadersElected:
     outcomes = await backends.admin.elect_leaders()
     warnings = [
         f"{partition} keeps its leader: {error}"
         for partition, error in outcomes.items()
         if error is not None and error.code is not ErrorCode.ELECTION_NOT_NEEDED
     ]
-    return {"elected": sum(error is None for error in outcomes.values()), "warnings": warnings}
+    return LeadersElected(elected=sum(error is None for error in outcomes.values()), warnings=warnings)
 
 
 ENDPOINTS: Final = (

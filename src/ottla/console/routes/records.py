@@ -18,6 +18,7 @@ from ottla.console.records.encoder import ProduceRequest, encode_records
 from ottla.console.records.pages import CONSUMER_OPTIONS, Page, PageReader
 from ottla.console.records.selection import Selection, format_cursor, next_cursor, parse_cursor, select
 from ottla.console.routes.endpoint import Endpoint, Input, StreamEndpoint, body, decode, parameters
+from ottla.console.routes.responses import RecordPage
 from ottla.console.routes.topics import existing_topic
 from ottla.services.http import HttpError, json_response
 
@@ -45,7 +46,7 @@ class SqlSearch(Input, frozen=True, kw_only=True):
     limit: Limit = 50
 
 
-async def consume(request: Request, backends: Backends) -> Any:
+async def consume(request: Request, backends: Backends) -> RecordPage:
     wanted = parameters(request, ConsumeParameters)
     topic, clock = (await existing_topic(request, backends.admin)).name, asyncio.get_running_loop().time
     deadline = clock() + wanted.wait_ms / 1000
@@ -61,14 +62,14 @@ async def consume(request: Request, backends: Backends) -> Any:
         async with _reader(backends, topic, wanted, decoder) as reader:
             page = await reader.page(selected.ranges, wanted.order, wanted.limit)
     remaining = sum(map(len, page.remaining.values()))
-    return {
-        "records": [decoder.decode(record) for record in page.records],
-        "cursor": next_cursor(wanted, page.remaining),
-        "end": format_cursor(parse_cursor(wanted.until) | selected.ends),
-        "scanned": sum(map(len, selected.ranges.values())) - remaining,
-        "remaining": remaining,
-        "leaderless": selected.leaderless,
-    }
+    return RecordPage(
+        records=[decoder.decode(record) for record in page.records],
+        cursor=next_cursor(wanted, page.remaining),
+        end=format_cursor(parse_cursor(wanted.until) | selected.ends),
+        scanned=sum(map(len, selected.ranges.values())) - remaining,
+        remaining=remaining,
+        leaderless=selected.leaderless,
+    )
 
 
 async def download(request: Request, backends: Backends) -> Any:
@@ -97,7 +98,7 @@ async def download(request: Request, backends: Backends) -> Any:
     return StreamingResponse(chunks(), media_type="text/csv" if is_csv else "application/x-ndjson", headers=headers)
 
 
-async def search_by_sql(message: bytes, backends: Backends) -> AsyncGenerator[Any, None]:
+async def search_by_sql(message: bytes, backends: Backends) -> AsyncGenerator[sql_search.SearchProgress, None]:
     wanted = decode(message, SqlSearch)
     reports = sql_search.search(backends, wanted.topic, wanted.where, partition=wanted.partition, limit=wanted.limit)
     try:

@@ -9,6 +9,7 @@ from ottla.client import Acl, AclFilter, KafkaError
 from ottla.client._internal import Operation, ResourceType, ScramMechanism
 from ottla.console.backends import Backends
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
+from ottla.console.routes.responses import AclRow, QuotaRow, User
 from ottla.operations.errors import raise_first
 from ottla.services.http import HttpError, path_value
 
@@ -43,10 +44,10 @@ class Quota(Input, frozen=True, kw_only=True):
     values: dict[str, float | None]
 
 
-async def list_users(_: Request, backends: Backends) -> Any:
+async def list_users(_: Request, backends: Backends) -> list[User]:
     users = await backends.admin.describe_users()
     return [
-        {"name": name, "credentials": credentials}
+        User(name=name, credentials=credentials)
         for name, credentials in sorted(users.items())
         if not isinstance(credentials, KafkaError)
     ]
@@ -69,8 +70,9 @@ async def delete_user(request: Request, backends: Backends) -> Any:
     return {"name": name}
 
 
-async def list_acls(_: Request, backends: Backends) -> Any:
-    return [acl._asdict() for acl in sorted(await backends.admin.describe_acls(), key=lambda acl: (acl.principal, acl))]
+async def list_acls(_: Request, backends: Backends) -> list[AclRow]:
+    acls = sorted(await backends.admin.describe_acls(), key=lambda acl: (acl.principal, acl))
+    return [AclRow(**acl._asdict()) for acl in acls]
 
 
 async def create_acls(request: Request, backends: Backends) -> Any:
@@ -90,9 +92,9 @@ async def delete_acl(request: Request, backends: Backends) -> Any:
     return binding
 
 
-async def list_quotas(_: Request, backends: Backends) -> Any:
+async def list_quotas(_: Request, backends: Backends) -> list[QuotaRow]:
     quotas = await backends.admin.describe_quotas()
-    return [{"entity": dict(entity), "values": quotas[entity]} for entity in sorted(quotas, key=str)]
+    return [QuotaRow(entity=dict(entity), values=quotas[entity]) for entity in sorted(quotas, key=str)]
 
 
 async def alter_quota(request: Request, backends: Backends) -> Any:

@@ -10,14 +10,16 @@ from starlette.requests import Request
 
 from ottla.client import Admin, ConfigResource, ErrorCode, KafkaError, TopicMetadata, TopicPartition
 from ottla.console.backends import Backends
-from ottla.console.monitor.topics import known_offsets, state_owner, summarize
+from ottla.console.monitor.topics import TopicSummary, known_offsets, state_owner, summarize
 from ottla.console.routes.cluster import ConfigChanges
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
-from ottla.console.routes.listing import ListParameters, listing
+from ottla.console.routes.listing import Listing, ListParameters, listing
+from ottla.console.routes.responses import ListedTopic, TopicDetail, Trimmed
 from ottla.operations.configs import alter_config, describe_config
 from ottla.operations.errors import raise_first
 from ottla.operations.partitions import replica_sizes
 from ottla.operations.positions import parse_position, resolve
+from ottla.operations.rows import ConfigEntry
 from ottla.operations.tiered_topics import protect_metadata_topic
 from ottla.services.http import HttpError, json_response, path_value
 
@@ -57,16 +59,17 @@ class Trim(Input, frozen=True, kw_only=True):
     dry_run: bool = False
 
 
-async def list_topics(request: Request, backends: Backends) -> Any:
+async def list_topics(request: Request, backends: Backends) -> Listing[TopicSummary] | Listing[ListedTopic]:
     wanted, sample = parameters(request, TopicParameters), await backends.monitor.sample()
     rows = (topic for topic in sample.topics.values() if wanted.internal or not topic.internal)
     page = listing(rows, attrgetter("name"), wanted)
-    if wanted.cleanup_policy:
-        if wanted.size > POLICY_ROWS_MAX:
-            raise HttpError(400, f"with cleanup_policy, size is at most {POLICY_ROWS_MAX}")
-        policies = await _cleanup_policies(backends.admin, [row.name for row in page["rows"]])
-        page["rows"] = [structs.asdict(row) | {"cleanup_policy": policies.get(row.name)} for row in page["rows"]]
-    return page
+    if not wanted.cleanup_policy:
+        return page
+    if wanted.size > POLICY_ROWS_MAX:
+        raise HttpError(400, f"with cleanup_policy, size is at most {POLICY_ROWS_MAX}")
+    policies = await _cleanup_policies(backends.admin, [row.name for row in page.rows])
+    listed = [ListedTopic(**structs.asdict(row), cleanup_policy=policies.get(row.name)) for row in page.rows]
+    return Listing(rows=listed, total=page.total)
 
 
 async def _cleanup_policies(admin: Admin, topics: list[str]) -> dict[str, str | None]:
@@ -84,7 +87,7 @@ async def _cleanup_policies(admin: Admin, topics: list[str]) -> dict[str, str | 
     return {}
 
 
-async def describe_topic(request: Request, backends: Backends) -> Any:
+async def describe_topic(request: Request, backends: Backends) -> TopicDetail:
     """Return current offsets and sizes. Rates are those of the last sample."""
     admin, topic = backends.admin, await existing_topic(request, backends.admin)
     sample, bounds, sizes = await asyncio.gather(
@@ -95,7 +98,7 @@ async def describe_topic(request: Request, backends: Backends) -> Any:
     rates = {TopicPartition(row.topic, row.partition): row.rate for row in sample.partitions.get(topic.name, [])}
     summary, partitions = summarize(topic, bounds, sizes, rates)
     rate = backends.monitor.rate_history.series(topic.name)
-    return {"topic": summary, "partitions": partitions, "rate": rate, "state_of": state_owner(topic)}
+    return TopicDetail(topic=summary, partitions=partitions, rate=rate, state_of=state_owner(topic))
 
 
 async def create_topic(request: Request, backends: Backends) -> Any:
@@ -116,7 +119,7 @@ async def delete_topic(request: Request, backends: Backends) -> Any:
     return {"name": topic.name}
 
 
-async def topic_config(request: Request, backends: Backends) -> Any:
+async def topic_config(request: Request, backends: Backends) -> list[ConfigEntry]:
     return await describe_config(backends.admin, "topic", (await existing_topic(request, backends.admin)).name)
 
 
@@ -133,7 +136,7 @@ async def add_partitions(request: Request, backends: Backends) -> Any:
     return new
 
 
-async def trim(request: Request, backends: Backends) -> Any:
+async def trim(request: Request, backends: Backends) -> list[Trimmed]:
     """Delete the records before a position."""
     admin, wanted = backends.admin, await body(request, Trim)
     topic = await existing_topic(request, admin)
@@ -159,12 +162,12 @@ async def trim(request: Request, backends: Backends) -> Any:
     if offsets and not wanted.dry_run:
         raise_first(await admin.delete_records(offsets))
     return [
-        {
-            "partition": partition.partition,
-            "before": starts[partition],
-            "after": offset,
-            "records": offset - starts[partition],
-        }
+        Trimmed(
+            partition=partition.partition,
+            before=starts[partition],
+            after=offset,
+            records=offset - starts[partition],
+        )
         for partition, offset in offsets.items()
     ]
 

@@ -3,23 +3,13 @@ import { Card, Header, Loaded, State, Tabs } from "../../components/layout";
 import { Table } from "../../components/table";
 import { path, useQuery } from "../../lib/api";
 import { bytes, count, UNKNOWN } from "../../lib/format";
+import type { BrokerList, LogDirRow } from "../../lib/responses";
 import { href } from "../../lib/router";
-import type { Broker } from "../../lib/types";
 import { PartitionList } from "./partitions";
-
-interface Directory {
-  broker: number;
-  directory: string;
-  error: string | null;
-  partitions: number;
-  size: number;
-  total_bytes: number | null;
-  usable_bytes: number | null;
-}
 
 const brokerLink = (id: number) => <a href={href(["brokers", id])}>Broker {id}</a>;
 
-function diskUsage({ total_bytes: total, usable_bytes: usable }: Directory) {
+function diskUsage({ total_bytes: total, usable_bytes: usable }: LogDirRow) {
   if (total === null || usable === null) return UNKNOWN;
   return (
     <>
@@ -29,7 +19,7 @@ function diskUsage({ total_bytes: total, usable_bytes: usable }: Directory) {
 }
 
 export function Brokers() {
-  const query = useQuery<{ brokers: Broker[]; directories: Directory[] }>("brokers");
+  const query = useQuery<BrokerList>("brokers");
   return (
     <>
       <Header title="Brokers" />

@@ -5,32 +5,15 @@ import { Card, Header, Loaded, State, Stats } from "../../components/layout";
 import { Table } from "../../components/table";
 import { useQuery, withParams } from "../../lib/api";
 import { bytes, compact, count, rate } from "../../lib/format";
+import type { ClusterHealth, Summary } from "../../lib/responses";
 import { useRoute } from "../../lib/router";
-import type { Broker, Group, Series, Topic } from "../../lib/types";
 import { GROUP_COLUMNS } from "../groups/list";
 import { TOPIC_COLUMNS } from "../topics/list";
-
-interface Summary {
-  cluster: { cluster_id: string; brokers: Broker[]; under_replicated: number; offline: number; partitions: number };
-  topics: number;
-  partitions: number;
-  groups: number;
-  rate: Series;
-  lag: Series;
-  size: Series;
-  busiest_topics: Topic[];
-  lagging_groups: Group[];
-}
-
-interface Health {
-  healthy: boolean;
-  checks: { check: string; severity: string; finding: string; fix: string | null }[];
-}
 
 export function Overview() {
   const { deep } = useRoute().params;
   const summary = useQuery<Summary>("overview");
-  const health = useQuery<Health>(withParams("health", { deep }), deep ? 60_000 : 5000);
+  const health = useQuery<ClusterHealth>(withParams("health", { deep }), deep ? 60_000 : 5000);
   return (
     <>
       <Header

@@ -4,8 +4,8 @@ import { Header, State, TopicLink } from "../../components/layout";
 import { type Column, ServerList } from "../../components/table";
 import { request } from "../../lib/api";
 import { bytes, count, counted, rate, UNKNOWN } from "../../lib/format";
+import type { LeadersElected, PartitionSummary } from "../../lib/responses";
 import { useRoute } from "../../lib/router";
-import type { Partition, Warnings } from "../../lib/types";
 
 const STATES = {
   "": "All states",
@@ -14,12 +14,12 @@ const STATES = {
   "not-preferred": "Leader not preferred",
 };
 
-const replicas = (row: Partition) =>
+const replicas = (row: PartitionSummary) =>
   row.replicas.map((id) =>
     row.isr.includes(id) ? <span class="badge">{id}</span> : <span class="badge bad">{id} out of sync</span>,
   );
 
-export const PARTITION_COLUMNS: Column<Partition>[] = [
+export const PARTITION_COLUMNS: Column<PartitionSummary>[] = [
   { title: "Partition", numeric: true, cell: (row) => row.partition },
   { title: "State", sort: "state", cell: (row) => <State value={row.state} /> },
   { title: "Leader", sort: "leader", numeric: true, cell: (row) => (row.leader < 0 ? UNKNOWN : row.leader) },
@@ -33,7 +33,7 @@ export const PARTITION_COLUMNS: Column<Partition>[] = [
 export function PartitionList({ broker }: { broker?: string }) {
   const { state, internal } = useRoute().params;
   return (
-    <ServerList<Partition>
+    <ServerList<PartitionSummary>
       source="partitions"
       filters={{ state, internal, broker }}
       empty="No such partitions."
@@ -47,7 +47,7 @@ export function PartitionList({ broker }: { broker?: string }) {
 }
 
 async function electLeaders() {
-  const { elected, warnings } = await request<Warnings & { elected: number }>("POST", "elections");
+  const { elected, warnings } = await request<LeadersElected>("POST", "elections");
   return [`Elected ${counted(elected, "preferred leader")}.`, ...warnings.slice(0, 3)].join(" ");
 }
 

@@ -5,17 +5,7 @@ import { Card, Header, Loaded, TopicLink } from "../../components/layout";
 import { Table } from "../../components/table";
 import { get, request, useQuery, withParams } from "../../lib/api";
 import { bytes, counted, sum } from "../../lib/format";
-import type { Warnings } from "../../lib/types";
-
-interface Move {
-  topic: string;
-  partition: number;
-  replicas: number[];
-  bytes_to_copy: number;
-}
-
-type PlannedMove = Move & { before: number[] };
-type RunningMove = Move & { adding: number[]; removing: number[]; bytes_copied: number };
+import type { MoveRow, MovesCancelled, MovesStarted, RunningMove } from "../../lib/responses";
 
 const GOALS = {
   balance: "Balance replicas and leaders",
@@ -25,7 +15,7 @@ const GOALS = {
 };
 
 async function plan({ goal, number, topic, throttle }: Fields): Promise<Preview> {
-  const moves = await get<PlannedMove[]>(withParams("reassignments/plan", { goal, number, topic }));
+  const moves = await get<MoveRow[]>(withParams("reassignments/plan", { goal, number, topic }));
   if (!moves.length) return { content: <p>The replicas are already assigned as requested.</p> };
   return {
     content: (
@@ -44,7 +34,7 @@ async function plan({ goal, number, topic, throttle }: Fields): Promise<Preview>
       </>
     ),
     async apply() {
-      const { started, warnings } = await request<Warnings & { started: number }>("POST", "reassignments", {
+      const { started, warnings } = await request<MovesStarted>("POST", "reassignments", {
         partitions: moves.map(({ topic, partition, replicas }) => ({ topic, partition, replicas })),
         throttle: throttle ? Number(throttle) * 2 ** 20 : undefined,
       });
@@ -78,7 +68,7 @@ function PlanFields() {
 }
 
 async function cancel() {
-  const { cancelled, warnings } = await request<Warnings & { cancelled: number }>("DELETE", "reassignments");
+  const { cancelled, warnings } = await request<MovesCancelled>("DELETE", "reassignments");
   return [`Cancelled ${counted(cancelled, "reassignment")} and removed the throttle.`, ...warnings].join(" ");
 }
 

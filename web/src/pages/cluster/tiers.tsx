@@ -2,18 +2,7 @@ import { Header, TopicLink } from "../../components/layout";
 import { ServerList } from "../../components/table";
 import { bytes, count, UNKNOWN } from "../../lib/format";
 import type { Long } from "../../lib/json";
-
-interface TieredPartition {
-  topic: string;
-  partition: number;
-  start: Long;
-  local_start: Long | null;
-  remote_end: Long | null;
-  end: Long;
-  local_size: Long;
-  remote_size: Long | null;
-  error: string | null;
-}
+import type { TieredPartition } from "../../lib/responses";
 
 const offsets = (start: Long | null, end: Long | null) =>
   start === null || end === null ? UNKNOWN : start >= end ? "none" : `${count(start)} to ${count(BigInt(end) - 1n)}`;

@@ -4,9 +4,9 @@ import { useContext, useState } from "preact/hooks";
 import { Field, Input, OptionList, ParamSelect, TextArea } from "../../components/fields";
 import { Card, Header, Loaded, Notice } from "../../components/layout";
 import { toast } from "../../components/toast";
+import { AboutContext } from "../../lib/about";
 import { messageOf, path, refresh, request, useQuery } from "../../lib/api";
 import { href, navigate, useRoute } from "../../lib/router";
-import { AboutContext } from "../../lib/types";
 
 export type Config = Record<string, string | undefined>;
 

@@ -1,9 +1,9 @@
 import { useContext } from "preact/hooks";
 import { Header, Loaded, State } from "../../components/layout";
 import { LocalList } from "../../components/table";
+import { AboutContext } from "../../lib/about";
 import { useQuery } from "../../lib/api";
 import { href, useRoute } from "../../lib/router";
-import { AboutContext } from "../../lib/types";
 import { type Config, NewConnector, shortName } from "./form";
 
 export interface Instance {

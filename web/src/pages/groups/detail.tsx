@@ -6,38 +6,11 @@ import { PositionFields, positionOf } from "../../components/position";
 import { LocalList, Table } from "../../components/table";
 import { path, request, useQuery } from "../../lib/api";
 import { compact, count, counted, UNKNOWN } from "../../lib/format";
-import type { Long } from "../../lib/json";
+import type { GroupDescription, GroupDetail, OffsetReset } from "../../lib/responses";
 import { href, navigate } from "../../lib/router";
-import type { Series, Warnings } from "../../lib/types";
-
-interface Description {
-  group: string;
-  type: string;
-  state: string;
-  assignor: string;
-  coordinator: number;
-  lag: Long;
-  members: { member_id: string; instance_id: string | null; client_id: string; host: string; partitions: string[] }[];
-  partitions: {
-    topic: string;
-    partition: number;
-    committed: Long | null;
-    end: Long | null;
-    lag: Long | null;
-    client_id: string | null;
-  }[];
-}
-
-interface Seek {
-  topic: string;
-  partition: number;
-  before: Long | null;
-  after: Long;
-  change: Long | null;
-}
 
 export function GroupPage({ name }: { name: string }) {
-  const query = useQuery<{ group: Description; lag: Series }>(path`groups/${name}`);
+  const query = useQuery<GroupDetail>(path`groups/${name}`);
   const group = query.data?.group;
   return (
     <>
@@ -74,7 +47,7 @@ export function GroupPage({ name }: { name: string }) {
   );
 }
 
-const Offsets = ({ partitions }: Description) => (
+const Offsets = ({ partitions }: GroupDescription) => (
   <LocalList
     rows={partitions}
     text={(row) => `${row.topic}-${row.partition}`}
@@ -111,7 +84,7 @@ const Offsets = ({ partitions }: Description) => (
   />
 );
 
-const Members = ({ members }: Description) => (
+const Members = ({ members }: GroupDescription) => (
   <Card>
     <Table
       rows={members}
@@ -132,11 +105,11 @@ const ActiveMembers = ({ number }: { number: number }) => (
   </Notice>
 );
 
-function ResetOffsets({ group, members }: Description) {
+function ResetOffsets({ group, members }: GroupDescription) {
   const target = path`groups/${group}/reset`;
   async function preview(fields: Fields): Promise<Preview> {
     const topics = fields.topics?.split(/[\s,]+/).filter(Boolean);
-    const { rows, warnings } = await request<Warnings & { rows: Seek[] }>("POST", target, {
+    const { rows, warnings } = await request<OffsetReset>("POST", target, {
       to: positionOf(fields),
       to_group: fields.group,
       topics,
@@ -184,7 +157,7 @@ function ResetOffsets({ group, members }: Description) {
   );
 }
 
-function DeleteGroup({ group, members, partitions }: Description) {
+function DeleteGroup({ group, members, partitions }: GroupDescription) {
   async function apply() {
     await request("DELETE", path`groups/${group}`);
     navigate(href(["groups"]));

@@ -1,11 +1,11 @@
 import { GroupLink, Header, State, TopicLink } from "../../components/layout";
 import { type Column, ServerList } from "../../components/table";
 import { count, rate } from "../../lib/format";
-import type { Group } from "../../lib/types";
+import type { GroupSummary } from "../../lib/responses";
 
 const TOPICS_SHOWN = 3;
 
-const topics = ({ topics }: Group) => (
+const topics = ({ topics }: GroupSummary) => (
   <span class="list">
     {topics.slice(0, TOPICS_SHOWN).map(({ topic }) => (
       <TopicLink name={topic} />
@@ -31,10 +31,10 @@ export const GROUP_COLUMNS = {
       </span>
     ),
   },
-} satisfies Record<string, Column<Group>>;
+} satisfies Record<string, Column<GroupSummary>>;
 
 export const GroupList = ({ topic }: { topic?: string }) => (
-  <ServerList<Group>
+  <ServerList<GroupSummary>
     source="groups"
     filters={{ topic }}
     columns={Object.values(GROUP_COLUMNS)}

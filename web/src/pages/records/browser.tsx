@@ -1,10 +1,11 @@
 import { useContext, useLayoutEffect, useState } from "preact/hooks";
 import { fieldsOf, OptionList, ParamCheckbox, ParamSelect } from "../../components/fields";
 import { Card, Notice } from "../../components/layout";
+import { AboutContext } from "../../lib/about";
 import { apiUrl, type Params, path, withParams } from "../../lib/api";
 import { count, counted, time, ZONE } from "../../lib/format";
+import type { PartitionSummary } from "../../lib/responses";
 import { type Route, setParams, useRoute } from "../../lib/router";
-import { AboutContext, type Partition } from "../../lib/types";
 import { type Reading, useReading } from "./reading";
 import { RecordRow } from "./row";
 
@@ -30,7 +31,7 @@ function selectionOf({ from, at, partition, q, in: scope, committed, key_as, val
   };
 }
 
-export function RecordBrowser({ topic, partitions }: { topic: string; partitions: Partition[] }) {
+export function RecordBrowser({ topic, partitions }: { topic: string; partitions: PartitionSummary[] }) {
   const { params } = useRoute();
   const selection = selectionOf(params);
   const decoding = { key_as: selection.key_as, value_as: selection.value_as };

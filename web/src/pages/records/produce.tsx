@@ -2,11 +2,11 @@ import { useContext } from "preact/hooks";
 import { Action } from "../../components/action";
 import { type Fields, Input, optionalNumber, Select, TextArea } from "../../components/fields";
 import { Loaded } from "../../components/layout";
+import { AboutContext } from "../../lib/about";
 import { get, path, request, usePolled, withParams } from "../../lib/api";
 import { pairs } from "../../lib/format";
 import { type Long, parseVerbatim } from "../../lib/json";
-import { AboutContext } from "../../lib/types";
-import type { Content, KafkaRecord, RecordPage } from "./reading";
+import type { DecodedRecord, RecordPage, Rendered } from "../../lib/responses";
 
 const FORMATS = { text: "Text", json: "JSON", base64: "Base64", null: "Null" };
 
@@ -33,7 +33,7 @@ async function produce(fields: Fields) {
   return `Produced to partition ${result.partition} at offset ${result.offset}.`;
 }
 
-export function Produce({ topic, label, original }: { topic: string; label: string; original?: KafkaRecord }) {
+export function Produce({ topic, label, original }: { topic: string; label: string; original?: DecodedRecord }) {
   return (
     <Action
       label={label}
@@ -50,14 +50,14 @@ export function Produce({ topic, label, original }: { topic: string; label: stri
 type Draft = [format: string, text: string];
 
 /** Returns a key or a value as text if that yields the same bytes again, and else in Base64. */
-function draftOf(exact: Content | null): Draft {
+function draftOf(exact: Rendered | null): Draft {
   if (!exact) return ["null", ""];
   const content = Uint8Array.from(atob(exact.text), (character) => character.charCodeAt(0));
   const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(content);
   return /[\0-\b\v-\x1f\ufffd]/.test(text) ? ["base64", exact.text] : ["text", text];
 }
 
-function CopyFields({ topic, original: { partition, offset, headers } }: { topic: string; original: KafkaRecord }) {
+function CopyFields({ topic, original: { partition, offset, headers } }: { topic: string; original: DecodedRecord }) {
   const target = withParams(path`topics/${topic}/records`, {
     partition,
     from: String(offset),

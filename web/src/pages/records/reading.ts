@@ -2,40 +2,13 @@
 
 import { useRef, useState } from "preact/hooks";
 import { get, messageOf, nextPoll, type Params, path, stream, useAbortable, withParams } from "../../lib/api";
-import { type Long, parse } from "../../lib/json";
+import { parse } from "../../lib/json";
+import type { RecordPage, SearchProgress } from "../../lib/responses";
 
 const PAGE_RECORDS = 50;
 const SQL_RECORDS_MAX = 500;
 const LIVE_RECORDS_MAX = 200;
 const LIVE_POLL_MS = 700;
-
-export interface Content {
-  text: string;
-  form: "json" | "text" | "bytes" | "number" | "schema" | "base64" | "float" | "windowed";
-  size: number;
-  cut: boolean;
-}
-
-export interface KafkaRecord {
-  partition: number;
-  offset: Long;
-  timestamp: Long;
-  key: Content | null;
-  value: Content | null;
-  headers: [string, Content | null][];
-}
-
-interface Progress {
-  records: KafkaRecord[];
-  scanned: Long;
-  remaining: Long;
-}
-
-export interface RecordPage extends Progress {
-  cursor: string;
-  end: string;
-  leaderless: number[];
-}
 
 export interface Reading extends RecordPage {
   isBusy: boolean;
@@ -94,7 +67,7 @@ export function useReading(topic: string, selection: Params, where: string, isLi
   function searchBySql(signal: AbortSignal) {
     const partition = selection.partition ? Number(selection.partition) : undefined;
     return stream("search", { topic, where, partition, limit: SQL_RECORDS_MAX }, signal, (message) => {
-      const progress = parse<Progress>(message);
+      const progress = parse<SearchProgress>(message);
       update({ ...progress, records: [...reading.current.records, ...progress.records] }, signal);
     });
   }

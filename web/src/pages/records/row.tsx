@@ -4,9 +4,9 @@ import { Copy } from "../../components/copy";
 import { apiUrl, type Params, path, requestText, withParams } from "../../lib/api";
 import { bytes, count, time, utcOffset } from "../../lib/format";
 import { parse } from "../../lib/json";
+import type { DecodedRecord, Rendered } from "../../lib/responses";
 import { href } from "../../lib/router";
 import { Produce } from "./produce";
-import type { Content, KafkaRecord } from "./reading";
 
 const SUMMARY_CHARACTERS = 240;
 const FORMS = {
@@ -21,7 +21,7 @@ const FORMS = {
 };
 
 /** Replaces the escapes of non-ASCII characters in JSON, which Python's producers write by default. */
-const readable = ({ text, form }: Content) =>
+const readable = ({ text, form }: Rendered) =>
   form === "json"
     ? text.replace(/\\(?:u([0-9a-fA-F]{4})|.)/g, (escape, digits?: string) => {
         const code = parseInt(digits ?? "0", 16);
@@ -29,13 +29,13 @@ const readable = ({ text, form }: Content) =>
       })
     : text;
 
-function Summary({ content }: { content: Content | null }) {
+function Summary({ content }: { content: Rendered | null }) {
   if (!content) return <i class="muted">null</i>;
   const text = readable(content).slice(0, SUMMARY_CHARACTERS);
   return content.form === "json" ? <Json text={text} /> : <>{text}</>;
 }
 
-function Part({ title, content }: { title: string; content: Content | null }) {
+function Part({ title, content }: { title: string; content: Rendered | null }) {
   const details = content
     ? `${FORMS[content.form]}, ${bytes(content.size)}${content.cut ? ", truncated" : ""}`
     : "null";
@@ -51,7 +51,7 @@ function Part({ title, content }: { title: string; content: Content | null }) {
 
 interface RecordProps {
   topic: string;
-  record: KafkaRecord;
+  record: DecodedRecord;
   /** The parameters of the API with which the record was decoded. */
   decoding: Params;
 }

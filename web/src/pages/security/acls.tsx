@@ -5,11 +5,7 @@ import { Header, Loaded, State } from "../../components/layout";
 import { type Column, LocalList, Table } from "../../components/table";
 import { request, useQuery, withParams } from "../../lib/api";
 import { counted } from "../../lib/format";
-
-type Acl = Record<
-  "principal" | "permission" | "operation" | "resource_type" | "resource_name" | "pattern_type" | "host",
-  string
->;
+import type { AclRow } from "../../lib/responses";
 
 const PURPOSES = { producer: "Produce to topics", consumer: "Consume from topics", custom: "A single operation" };
 const RESOURCE_TYPES = ["topic", "group", "cluster", "transactional_id", "delegation_token", "user"];
@@ -29,7 +25,7 @@ const OPERATIONS = [
   "all",
 ];
 
-const COLUMNS: Column<Acl>[] = [
+const COLUMNS: Column<AclRow>[] = [
   { title: "Principal", cell: (acl) => acl.principal },
   { title: "Permission", cell: (acl) => <State value={acl.permission} /> },
   { title: "Operation", cell: (acl) => acl.operation },
@@ -55,7 +51,7 @@ function aclsFor({
   pattern_type = "literal",
   permission = "allow",
   ...custom
-}: Fields): Acl[] {
+}: Fields): AclRow[] {
   const acl = (resource_type: string, resource_name: string, operation: string) => ({
     principal,
     permission,
@@ -111,14 +107,14 @@ function AclFields() {
   );
 }
 
-const DeleteAcl = ({ acl }: { acl: Acl }) => (
+const DeleteAcl = ({ acl }: { acl: AclRow }) => (
   <div class="actions small">
     <Action
       label="Delete"
       title="Delete ACL"
       confirm="Delete ACL"
       tone="danger"
-      apply={() => request("DELETE", withParams("acls", acl)).then(() => "Deleted the ACL.")}
+      apply={() => request("DELETE", withParams("acls", { ...acl })).then(() => "Deleted the ACL.")}
     >
       <Table rows={[acl]} columns={COLUMNS} />
     </Action>
@@ -132,7 +128,7 @@ export const Acls = () => (
         <AclFields />
       </Action>
     </Header>
-    <Loaded query={useQuery<Acl[]>("acls")}>
+    <Loaded query={useQuery<AclRow[]>("acls")}>
       {(acls) => (
         <LocalList
           rows={acls}

@@ -4,11 +4,7 @@ import { Header, Loaded } from "../../components/layout";
 import { LocalList } from "../../components/table";
 import { request, useQuery } from "../../lib/api";
 import { bytes, rate, UNKNOWN } from "../../lib/format";
-
-interface Quota {
-  entity: Record<string, string | null>;
-  values: Record<string, number>;
-}
+import type { QuotaRow } from "../../lib/responses";
 
 const DEFAULT = "<default>";
 const ENTITY_TYPES = { user: "User", "client-id": "Client ID", ip: "IP address" };
@@ -21,12 +17,12 @@ const LIMITS = [
   { key: "connection_creation_rate", title: "Connections", unit: "per second", format: rate },
 ];
 
-const describe = ({ entity }: Quota) =>
+const describe = ({ entity }: QuotaRow) =>
   Object.entries(entity)
     .map(([type, name]) => `${type} ${name ?? DEFAULT}`)
     .join(", ");
 
-function SetQuota({ quota }: { quota?: Quota }) {
+function SetQuota({ quota }: { quota?: QuotaRow }) {
   async function apply(fields: Fields) {
     const named = Object.keys(ENTITY_TYPES).filter((type) => fields[type]);
     const entity =
@@ -78,7 +74,7 @@ export const Quotas = () => (
     <Header title="Quotas">
       <SetQuota />
     </Header>
-    <Loaded query={useQuery<Quota[]>("quotas")}>
+    <Loaded query={useQuery<QuotaRow[]>("quotas")}>
       {(quotas) => (
         <LocalList
           rows={quotas}
@@ -89,7 +85,7 @@ export const Quotas = () => (
             ...LIMITS.map(({ key, title, format }) => ({
               title,
               numeric: true,
-              cell: ({ values }: Quota) => (values[key] === undefined ? UNKNOWN : format(values[key])),
+              cell: ({ values }: QuotaRow) => (values[key] === undefined ? UNKNOWN : format(values[key])),
             })),
             {
               title: "",

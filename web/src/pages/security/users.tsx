@@ -3,12 +3,8 @@ import { type Fields, Input, Select } from "../../components/fields";
 import { Header, Loaded } from "../../components/layout";
 import { LocalList } from "../../components/table";
 import { path, request, useQuery } from "../../lib/api";
+import type { User } from "../../lib/responses";
 import { href } from "../../lib/router";
-
-interface User {
-  name: string;
-  credentials: { mechanism: string; iterations: number }[];
-}
 
 function SetPassword({ user }: { user?: User }) {
   async function apply({ name = user!.name, password, mechanism }: Fields) {

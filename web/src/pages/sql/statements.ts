@@ -2,7 +2,7 @@
 
 import { get, request, stream } from "../../lib/api";
 import { parseVerbatim } from "../../lib/json";
-import type { Listing, Topic } from "../../lib/types";
+import type { Listing, TopicSummary } from "../../lib/responses";
 
 export const ROWS_MAX = 1000;
 const RENDER_MS = 100;
@@ -41,7 +41,7 @@ export async function loadCatalog(signal: AbortSignal): Promise<Catalog> {
     describe("STREAMS"),
     describe("TABLES"),
     execute<{ functions: { name: string }[] }>("SHOW FUNCTIONS;", {}, signal),
-    get<Listing<Topic>>("topics?size=1000", signal),
+    get<Listing<TopicSummary>>("topics?size=1000", signal),
   ]);
   return {
     relations: [...streams, ...tables].flatMap((entity) => entity.sourceDescriptions),

@@ -5,16 +5,8 @@ import { PositionFields, positionOf } from "../../components/position";
 import { Table } from "../../components/table";
 import { path, request, useQuery, withParams } from "../../lib/api";
 import { bytes, count, counted, sum } from "../../lib/format";
-import type { Long } from "../../lib/json";
+import type { GroupSummary, Listing, TopicSummary, Trimmed } from "../../lib/responses";
 import { href, navigate } from "../../lib/router";
-import type { Group, Listing, Topic } from "../../lib/types";
-
-interface Trimmed {
-  partition: number;
-  before: Long;
-  after: Long;
-  records: Long;
-}
 
 export function Trim({ topic }: { topic: string }) {
   const target = path`topics/${topic}/trim`;
@@ -52,7 +44,7 @@ export function Trim({ topic }: { topic: string }) {
   );
 }
 
-export function DeleteTopic({ topic }: { topic: Topic }) {
+export function DeleteTopic({ topic }: { topic: TopicSummary }) {
   async function apply({ name }: Fields) {
     if (name !== topic.name) throw new Error(`Enter ${topic.name} to confirm.`);
     await request("DELETE", path`topics/${name}`);
@@ -73,7 +65,7 @@ export function DeleteTopic({ topic }: { topic: Topic }) {
 
 function AffectedGroups({ topic }: { topic: string }) {
   return (
-    <Loaded query={useQuery<Listing<Group>>(withParams("groups", { topic, sort: "-members", size: 5 }))}>
+    <Loaded query={useQuery<Listing<GroupSummary>>(withParams("groups", { topic, sort: "-members", size: 5 }))}>
       {({ rows, total }) => (
         <Notice tone="warning">
           {total > 0 &&
@@ -84,7 +76,7 @@ function AffectedGroups({ topic }: { topic: string }) {
   );
 }
 
-export function AddPartitions({ topic }: { topic: Topic }) {
+export function AddPartitions({ topic }: { topic: TopicSummary }) {
   async function apply(fields: Fields) {
     await request("POST", path`topics/${topic.name}/partitions`, { count: Number(fields.count) });
     return `${topic.name} now has ${fields.count} partitions.`;

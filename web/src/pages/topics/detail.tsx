@@ -4,7 +4,7 @@ import { Card, Header, Loaded, Stats, Tabs } from "../../components/layout";
 import { Table } from "../../components/table";
 import { path, useQuery } from "../../lib/api";
 import { bytes, count, rate } from "../../lib/format";
-import type { TopicDetail } from "../../lib/types";
+import type { TopicDetail } from "../../lib/responses";
 import { PARTITION_COLUMNS } from "../cluster/partitions";
 import { GroupList } from "../groups/list";
 import { LineageGraph } from "../lineage";

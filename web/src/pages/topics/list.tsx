@@ -4,10 +4,10 @@ import { Header, State, TopicLink } from "../../components/layout";
 import { type Column, ServerList } from "../../components/table";
 import { request } from "../../lib/api";
 import { bytes, count, pairs, rate, UNKNOWN } from "../../lib/format";
+import type { ListedTopic, TopicSummary } from "../../lib/responses";
 import { href, navigate, useRoute } from "../../lib/router";
-import type { Topic } from "../../lib/types";
 
-export const topicFault = (topic: Topic) =>
+export const topicFault = (topic: TopicSummary) =>
   topic.offline ? "offline" : topic.under_replicated ? "under-replicated" : "";
 
 export const TOPIC_COLUMNS = {
@@ -25,9 +25,7 @@ export const TOPIC_COLUMNS = {
   records: { title: "Records", sort: "records", numeric: true, cell: (row) => count(row.records) },
   size: { title: "Size", sort: "size", numeric: true, cell: (row) => bytes(row.size) },
   rate: { title: "Produced", sort: "rate", numeric: true, cell: (row) => rate(row.rate) },
-} satisfies Record<string, Column<Topic>>;
-
-type ListedTopic = Topic & { cleanup_policy: string | null };
+} satisfies Record<string, Column<TopicSummary>>;
 
 const { name: NAME_COLUMN, ...NUMBER_COLUMNS } = TOPIC_COLUMNS;
 const LIST_COLUMNS: Column<ListedTopic>[] = [
