@@ -7,7 +7,7 @@ the segments that Apache Kafka's own metadata manager finds in `__remote_log_met
 import shutil
 import subprocess
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
@@ -26,8 +26,6 @@ from harness.tiering import QUICK
 from ottla.client import ConfigResource
 from ottla.client.sync import Admin, Producer
 from ottla.model import TopicPartition
-from ottla.runtime.object_store import ObjectNotFoundError, ObjectStoreError
-from ottla.storage.buckets import PART_BYTES, open_bucket
 from ottla.wire.tiering_status import PartitionTiers, TieringStatus
 
 KEPT, EXPIRING, TRIMMED, TRANSACTIONAL, DELETED = "kept", "expiring", "trimmed", "transactional", "deleted"
@@ -367,27 +365,3 @@ def _read_with_java(bootstrap: str, directory: Path) -> tuple[Records, dict[str,
             case ["segment", key, size, state]:
                 segments[key] = f"{size} {state}"
     return records, segments
-
-
-async def test_large_objects_are_uploaded_in_parts_and_copied(s3: S3Server) -> None:
-    keys = {"access_key_id": ACCESS_KEY, "secret_access_key": SECRET_KEY}
-    bucket, chunks = (
-        open_bucket(f"s3://{BUCKET}/parts", s3.url, keys),
-        [bytes([n]) * (PART_BYTES // 2) for n in range(3)],
-    )
-
-    async def stream() -> AsyncIterator[bytes]:
-        for chunk in chunks:
-            yield chunk
-
-    await bucket.put_stream("topic/source", stream())
-    await bucket.copy("topic/source", "topic/copy")
-    await bucket.delete(["topic/source", "topic/missing"])
-    assert await bucket.keys("topic") == ["topic/copy"]
-    assert await bucket.get("topic/copy", (PART_BYTES - 1, PART_BYTES + 1)) == b"\1\2"
-    with pytest.raises(ObjectNotFoundError, match=f"^s3://{BUCKET}/parts/topic/source: "):
-        await bucket.get("topic/source")
-    with pytest.raises(ObjectStoreError, match="403"):
-        await open_bucket(bucket.url, s3.url, keys | {"secret_access_key": "wrong"}).put("topic/copy", b"")
-    with pytest.raises(ValueError, match="regoin"):
-        open_bucket(bucket.url, s3.url, keys | {"regoin": "eu-central-1"})

@@ -75,7 +75,7 @@ from ottla.storage.log_store import LogStore
 if TYPE_CHECKING:
     from ottla.broker.replicas.replica_fetchers import ReplicaFetchers
     from ottla.broker.tiered.service import TieredStorage
-    from ottla.storage.buckets import Bucket
+    from ottla.runtime.buckets.bucket import AsyncBucket
 
 log = get_logger(__name__)
 
@@ -125,7 +125,7 @@ class Node:
         self._other_brokers: list[BrokerChannel] = []
         self._controller: ClusterController
         self._fetchers: ReplicaFetchers | None = None
-        self._bucket: Bucket | None = None
+        self._bucket: AsyncBucket | None = None
         self.tiered: TieredStorage | None = None
 
     # -- life --------------------------------------------------------------------------------------------------------

@@ -18,3 +18,12 @@ def sync_fully(fd: int) -> None:
         else:
             return
     os.fsync(fd)
+
+
+def sync_directory(path: str | os.PathLike[str]) -> None:
+    """Make the names in a directory durable."""
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        sync_fully(fd)
+    finally:
+        os.close(fd)

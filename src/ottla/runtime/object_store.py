@@ -41,6 +41,10 @@ class ObjectChangedError(ObjectStoreError):
     """The condition of a request does not hold: the object exists already, or has another version."""
 
 
+class ObjectRangeError(ObjectStoreError):
+    """The object ends before the start of the requested range."""
+
+
 class StoreLocation(Struct, frozen=True, kw_only=True):
     """A bucket, and how to reach it."""
 
@@ -108,8 +112,12 @@ def store_errors() -> Iterator[None]:
     except exceptions.BaseError as error:
         # The status is only available as text. Without one, the connection has failed.
         status = _STATUS.search(message := _message(error))
+        if status is not None and status[1] == "416":
+            raise ObjectRangeError(message) from None
         is_transient = "HTTP error" in message if status is None else int(status[1]) in _RETRIABLE_STATUSES
         raise ObjectStoreError(message, retriable=is_transient) from None
+    except OSError as error:
+        raise ObjectStoreError(_message(error), retriable=True) from None
 
 
 def _message(error: Exception) -> str:

@@ -14,7 +14,7 @@ from threading import Lock
 from typing import Final, NamedTuple, TypeAlias
 
 from ottla.runtime.boot import boot_id
-from ottla.runtime.fsync import sync_fully
+from ottla.runtime.fsync import sync_directory, sync_fully
 from ottla.storage.flush.aio_fsync import KernelSync
 
 Bytes: TypeAlias = bytes | bytearray | memoryview
@@ -157,11 +157,7 @@ class Disk:
         self.remove_directory(path)
 
     def sync_directory(self, path: str) -> None:
-        fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            sync_fully(fd)
-        finally:
-            os.close(fd)
+        sync_directory(path)
 
     def sync_new_names(self, directories: Iterable[str]) -> None:
         """Sync directories. One of another user may allow new names but no reading: it is left out."""

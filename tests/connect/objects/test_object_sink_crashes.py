@@ -17,9 +17,9 @@ from harness.processes import free_port, wait_until
 from harness.s3_server import S3Directory, S3Server
 from ottla.client.sync import Producer
 from ottla.connect.api import RetriableError, SinkRecord, TopicPartition
-from ottla.connect.connectors.objects.bucket import CloudBucket
 from ottla.connect.connectors.objects.sink import task
 from ottla.connect.testing import SinkTester
+from ottla.runtime.buckets.cloud import CloudBucket
 from ottla.runtime.object_store import ObjectStoreError
 
 PARTITION = TopicPartition("t", 0)

@@ -11,9 +11,9 @@ import pytest
 
 from harness.s3_server import S3Directory
 from ottla.connect.api import BadRecordError, DataType, Header, RetriableError, SinkRecord, map_of, struct_of
-from ottla.connect.connectors.objects.bucket import CloudBucket
 from ottla.connect.connectors.objects.source import listing, readers
 from ottla.connect.testing import SinkTester, SourceTester
+from ottla.runtime.buckets.cloud import CloudBucket
 from ottla.runtime.object_store import ObjectStoreError
 
 pa = pytest.importorskip("pyarrow", reason="needs the arrow extra")

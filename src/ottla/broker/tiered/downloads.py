@@ -122,7 +122,7 @@ class Downloads:
         try:
             async with self._limit.slot():
                 await self._quota.spend(0 if span is None else span[1] - span[0])
-                data = await bucket.get(key, span)
+                data = await bucket.get_async(key, span)
             self.downloaded_bytes += len(data)
             content = parse(data)
         except ObjectNotFoundError:

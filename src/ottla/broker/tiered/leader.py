@@ -222,7 +222,7 @@ class TieredLeader:
 
     async def _describe(self) -> None:
         if self._remote.finished and (descriptor := self._descriptor()) != self._described:
-            await self._parts.shared.bucket.put(descriptor_key(self._id), encode_document(descriptor))
+            await self._parts.shared.bucket.put_async(descriptor_key(self._id), encode_document(descriptor))
             self._described = descriptor
 
     # -- continuing from the bucket ----------------------------------------------------------------------------------
@@ -255,7 +255,7 @@ class TieredLeader:
     async def _described_start(self) -> int:
         """Return the start of the log according to the bucket, or 0 if it does not have a valid descriptor."""
         try:
-            data = await self._parts.shared.bucket.get(descriptor_key(self._id))
+            data = await self._parts.shared.bucket.get_async(descriptor_key(self._id))
             return decode_document(data, PartitionDescriptor).log_start_offset
         except (ObjectNotFoundError, ValueError):
             return 0

@@ -12,10 +12,10 @@ from ottla.broker.tiered.metadata_topic import MetadataTopic
 from ottla.config.remote_storage import RemoteStorageConfig
 from ottla.model import TopicIdPartition
 from ottla.replication.throttle import Throttle
+from ottla.runtime.buckets.bucket import AsyncBucket
 from ottla.runtime.clock import Clock
 from ottla.runtime.object_store import ObjectStoreError
 from ottla.runtime.supervisor import Supervisor
-from ottla.storage.buckets import Bucket
 from ottla.storage.log import Log
 from ottla.tiering.lineage import Lineage
 from ottla.wire.errors import KafkaError
@@ -30,7 +30,7 @@ class TieredParts(Struct, frozen=True, kw_only=True):
 
     node_id: int
     config: Callable[[], RemoteStorageConfig]
-    bucket: Bucket
+    bucket: AsyncBucket
     metadata: MetadataTopic
     clock: Clock
     supervisor: Supervisor

@@ -33,12 +33,13 @@ from ottla.config.key import ConfigError
 from ottla.config.remote_storage import ENDPOINT, URL, RemoteStorageConfig
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.image import ClusterImage
+from ottla.runtime.buckets.bucket import AsyncBucket
+from ottla.runtime.buckets.urls import open_bucket
 from ottla.runtime.clock import Clock
 from ottla.runtime.futures import wait_for
 from ottla.runtime.logging import get_logger
 from ottla.runtime.object_store import ObjectStoreError, check_endpoint
 from ottla.runtime.supervisor import Supervisor
-from ottla.storage.buckets import Bucket, open_bucket
 from ottla.storage.log_store import LogStore
 from ottla.storage.retention import expired_segments
 from ottla.tiering.layout import segment_keys
@@ -55,7 +56,7 @@ PASS_PAUSE_SECONDS: Final = 0.05
 """Many changes of the metadata in a row share one pass."""
 
 
-def configured_bucket(config: RemoteStorageConfig) -> Bucket:
+def configured_bucket(config: RemoteStorageConfig) -> AsyncBucket:
     """Return the broker's bucket. Raises ``ConfigError``."""
     try:
         if config.endpoint:
@@ -87,7 +88,7 @@ class BrokerParts(Struct, frozen=True, kw_only=True):
 class TieredStorage:
     """Handlers and replica fetchers use ``fetches``, ``offsets``, ``followers`` and ``status``."""
 
-    def __init__(self, bucket: Bucket, broker: BrokerParts) -> None:
+    def __init__(self, bucket: AsyncBucket, broker: BrokerParts) -> None:
         self._broker = broker
         partitions = self._partitions = broker.partitions
         metadata = MetadataTopic(
@@ -307,9 +308,9 @@ class TieredStorage:
         key, began = f"+probe-{self._parts.node_id}", clock.monotonic()  # No topic has a "+" in its name.
         try:
             async with asyncio.timeout(PROBE_SECONDS):
-                await bucket.put(key, b"probe")
-                await bucket.get(key)
-                await bucket.delete([key])
+                await bucket.put_async(key, b"probe")
+                await bucket.get_async(key)
+                await bucket.delete_async([key])
         except TimeoutError:
             return None, f"{bucket.url} has not answered within {PROBE_SECONDS:.0f} s"
         except ObjectStoreError as error:

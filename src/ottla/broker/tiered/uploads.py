@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from ottla.broker.tiered.parts import ConcurrencyLimit, Quota, TieredParts, lineage_of
 from ottla.model import TopicIdPartition, Uuid
 from ottla.records.crc import crc32c
-from ottla.storage.buckets import PART_BYTES
+from ottla.runtime.buckets.bucket import PART_BYTES
 from ottla.storage.errors import storage_error
 from ottla.storage.log import Log
 from ottla.storage.recovery.log_loader import replay_up_to
@@ -93,11 +93,11 @@ class RemoteWriter:
         keys, checksums = segment_keys(partition, segment), list[int]()
         chunks = self._chunks(upload.records, checksums)
         if segment.size <= PART_BYTES:
-            await parts.bucket.put(keys.log, b"".join([chunk async for chunk in chunks]))
+            await parts.bucket.put_async(keys.log, b"".join([chunk async for chunk in chunks]))
         else:
-            await parts.bucket.put_stream(keys.log, chunks)
+            await parts.bucket.put_stream_async(keys.log, chunks)
         indexes = b"".join(upload.indexes)
-        await parts.bucket.put(keys.indexes, indexes)
+        await parts.bucket.put_async(keys.indexes, indexes)
         manifest = Manifest(
             segment_id=str(segment.segment_id),
             start_offset=segment.start_offset,
@@ -110,7 +110,7 @@ class RemoteWriter:
             index_sizes=upload.indexes.sizes,
             indexes_checksum=crc32c(indexes),
         )
-        await parts.bucket.put(keys.manifest, encode_document(manifest))
+        await parts.bucket.put_async(keys.manifest, encode_document(manifest))
         await self._record(partition, [segment], SegmentState.COPY_FINISHED)
         self.uploaded_bytes += segment.size
         if not parts.metadata.get(partition).is_finished(segment.segment_id):
@@ -139,7 +139,7 @@ class RemoteWriter:
         )
         deleted = [segment for segment, outcome in zip(batch, outcomes, strict=True) if outcome is None]
         if len(deleted) == len(metadata.get(partition)):
-            await self._parts.bucket.delete([descriptor_key(partition)])
+            await self._parts.bucket.delete_async([descriptor_key(partition)])
         if deleted:
             await self._record(partition, deleted, SegmentState.DELETE_FINISHED)
         for outcome in outcomes:
@@ -148,7 +148,7 @@ class RemoteWriter:
 
     async def _delete_objects(self, partition: TopicIdPartition, segment: RemoteSegment) -> None:
         async with self._deletions.slot():
-            await self._parts.bucket.delete(segment_keys(partition, segment)[::-1])
+            await self._parts.bucket.delete_async(segment_keys(partition, segment)[::-1])
 
     async def _record(
         self, partition: TopicIdPartition, segments: Sequence[RemoteSegment], state: SegmentState

@@ -21,7 +21,8 @@ from ottla.model.internal_topics import REMOTE_LOG_METADATA
 from ottla.operations.errors import OperationError, raise_first
 from ottla.operations.tiered_topics import ENABLE, WHILE_RESTORING, is_being_restored
 from ottla.operations.tiering import partition_tiers
-from ottla.storage.buckets import Bucket, open_bucket
+from ottla.runtime.buckets.bucket import AsyncBucket
+from ottla.runtime.buckets.urls import open_bucket
 from ottla.tiering.catalog import RESTORED_BY, metadata_partition, start_record, update_record
 from ottla.tiering.layout import Manifest, encode_document, partition_prefix, segment_keys
 from ottla.tiering.remote_log import SegmentState
@@ -33,7 +34,7 @@ POLL_SECONDS: Final = 0.1
 T = TypeVar("T")
 
 
-async def cluster_bucket(admin: Admin, endpoint: str | None, options: Mapping[str, str]) -> Bucket:
+async def cluster_bucket(admin: Admin, endpoint: str | None, options: Mapping[str, str]) -> AsyncBucket:
     """Return the bucket that the brokers use. They do not reveal their credentials."""
     broker = ConfigResource("broker", str((await admin.describe_cluster()).brokers[0].node_id))
     described = await admin.describe_configs([broker], names=[URL, ENDPOINT])
@@ -66,7 +67,7 @@ class Restore(Struct, frozen=True, kw_only=True):
 
     admin: Admin
     producer: Producer
-    bucket: Bucket
+    bucket: AsyncBucket
     source: StoredTopic
     name: str
     configs: Mapping[str, str]
@@ -119,7 +120,7 @@ class Restore(Struct, frozen=True, kw_only=True):
 
     async def _copy_log(self, log: RestoredLog, target: TopicIdPartition, metadata_index: int) -> None:
         """Copy in ascending order, so that the recorded segments never have a gap."""
-        copied = set(await self.bucket.keys(partition_prefix(target)))
+        copied = set(await self.bucket.list_async(partition_prefix(target)))
         for start in range(0, len(log.manifests), REQUESTS_IN_FLIGHT):
             manifests, now_ms = log.manifests[start : start + REQUESTS_IN_FLIGHT], time.time_ns() // 1_000_000
             segments = [manifest.segment for manifest in manifests]
@@ -140,9 +141,9 @@ class Restore(Struct, frozen=True, kw_only=True):
     async def _copy_segment(self, manifest: Manifest, target: TopicIdPartition) -> None:
         old = segment_keys(TopicIdPartition(self.source.topic_id, self.source.name, target.partition), manifest.segment)
         new = segment_keys(target, manifest.segment)
-        await self.bucket.copy(old.log, new.log)
-        await self.bucket.copy(old.indexes, new.indexes)
-        await self.bucket.put(new.manifest, encode_document(manifest))
+        await self.bucket.copy_async(old.log, new.log)
+        await self.bucket.copy_async(old.indexes, new.indexes)
+        await self.bucket.put_async(new.manifest, encode_document(manifest))
 
     async def _record(self, values: Sequence[bytes], index: int) -> None:
         for receipt in [await self.producer.send_soon(REMOTE_LOG_METADATA, value, partition=index) for value in values]:

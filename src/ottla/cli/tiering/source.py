@@ -11,7 +11,7 @@ from ottla.model.counts import count_text
 from ottla.operations.errors import OperationError, Warn
 from ottla.operations.findings import shown_names
 from ottla.records.crc import crc32c
-from ottla.storage.buckets import Bucket
+from ottla.runtime.buckets.bucket import AsyncBucket
 from ottla.tiering.layout import (
     DESCRIPTOR,
     MANIFEST_SUFFIX,
@@ -43,7 +43,7 @@ class StoredTopic(Struct, frozen=True, kw_only=True):
 class Source(Struct, frozen=True, kw_only=True):
     """The bucket, and the options of the command that select its segments."""
 
-    bucket: Bucket
+    bucket: AsyncBucket
     warn: Warn
     before: int | None
     ignore_log_start: bool
@@ -53,7 +53,7 @@ class Source(Struct, frozen=True, kw_only=True):
     async def read_topic(self, name: str, *, topic_id: Uuid | None, other_than: Uuid | None) -> StoredTopic:
         """Read the descriptors and manifests of a topic. Without ``topic_id``, only one topic may have had the name."""
         url, by_id = self.bucket.url, dict[str, list[str]]()
-        for key in await self.bucket.keys(name if topic_id is None else f"{name}/{topic_id}"):
+        for key in await self.bucket.list_async(name if topic_id is None else f"{name}/{topic_id}"):
             if key.count("/") == 3 and key.split("/")[1] != str(other_than):
                 by_id.setdefault(key.split("/")[1], []).append(key)
         described = [found for found, keys in by_id.items() if any(key.endswith(DESCRIPTOR) for key in keys)]
@@ -133,12 +133,12 @@ class Source(Struct, frozen=True, kw_only=True):
         if not self.verify:
             return None
         try:
-            Indexes.split(await self.bucket.get(indexes), manifest)
+            Indexes.split(await self.bucket.get_async(indexes), manifest)
         except ValueError as error:
             return f"{indexes} is corrupt: {error}"
         for number, checksum in enumerate(manifest.chunk_checksums):
             position = number * manifest.chunk_bytes
-            chunk = await self.bucket.get(log, (position, min(position + manifest.chunk_bytes, manifest.size)))
+            chunk = await self.bucket.get_async(log, (position, min(position + manifest.chunk_bytes, manifest.size)))
             if crc32c(chunk) != checksum:
                 return f"{log} is corrupt: the chunk at position {position} has a wrong checksum"
         return None
@@ -146,7 +146,7 @@ class Source(Struct, frozen=True, kw_only=True):
     async def _documents(self, keys: Sequence[str], kind: type[DocumentT]) -> list[DocumentT]:
         async def read(key: str) -> DocumentT:
             try:
-                return decode_document(await self.bucket.get(key), kind)
+                return decode_document(await self.bucket.get_async(key), kind)
             except ValueError as error:
                 fix = "delete it to restore the rest."
                 raise OperationError(f"{self.bucket.url}/{key} is corrupt: {error}", fix) from None

@@ -150,12 +150,12 @@ async def test_an_abandoned_upload_is_cleaned_up(tmp_path: Path, monkeypatch: py
     async with tiered(tmp_path) as cluster:
         bucket = cluster.nodes[1]._bucket
         assert bucket is not None
-        put = bucket.put
+        put = bucket.put_async
 
         async def hang_at_indexes(key: str, data: bytes) -> None:
             await (asyncio.Event().wait() if key.endswith(".indexes") else put(key, data))
 
-        monkeypatch.setattr(bucket, "put", hang_at_indexes)
+        monkeypatch.setattr(bucket, "put_async", hang_at_indexes)
         await cluster.create()
         await cluster.fill(0, 7)
         await eventually(lambda: cluster.objects("*.log"))
@@ -326,14 +326,14 @@ async def test_a_bucket_that_hangs_delays_only_remote_reads(tmp_path: Path, monk
         await filled(cluster)
         bucket, asked, released = cluster.nodes[1]._bucket, asyncio.Event(), asyncio.Event()
         assert bucket is not None
-        get = bucket.get
+        get = bucket.get_async
 
         async def get_when_released(key: str, span: tuple[int, int] | None = None) -> memoryview:
             asked.set()
             await released.wait()
             return await get(key, span)
 
-        monkeypatch.setattr(bucket, "get", get_when_released)
+        monkeypatch.setattr(bucket, "get_async", get_when_released)
         replay = asyncio.ensure_future(cluster.assert_readable(0, 23))
         await asked.wait()
         await cluster.fill(23, 24)

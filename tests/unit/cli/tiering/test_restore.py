@@ -18,8 +18,8 @@ from ottla.operations.health import judge_cluster
 from ottla.operations.tiering import check_tiering, judge_tiering, tier_rows
 from ottla.records.batch import iter_headers
 from ottla.records.builder import build_batch
+from ottla.runtime.buckets.directory import DirectoryBucket
 from ottla.runtime.object_store import ObjectStoreError
-from ottla.storage.buckets import DirectoryBucket
 from ottla.wire.errors import KafkaError
 from ottla.wire.tiering_status import PartitionTiers, TieringStatus
 
@@ -68,14 +68,14 @@ async def test_an_interrupted_restore_refuses_records_and_resumes(
 ) -> None:
     last = max(path for path in await lose_cluster(tmp_path) if path.suffix == ".log")
     async with tiered(tmp_path) as cluster:
-        copy = DirectoryBucket.copy
+        copy = DirectoryBucket.copy_async
 
         async def copy_all_but_last(bucket: DirectoryBucket, source: str, target: str) -> None:
             if source.endswith(last.name):
                 raise ObjectStoreError(f"{source}: the connection was reset")
             await copy(bucket, source, target)
 
-        monkeypatch.setattr(DirectoryBucket, "copy", copy_all_but_last)
+        monkeypatch.setattr(DirectoryBucket, "copy_async", copy_all_but_last)
         with pytest.raises(OperationError, match=last.name):
             await restore(cluster)
         assert "until their restore has finished: orders" in (await check_tiering(cluster.admin, [1]))[-1].finding

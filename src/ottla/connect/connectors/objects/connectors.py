@@ -17,14 +17,15 @@ from ottla.connect.api import (
     TaskContext,
     Values,
 )
-from ottla.connect.connectors.objects.bucket import Bucket, CloudBucket
-from ottla.connect.connectors.objects.folder import Folder
 from ottla.connect.connectors.objects.providers import AZURE, GCS, S3, Provider
 from ottla.connect.connectors.objects.settings import FOLDER_SCHEME, check_path, format_of, given
 from ottla.connect.connectors.objects.sink.settings import sink_errors, sink_settings
 from ottla.connect.connectors.objects.sink.task import ObjectSinkTask
 from ottla.connect.connectors.objects.source.settings import source_errors, source_settings
 from ottla.connect.connectors.objects.source.task import ObjectSourceTask
+from ottla.runtime.buckets.bucket import Bucket
+from ottla.runtime.buckets.cloud import CloudBucket
+from ottla.runtime.buckets.directory import DirectoryBucket
 
 _OBSTORE: Final = Driver("obstore", "ottla[objectstore]")
 _PYARROW: Final = Driver("pyarrow", "ottla[arrow]")
@@ -66,7 +67,7 @@ class _ObjectConnector:
 
     def _bucket(self, config: Values, context: TaskContext, **uploads: Any) -> Bucket:
         if (folder := self._folder(config)) is not None:
-            return Folder(folder, context.directories)
+            return DirectoryBucket(folder.as_uri(), folder, is_shared=True, allowed=context.directories)
         return CloudBucket(self.provider.locate(config, context.directories), **uploads)
 
 

@@ -9,6 +9,8 @@ from ottla.runtime.object_store import check_endpoint
 from ottla.settings.setting import ignored
 
 FOLDER_SCHEME: Final = "file:"
+STATE_DIRECTORY: Final = "_ottla"
+"""The directory of the sink's journals in `topics.dir`. Hive, Spark and Athena skip names with a leading underscore."""
 FORMATS: Final = ("AvroFormat", "ByteArrayFormat", "CsvFormat", "JsonFormat", "ParquetFormat", "StringFormat")
 _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|[nrt\\])")
 _ESCAPED: Final = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\"}

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Struct
 
 from ottla.connect.api import PermanentError, SinkRecord
-from ottla.connect.connectors.objects.bucket import Bucket
+from ottla.runtime.buckets.bucket import Bucket
 
 _READ_BYTES: Final = 8 << 20
 

@@ -11,7 +11,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, SinkRecord, TopicPartition, Values, array_of, struct_of
-from ottla.connect.connectors.objects.bucket import Bucket
 from ottla.connect.connectors.objects.providers import Provider
 from ottla.connect.connectors.objects.settings import given
 from ottla.connect.connectors.objects.sink.buffers import Buffer, Extent, OpenFile, OpenObject, Spool
@@ -20,6 +19,7 @@ from ottla.connect.connectors.objects.sink.journal import Entry, Journal, consum
 from ottla.connect.connectors.objects.sink.partitioners import Partitioner
 from ottla.connect.connectors.objects.sink.projection import projection
 from ottla.formats.types.connect_text import to_text
+from ottla.runtime.buckets.bucket import Bucket
 
 _OPEN_OBJECTS_MAX: Final = 10_000
 _OPTIONAL_STRING: Final = DataType("string", optional=True)

@@ -7,12 +7,13 @@ from contextlib import contextmanager
 from typing import Final
 
 from ottla.connect.api import RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition, Values
-from ottla.connect.connectors.objects.bucket import STATE_DIRECTORY, Bucket
 from ottla.connect.connectors.objects.providers import Provider
+from ottla.connect.connectors.objects.settings import STATE_DIRECTORY
 from ottla.connect.connectors.objects.sink.buffers import Spool
 from ottla.connect.connectors.objects.sink.journal import Journal
 from ottla.connect.connectors.objects.sink.partition import Layout, PartitionWriter
 from ottla.connect.connectors.objects.sink.partitioners import escaped
+from ottla.runtime.buckets.bucket import Bucket
 from ottla.runtime.object_store import ObjectChangedError, ObjectStoreError
 
 MEMORY_BYTES_MAX: Final = 32 << 20
@@ -84,7 +85,7 @@ class ObjectSinkTask(SinkTask):
 
     def _open_journal(self, partition: TopicPartition, committed: int) -> Journal:
         directory = f"{self._config['topics.dir'].strip('/ ')}/{STATE_DIRECTORY}".lstrip("/")
-        name = f"{directory}/{escaped(self._context.name)}/{partition.topic}/_{partition.partition}.journal"
+        name = f"{directory}/{escaped(self._context.name)}/{escaped(partition.topic)}/_{partition.partition}.journal"
         return Journal(self._bucket, name, committed)
 
     def _accepts_tombstone(self, record: SinkRecord) -> bool:

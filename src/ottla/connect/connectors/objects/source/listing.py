@@ -9,9 +9,9 @@ from typing import Any, Final, NamedTuple
 from msgspec import Struct
 
 from ottla.connect.api import SourceContext, SourceOffset, SourcePartition, Values
-from ottla.connect.connectors.objects.bucket import STATE_DIRECTORY, Bucket, StoredObject
-from ottla.connect.connectors.objects.settings import format_of
+from ottla.connect.connectors.objects.settings import STATE_DIRECTORY, format_of
 from ottla.connect.connectors.objects.source.settings import topic_patterns
+from ottla.runtime.buckets.bucket import Bucket, StoredObject
 
 SCAN_OBJECTS_MAX: Final = 10_000
 _EXTENSIONS: Final = {

@@ -8,10 +8,10 @@ from itertools import count
 from typing import IO, Any, Final, NamedTuple, cast
 
 from ottla.connect.api import DataType, Values
-from ottla.connect.connectors.objects.bucket import Bucket, StoredObject
 from ottla.connect.connectors.objects.settings import separator_of
 from ottla.connect.connectors.objects.source.csv_rows import CsvRows
 from ottla.connect.converters.json_converter import JsonCodec
+from ottla.runtime.buckets.bucket import Bucket, StoredObject
 from ottla.runtime.object_store import ObjectStoreError
 from ottla.services.errors import describe
 

@@ -7,10 +7,10 @@ from itertools import zip_longest
 from typing import Final
 
 from ottla.connect.api import DataType, Header, RetriableError, SourceContext, SourceRecord, SourceTask, Values
-from ottla.connect.connectors.objects.bucket import Bucket
 from ottla.connect.connectors.objects.providers import Provider
 from ottla.connect.connectors.objects.source.listing import Listing, Work
 from ottla.connect.connectors.objects.source.readers import Item, read_items
+from ottla.runtime.buckets.bucket import Bucket
 from ottla.runtime.logging import get_logger
 from ottla.runtime.object_store import ObjectChangedError, ObjectNotFoundError, ObjectStoreError
 

@@ -1,0 +1,1 @@
+"""Buckets of cloud providers and directories, for tiered storage and the object store connectors."""
