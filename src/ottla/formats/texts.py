@@ -10,8 +10,8 @@ from typing import Final, Unpack
 import msgspec
 
 from ottla.formats.deserializer import reader_of
-from ottla.formats.framing import Headers, Part
-from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
+from ottla.formats.framing import Headers, Part, schema_header
+from ottla.formats.registry.cache import SchemaCache, SchemaNeeded, UnknownSchemaError
 from ottla.formats.registry.readers import Message, SchemaReaders, locate
 from ottla.formats.registry_client import (
     RegisteredSchema,
@@ -108,7 +108,7 @@ class SchemaTexts:
 
     def kind(self, topic: str, part: Part, data: bytes | None, headers: Headers = ()) -> str | None:
         """Return the type of the schema of a key or a value if that schema is here: AVRO, JSON or PROTOBUF."""
-        if data is None or (data[:1] != b"\0" and not headers):
+        if data is None or not _may_name_schema(part, data, headers):
             return None
         subject = topic_subject(topic, part)
         try:
@@ -121,9 +121,12 @@ class SchemaTexts:
     def text(self, topic: str, part: Part, data: bytes, headers: Headers = ()) -> bytes | None:
         """Return a key or a value as JSON. Return None if its schema is not here. Raises an exception of any kind if it
         does not match its schema."""
-        if self.kind(topic, part, data, headers) is None:
+        if not _may_name_schema(part, data, headers):
             return None
-        return self._readers(topic, part).read_record(part, data, headers)
+        try:
+            return self._readers(topic, part).read_record(part, data, headers)
+        except (SchemaNeeded, UnknownSchemaError):
+            return None
 
     def _readers_of(self, topic: str, part: Part) -> SchemaReaders[bytes]:
         return SchemaReaders(partial(self._cache.get, subject=topic_subject(topic, part)), _text_reader)
@@ -132,6 +135,10 @@ class SchemaTexts:
         """Here the format is not known. Most numbers begin with five zeros, and no schema has the id 0."""
         keys = [key for key in missing if key[0] != 0 and not self._cache.was_unknown(key, RETRY_SECONDS)]
         return keys[:IDS_MAX]
+
+
+def _may_name_schema(part: Part, data: bytes, headers: Headers) -> bool:
+    return data[:1] == b"\0" or schema_header(part, headers) is not None
 
 
 def _text_reader(schema: RegisteredSchema, message: Message) -> Callable[[bytes], bytes]:

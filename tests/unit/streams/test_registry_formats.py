@@ -11,7 +11,9 @@ import pytest
 from harness.memory_registry import MemoryRegistry
 from ottla.formats import AvroSerializer, RegistryClientError, SchemaDeserializer
 from ottla.streams import App, Avro, JsonSchema, Protobuf, Serde, TestDriver, TopologyError, UnavailableError
+from ottla.streams.windows.keys import Windowed, time_windowed_serde
 
+TRACE = ("trace", b"1")
 PROTO = 'syntax = "proto3"; message Order { string item = 1; int64 amount = 2; }'
 
 
@@ -90,3 +92,62 @@ def test_an_outage_of_the_registry_is_retriable(registry: Any, monkeypatch: pyte
 def test_a_schema_id_in_a_header_is_rejected(registry: Any) -> None:
     with pytest.raises(TopologyError, match="id_in_header is not supported"):
         Avro(Order, registry=registry, id_in_header=True)
+
+
+def in_header(registry: Any, order: Order, part: Any = "value") -> tuple[bytes, list[tuple[str, bytes | None]]]:
+    """Return an order without a prefix, and headers of which the last names its schema."""
+    headers: list[tuple[str, bytes | None]] = [TRACE]
+    data = AvroSerializer(registry, Order, id_in_header=True).for_topic("orders", part)(order, headers)
+    assert data is not None
+    return data, headers
+
+
+def test_a_schema_header_reaches_only_outputs_that_have_its_bytes(registry: Any) -> None:
+    data, headers = in_header(registry, Order("tea", 2))
+    app = App("shop", "127.0.0.1:1")
+    decoded = app.stream("orders", value=Avro(Order, registry=registry))
+    decoded.to("avro")
+    decoded.map(lambda order: order.item.encode(), value=bytes).to("items")
+    raw = app.stream("raw").repartition(name="raw")
+    raw.to("copies")
+    raw.map(len, value=int).to("sizes")
+    driver = TestDriver(app)
+    for topic in ("orders", "raw"):
+        driver.send_bytes(topic, data, headers=headers)
+    for topic in ("avro", "items", "sizes"):
+        assert [record.headers for record in driver.read_records(topic)] == [(TRACE,)]
+    (copy,) = driver.read_records("copies", value=Avro(Order, registry=registry))
+    assert (copy.value, list(copy.headers)) == (Order("tea", 2), headers)
+
+
+def test_join_buffers_are_restored_without_the_headers_of_their_records(registry: Any) -> None:
+    app = App("shop", "127.0.0.1:1")
+    orders = app.stream("orders", value=Avro(Order, registry=registry)).repartition(name="orders")
+    returns = app.stream("returns", value=Avro(Order, registry=registry))
+    kept = orders.join(returns, lambda order, back: order.amount - back.amount, within="1m", grace="1m", name="kept")
+    kept.to("kept", value=int)
+    driver = TestDriver(app)
+    for topic, amount in (("returns", 2), ("orders", 5)):
+        data, headers = in_header(registry, Order("tea", amount))
+        driver.send_bytes(topic, data, key=b"a", headers=headers)
+        driver.restart()
+    assert [(record.value, record.headers) for record in driver.read_records("kept", value=int)] == [(3, (TRACE,))]
+
+
+def test_a_dead_letter_keeps_the_header_that_its_bytes_need(registry: Any) -> None:
+    app = App("shop", "127.0.0.1:1", dead_letter_topic="dead")
+    app.stream("orders", value=Avro(Order, registry=registry)).map(lambda order: 1 / order.amount).to("shares")
+    driver = TestDriver(app)
+    data, headers = in_header(registry, Order("tea", 0))
+    driver.send_bytes("orders", data, headers=headers)
+    assert driver.read("dead", value=Avro(Order, registry=registry)) == [(None, Order("tea", 0))]
+
+
+def test_the_schema_of_a_windowed_key_may_be_in_a_header(registry: Any) -> None:
+    app = App("shop", "127.0.0.1:1")
+    key = time_windowed_serde(Avro(Order, registry=registry), lambda start: start + 10)
+    keys: list[Any] = []
+    app.stream("counts", key=key).records().peek(lambda record: keys.append(record.key))
+    data, headers = in_header(registry, Order("tea", 2), "key")
+    TestDriver(app).send_bytes("counts", b"1", key=data + (30).to_bytes(8), headers=headers)
+    assert keys == [Windowed(Order("tea", 2), 30, 40)]

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 from uuid import UUID
 
-from ottla.formats.framing import Framed, Headers, Part, framed, may_have_prefix, read_indexes, unframe
+from ottla.formats.framing import Framed, Headers, Part, framed, may_have_prefix, read_indexes, schema_header, unframe
 from ottla.formats.registry_client import RegisteredSchema
 
 READERS_MAX: Final = 1_000
@@ -49,7 +49,7 @@ class SchemaReaders(Generic[T]):
 
     def read_record(self, part: Part, data: bytes, headers: Headers) -> T:
         """Read the key or the value of a record."""
-        if not headers:
+        if not headers or schema_header(part, headers) is None:
             return self.read(data)
         name, payload, indexes = locate(part, data, headers, self._schema_of)
         reader = self._by_name.get(name)

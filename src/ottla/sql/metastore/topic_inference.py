@@ -33,7 +33,7 @@ async def infer_topics(query: ast.Select, schemas: Schemas, sample: Sampler) -> 
             try:
                 relations[source.topic] = await _relation(source.name, source.topic, schemas, sample)
             except SqlError as error:
-                raise SqlError(str(error), source.at) from None
+                raise SqlError(str(error), source.at) from error.__cause__
     return relations
 
 

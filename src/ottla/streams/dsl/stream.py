@@ -39,7 +39,7 @@ class Stream(Flow[K, V]):
     """A stream of independent records.
 
     ``key=`` and ``value=`` of a method are the types of its results, which matter where those are stored or written.
-    They default to JSON. Timestamps and headers pass through every operation.
+    They default to JSON. Timestamps and headers pass through, except the headers that name registered schemas.
     """
 
     _steps_before = dict.fromkeys(("count", "reduce", "aggregate", "cogroup", "window"), "group_by_key()")

@@ -8,9 +8,11 @@ from decimal import Decimal
 
 import pytest
 
+from harness.http_stub import Reply, http_stub
 from ottla.client import ConsumerRecord, ProducerRecord
 from ottla.connect.api import BadRecordError, DataType, Header, SourceRecord
 from ottla.connect.config.connector_config import ConnectorConfig
+from ottla.connect.converters.construction import ConverterConfig
 from ottla.connect.tasks.error_policy import ErrorPolicy
 from ottla.connect.tasks.pipeline import Pipeline
 from ottla.formats.registry_client import RegistryClientError
@@ -158,3 +160,40 @@ def test_a_registry_that_does_not_answer_is_no_fault_of_a_record(unused_port: in
     with pytest.raises(RegistryClientError):
         pipeline.incoming([consumed(b"\x00\x00\x00\x00\x01x", 5)])
     assert policy.dead_letters == []
+
+
+SCHEMA_HEADER = "__value_schema_id", b"\1" + bytes(16)
+
+
+class PlainConverter:
+    """A user's converter, which knows nothing of headers and does not inherit from ``Converter``."""
+
+    def from_bytes(self, topic: str, data: bytes | None) -> tuple[object, None]:
+        return data, None
+
+
+def test_a_converter_without_a_registry_gets_the_bytes_alone_and_the_sink_gets_the_schema_header(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(ConverterConfig, "converter", lambda _: PlainConverter())
+    pipeline, _ = pipeline_of(SINK)
+    (record,), _ = pipeline.incoming([ConsumerRecord("t", 1, 0, 7, None, b"\2a", (SCHEMA_HEADER,))])
+    assert (record.value, record.headers) == (b"\2a", (Header(*SCHEMA_HEADER, None),))
+
+
+def test_a_dead_letter_keeps_the_schema_header_and_names_the_converters_for_it() -> None:
+    pipeline, policy = pipeline_of(SINK | DEAD_LETTERS)
+    record: ConsumerRecord[bytes, bytes] = ConsumerRecord("t", 1, 0, 7, None, b"\2a", (SCHEMA_HEADER,))
+    pipeline.incoming([record])
+    assert [letter.headers for letter in policy.take_dead_letters()] == [(SCHEMA_HEADER,)]
+    with pytest.raises(BadRecordError, match=r"try value\.converter=AvroConverter"):
+        pipeline_of(SINK)[0].incoming([record])
+
+
+def test_a_source_drops_the_schema_header_of_a_value_that_gets_a_prefix() -> None:
+    with http_stub(Reply(200, {"id": 3})) as registry:
+        avro = {"value.converter": "AvroConverter", "value.converter.schema.registry.url": registry.url}
+        pipeline, _ = pipeline_of({name: value for name, value in SOURCE.items() if name not in JSON} | avro)
+        headers = Header(*SCHEMA_HEADER, None), Header("trace", "abc", None)
+        (sent,) = pipeline.outgoing([SourceRecord(topic="t", value=1, value_schema=DataType("int32"), headers=headers)])
+    assert (sent.serialized.value, sent.serialized.headers) == (b"\0\0\0\0\3\2", (("trace", b"abc"),))
