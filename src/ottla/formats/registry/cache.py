@@ -39,8 +39,9 @@ T = TypeVar("T")
 class UnknownSchemaError(RegistryClientError, ValueError):
     """The registry does not have the schema that a record names."""
 
-    def __init__(self, name: int | UUID) -> None:
-        super().__init__(f"the registry has no schema {name}", NOT_FOUND, SCHEMA_NOT_FOUND)
+    def __init__(self, name: int | UUID, response: str | None = None) -> None:
+        message = f"the registry has no schema {name}"
+        super().__init__(message if response is None else f"{message}: {response}", NOT_FOUND, SCHEMA_NOT_FOUND)
 
 
 class SchemaNeeded(Exception):
@@ -91,7 +92,7 @@ class SchemaCache:
                 raise
             with self._lock:
                 _put(self._unknown, key, time.monotonic(), UNKNOWN_MAX)
-            raise UnknownSchemaError(name) from error
+            raise UnknownSchemaError(name, str(error)) from error
         with self._lock:
             _put(self._schemas, key, schema, SCHEMAS_MAX)
             self._unknown.pop(key, None)
