@@ -2,6 +2,8 @@
 
 A case is a generator: it runs once against each node and yields `(label, answer)`. Values that differ between any two
 clusters (ids, clocks, addresses, sizes of disks) are masked or replaced by a name; everything else must be equal.
+
+Apache Kafka's answers are recorded (`harness.recordings`), so a case must not depend on the cases that ran before it.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from harness.raw import ProtocolFailure, RawConnection, build_record
 from ottla.model import Uuid
 
 NOW = time.time_ns() // 1_000_000
-"""The same time for both nodes, so that the timestamps of records are equal."""
+"""The time of the records that cases write. Answers show timestamps as their distance from it."""
 
 MASKED = frozenset(["cluster_id", "host", "port", "finalized_features_epoch", "log_dir", "total_bytes", "usable_bytes"])
 _SUFFIX = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -46,16 +48,19 @@ class Twin:
         self._connection: RawConnection | None = None
         self._members: dict[str, str] = {}
         self._correlation = itertools.count(1)
+        self._case = ""
         self._numbers = itertools.count(1)
 
-    def new_case(self) -> None:
+    def new_case(self, case: Case) -> None:
         """Clear the names of the last case, but not its topics."""
+        self._case = f"{case.__module__.rpartition('.')[2]}-{case.__name__}".replace("_", "-")
+        self._numbers = itertools.count(1)
         self._members.clear()
         self.producers.clear()
 
     def unique(self, prefix: str) -> str:
-        """Return a name that is new for this node. The case gets the same name for the other node."""
-        return f"{prefix}-{next(self._numbers)}"
+        """Return a name that is new for this node. The case gets the same name in every run."""
+        return f"{prefix}-{self._case}-{next(self._numbers)}"
 
     def close(self) -> None:
         """Close the connection. The next request opens another one."""
@@ -136,6 +141,8 @@ class Twin:
             return "some session" if value else 0
         if name == "log_append_time_ms":
             return {-1: -1, NOW: "now"}.get(value, "some time")
+        if name in ("timestamp", "last_timestamp"):
+            return _relative(value)
         if name == "producer_id":
             return self.producers.get(value, value)
         return value
@@ -166,7 +173,7 @@ def batches(data: bytes) -> list[Any]:
                 "crc": good,
                 "attributes": attributes,
                 "last": last,
-                "times": "stamped" if stamped else (first_time - NOW, last_time - NOW),
+                "times": "stamped" if stamped else (_relative(first_time), _relative(last_time)),
                 "producer": "none" if pid < 0 else (pepoch, sequence),
                 "count": count,
                 "body": "compressed" if attributes & 7 else data[position + 61 : end].hex()[:400],
@@ -174,6 +181,11 @@ def batches(data: bytes) -> list[Any]:
         )
         position = end
     return out
+
+
+def _relative(timestamp: int) -> int | str:
+    """Return a timestamp as its distance from `NOW`, unless it is a constant such as -1 or 0."""
+    return f"now{timestamp - NOW:+d}" if timestamp > NOW // 2 else timestamp
 
 
 def _length(data: bytes, position: int) -> int:
@@ -239,7 +251,7 @@ def legacy_message(magic: int) -> bytes:
 
 def run(case: Case, twin: Twin) -> dict[str, Answer]:
     """Run a case against one node and return its answers by label."""
-    twin.new_case()
+    twin.new_case(case)
     answers: dict[str, Answer] = {}
     try:
         for label, answer in case(twin):

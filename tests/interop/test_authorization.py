@@ -1,8 +1,12 @@
-"""Apache Kafka and Ottla allow and deny the same requests and logins, with the same error codes and omissions."""
+"""Apache Kafka and Ottla allow and deny the same requests and logins, with the same error codes and omissions.
+
+Apache Kafka's answers are recorded (`harness.recordings`), so a test must not depend on the tests that ran before it.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import functools
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import product, repeat
 from pathlib import Path
@@ -10,6 +14,7 @@ from typing import Any
 
 import pytest
 
+import oracle
 from harness.clusters import ApacheNode, OttlaNode
 from harness.differential import authentication
 from harness.differential.authentication import (
@@ -34,6 +39,7 @@ from harness.differential.authorization import (
 )
 from harness.processes import free_port, wait_until
 from harness.raw import ProtocolFailure, RawConnection
+from harness.recordings import Recording, fingerprint
 from harness.routes import BROKER_ROUTES, CONTROLLER_ROUTES
 from harness.secured import SecuredNode, acl_filter, creation
 from harness.twins import Twin, batch, differences, in_order
@@ -64,6 +70,9 @@ ONLY_DENIALS = frozenset(
 )
 """The allowed responses describe the node itself, so only the authorization errors are compared."""
 FOR_EVERY_USER = frozenset((ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE))
+
+Answers = dict[str, Any]
+AskBoth = Callable[[Callable[["Side"], Answers]], tuple[Answers, Answers]]
 
 
 class Side:
@@ -176,18 +185,42 @@ def error_codes(value: Any) -> Iterator[int]:
             yield from (item,) if key.endswith("error_code") else error_codes(item)
 
 
-@pytest.fixture(scope="module")
-def sides(apache_kafka: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Side, Side]]:
-    directory = tmp_path_factory.mktemp("authorization")
-    nodes = ApacheNode(directory / "apache", config=CONFIG), OttlaNode(directory / "ottla", config=CONFIG)
-    apache, ottla = (Side(SecuredNode(node, [*USERS, "changing"], controller_port=free_port())) for node in nodes)
+def filled(node: ApacheNode | OttlaNode) -> Iterator[Side]:
+    side = Side(SecuredNode(node, [*USERS, "changing"], controller_port=free_port()))
     try:
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(Side.fill, (apache, ottla)))
-        yield apache, ottla
+        side.fill()
+        yield side
     finally:
-        apache.close()
-        ottla.close()
+        side.close()
+
+
+@pytest.fixture(scope="module")
+def ottla_side(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Side]:
+    yield from filled(OttlaNode(tmp_path_factory.mktemp("authorization") / "ottla", config=CONFIG))
+
+
+@pytest.fixture(scope="module")
+def apache_side(apache_kafka: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Side]:
+    yield from filled(ApacheNode(tmp_path_factory.mktemp("authorization") / "apache", config=CONFIG))
+
+
+@pytest.fixture
+def ask_both(ottla_side: Side, recording: Recording, request: pytest.FixtureRequest) -> AskBoth:
+    """A function that returns Apache Kafka's and Ottla's answers. The JVM starts only if they are not replayed."""
+
+    def ask(case: Callable[[Side], Answers]) -> tuple[Answers, Answers]:
+        apache = recording.answer(program(), request.node.name, lambda: case(request.getfixturevalue("apache_side")))
+        return apache, case(ottla_side)
+
+    return ask
+
+
+@functools.cache
+def program() -> str:
+    """Return the identity of Apache Kafka, the cases and the masking of their answers."""
+    harness = Path(__file__).parents[1] / "harness"
+    modules = ("differential/authentication.py", "differential/authorization.py", "secured.py", "twins.py")
+    return fingerprint(oracle.KAFKA_VERSION, [Path(__file__), *(harness / module for module in modules)])
 
 
 def assert_equal(apache: Mapping[str, Any], ottla: Mapping[str, Any]) -> None:
@@ -209,8 +242,8 @@ def probe(side: Side, key: ApiKey, listener: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("key", [*map(ApiKey, BROKER_ROUTES)], ids=lambda key: key.name)
-def test_a_broker_authorizes_each_api_as_apache_kafka_does(sides: tuple[Side, Side], key: ApiKey) -> None:
-    apache, ottla = (probe(side, key, "USERS") for side in sides)
+def test_a_broker_authorizes_each_api_as_apache_kafka_does(ask_both: AskBoth, key: ApiKey) -> None:
+    apache, ottla = ask_both(lambda side: probe(side, key, "USERS"))
     assert_equal(apache, ottla)
     latest = f" v{API_SPECS[key].latest_stable} "
     by_user = {repr([answer for label, answer in ottla.items() if label.startswith(user + latest)]) for user in USERS}
@@ -218,20 +251,21 @@ def test_a_broker_authorizes_each_api_as_apache_kafka_does(sides: tuple[Side, Si
 
 
 @pytest.mark.parametrize("key", [*map(ApiKey, CONTROLLER_ROUTES)], ids=lambda key: key.name)
-def test_a_controller_authorizes_each_api_as_apache_kafka_does(sides: tuple[Side, Side], key: ApiKey) -> None:
-    apache, ottla = (probe(side, key, "OPERATORS") for side in sides)
+def test_a_controller_authorizes_each_api_as_apache_kafka_does(ask_both: AskBoth, key: ApiKey) -> None:
+    apache, ottla = ask_both(lambda side: probe(side, key, "OPERATORS"))
     assert_equal(apache, ottla)
     assert any(ottla.values()) != (key in FOR_EVERY_USER), "only these APIs are denied to no user"
 
 
-def test_logins_fail_as_with_apache_kafka(sides: tuple[Side, Side]) -> None:
+def test_logins_fail_as_with_apache_kafka(ask_both: AskBoth) -> None:
     cases = [*CLOSING, *CONTINUING]
-    # All at once, because a node delays each failure.
-    with ThreadPoolExecutor(len(cases)) as pool:
-        apache, ottla = (
-            dict(zip(cases, pool.map(transcript_of, cases, repeat(side.secured.ports["USERS"])), strict=True))
-            for side in sides
-        )
+
+    def log_in(side: Side) -> Answers:
+        # All at once, because a node delays each failure.
+        with ThreadPoolExecutor(len(cases)) as pool:
+            return dict(zip(cases, pool.map(transcript_of, cases, repeat(side.secured.ports["USERS"])), strict=True))
+
+    apache, ottla = ask_both(log_in)
     assert [case for case in cases if ottla[case][-1] != (CLOSED if case in CLOSING else 0)] == []
     assert {case: (codes_of(apache.pop(case)), codes_of(ottla.pop(case))) for case in DELIBERATE} == DELIBERATE
     for transcripts, case in product((apache, ottla), OTHER_WORDING):
@@ -326,6 +360,6 @@ def managing_acls(side: Side) -> Iterator[tuple[str, Any]]:
 
 
 @pytest.mark.parametrize("case", [deleting, revoking, matching_a_regex, managing_acls])
-def test_changes_are_authorized_as_by_apache_kafka(sides: tuple[Side, Side], case: Any) -> None:
-    apache, ottla = (dict(case(side)) for side in sides)
+def test_changes_are_authorized_as_by_apache_kafka(ask_both: AskBoth, case: Any) -> None:
+    apache, ottla = ask_both(lambda side: dict(case(side)))
     assert_equal(apache, ottla)

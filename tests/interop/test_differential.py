@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Iterator
 from importlib import import_module
@@ -10,10 +11,14 @@ from typing import NamedTuple
 
 import pytest
 
+import oracle
 from harness.clusters import SERVER_FLAGS, ApacheNode, OttlaNode
+from harness.differential.fresh_node import prepare
 from harness.features import raise_features
+from harness.recordings import Recording, fingerprint
 from harness.twins import Case, Twin, differences, run
 
+HARNESS = Path(__file__).parents[1] / "harness"
 AREAS = (
     "produce",
     "fetch",
@@ -101,40 +106,57 @@ def table() -> list[object]:
 
 
 @pytest.fixture(scope="module")
-def twins(apache_kafka: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Twin, Twin]]:
-    """A fresh Apache node and a fresh Ottla node."""
-    place = tmp_path_factory.mktemp("twins")
-    flags = tuple(flag.replace("512m", "400m") for flag in SERVER_FLAGS)
-    nodes = (
-        ApacheNode(place / "apache", flags=flags, config=CONFIG),
-        OttlaNode(place / "ottla", config={"node.id": "1", **CONFIG}),
-    )
+def ottla_twin(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Twin]:
+    """A fresh Ottla node."""
+    node = OttlaNode(tmp_path_factory.mktemp("twins") / "ottla", config={"node.id": "1", **CONFIG})
     try:
-        for node in nodes:
-            node.start()
-            with node.connect() as link:
-                served = set(link.api_versions())
-                # Apache Kafka fetches its first block of producer ids when it is first asked for one, and answers
-                # COORDINATOR_LOAD_IN_PROGRESS until then.
-                link.init_producer()
-        raise_features(nodes[1].bootstrap)
-        yield Twin(nodes[0], served), Twin(nodes[1], served)
+        node.start()
+        with node.connect() as link:
+            served = set(link.api_versions())
+        raise_features(node.bootstrap)
+        twin = Twin(node, served)
+        prepare(twin)
+        yield twin
     finally:
-        for node in nodes:
-            node.kill()
+        node.kill()
+
+
+@pytest.fixture(scope="module")
+def apache_twin(apache_kafka: Path, ottla_twin: Twin, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Twin]:
+    """A fresh Apache node. It starts only if its answers are not replayed."""
+    flags = tuple(flag.replace("512m", "400m") for flag in SERVER_FLAGS)
+    node = ApacheNode(tmp_path_factory.mktemp("twins") / "apache", flags=flags, config=CONFIG)
+    try:
+        node.start()
+        twin = Twin(node, ottla_twin.served)
+        prepare(twin)
+        yield twin
+    finally:
+        node.kill()
 
 
 @pytest.mark.parametrize("case", table())
-def test_answers_as_apache_kafka_does(twins: tuple[Twin, Twin], case: Case, request: pytest.FixtureRequest) -> None:
-    apache, ottla = (run(case, twin) for twin in twins)
+def test_answers_as_apache_kafka_does(
+    ottla_twin: Twin, recording: Recording, case: Case, request: pytest.FixtureRequest
+) -> None:
     name = request.node.callspec.id
+    question = [name, CONFIG, sorted(ottla_twin.served)]
+    apache = recording.answer(program(), question, lambda: run(case, request.getfixturevalue("apache_twin")))
+    ottla = run(case, ottla_twin)
     found = [
         f"{label}{path}: Apache {one!r}, Ottla {other!r}"
-        for label in apache
-        for path, one, other in differences(apache[label], ottla.get(label, "no answer"))
+        for label in apache | ottla
+        for path, one, other in differences(apache.get(label, "not asked"), ottla.get(label, "no answer"))
         if not deliberate(name, label, path)
     ]
     assert not found, f"{len(found)} differences\n" + "\n".join(found)
+
+
+@functools.cache
+def program() -> str:
+    """Return the identity of Apache Kafka, the cases and the masking of their answers."""
+    cases = (HARNESS / "differential" / f"{module}.py" for module in (*AREAS, "fresh_node", "topics"))
+    return fingerprint(oracle.KAFKA_VERSION, [*cases, HARNESS / "twins.py"])
 
 
 def deliberate(case: str, label: str, path: str) -> bool:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from random import Random
 from typing import Any
 
 import pytest
 
-from harness.connect_oracle import FAILS, ConnectOracle, comparable, connect_oracle
+from harness.connect_oracle import FAILS, ConnectOracle, OracleServer, comparable
 from harness.connect_oracle.samples import SCALARS, random_schema, random_value
 from harness.converters import converter_of
+from harness.recordings import Recording
 from ottla.connect.api import DataType
 
 APACHE = "org.apache.kafka.connect."
@@ -19,9 +21,14 @@ HEADERS = f"{APACHE}storage.SimpleHeaderConverter"
 
 
 @pytest.fixture(scope="module")
-def java() -> Iterator[ConnectOracle]:
-    with connect_oracle() as running:
-        yield running
+def server() -> Iterator[OracleServer]:
+    with closing(OracleServer()) as jvm:
+        yield jvm
+
+
+@pytest.fixture
+def java(server: OracleServer, recording: Recording) -> ConnectOracle:
+    return ConnectOracle(server, recording)
 
 
 def outcome(call: Callable[[], Any]) -> Any:

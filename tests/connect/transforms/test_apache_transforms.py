@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import closing
 from random import Random
 from typing import Any
 
 import pytest
 
-from harness.connect_oracle import FAILS, INVALID, ConnectOracle, apply_ours, connect_oracle
+from harness.connect_oracle import FAILS, INVALID, ConnectOracle, OracleServer, apply_ours
 from harness.connect_oracle.samples import random_record
+from harness.recordings import Recording
 from ottla.connect.api import SourceRecord
 
 APACHE = "org.apache.kafka.connect.transforms."
@@ -72,9 +74,14 @@ LENIENT = {
 
 
 @pytest.fixture(scope="module")
-def java() -> Iterator[ConnectOracle]:
-    with connect_oracle() as running:
-        yield running
+def server() -> Iterator[OracleServer]:
+    with closing(OracleServer()) as jvm:
+        yield jvm
+
+
+@pytest.fixture
+def java(server: OracleServer, recording: Recording) -> ConnectOracle:
+    return ConnectOracle(server, recording)
 
 
 @pytest.mark.parametrize("name", CHOICES)

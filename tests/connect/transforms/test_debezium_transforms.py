@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from random import Random
 
 import pytest
 
-from harness.connect_oracle import FAILS, INVALID, ConnectOracle, apply_ours, connect_oracle
+from harness.connect_oracle import FAILS, INVALID, ConnectOracle, OracleServer, apply_ours
 from harness.connect_oracle.change_events import change_event
+from harness.recordings import Recording
 
 BOOLEAN = [None, "true", "false"]
 METADATA = [None, "op", "op,table,lsn:position,source.ts_ms, ts_ms", "id:tx,transaction.total_order,snapshot", "absent"]
@@ -90,9 +92,14 @@ JAVA_BUGS = ('because "schema" is null', "[Read Outbox Event], found: null")
 
 
 @pytest.fixture(scope="module")
-def java() -> Iterator[ConnectOracle]:
-    with connect_oracle("debezium") as running:
-        yield running
+def server() -> Iterator[OracleServer]:
+    with closing(OracleServer("debezium")) as jvm:
+        yield jvm
+
+
+@pytest.fixture
+def java(server: OracleServer, recording: Recording) -> ConnectOracle:
+    return ConnectOracle(server, recording)
 
 
 @pytest.mark.parametrize("name", CHOICES)

@@ -6,17 +6,17 @@ Values travel in JsonConverter's envelopes, with their nulls. Both sides are com
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from base64 import b64decode, b64encode
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import pytest
 from msgspec.structs import replace
 
 import oracle
+from harness.recordings import Recording, fingerprint
 from ottla.connect.api import DataType, SinkRecord, SourceRecord, array_of
 from ottla.connect.transforms import PREDICATES, TRANSFORMS
 from ottla.formats.java.numbers import shortest_float32
@@ -29,11 +29,17 @@ FAILS = "fails"
 INVALID = "invalid"
 """Java's result does not match its own schema, so that no converter could write it."""
 _STYLE = JsonStyle(entries_as_pairs=True)
+_SOURCE = Path(__file__).with_name("ConnectOracle.java")
+_OBJECT_ADDRESS = re.compile(r"(?<=\[B)@[0-9a-f]+")
+"""Java prints a byte array as its identity, which differs from run to run."""
 
 
 class ConnectOracle:
-    def __init__(self, process: subprocess.Popen[str]) -> None:
-        self._process = process
+    """Java's answers, which are recorded (`harness.recordings`)."""
+
+    def __init__(self, server: OracleServer, recording: Recording) -> None:
+        self._server = server
+        self._recording = recording
         self.last_error = ""
 
     def apply(self, class_name: str, config: Mapping[str, str], record: AnyRecord) -> Any:
@@ -52,29 +58,40 @@ class ConnectOracle:
         return result if result in (None, FAILS, INVALID) else _loaded(result)
 
     def _ask(self, request: Mapping[str, Any]) -> Any:
+        answer = self._recording.answer(self._server.program, json.dumps(request), lambda: self._server.ask(request))
+        self.last_error = answer.get("error") or answer.get("invalid") or ""
+        return FAILS if "error" in answer else INVALID if "invalid" in answer else answer["result"]
+
+
+class OracleServer:
+    """The JVM, with Apache Kafka's jars or another set. It starts with the first request."""
+
+    def __init__(self, jar_set: str | None = None) -> None:
+        self.program = fingerprint(oracle.JAR_SETS[jar_set] if jar_set else oracle.KAFKA_VERSION, [_SOURCE])
+        self._jar_set = jar_set
+        self._process: subprocess.Popen[str] | None = None
+
+    def ask(self, request: Mapping[str, Any]) -> Any:
+        if self._process is None:
+            self._process = self._start()
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         print(json.dumps(request), file=self._process.stdin, flush=True)
         line = self._process.stdout.readline()
         assert line, f"the JVM has ended at {request}"
-        answer = json.loads(line)
-        self.last_error = answer.get("error") or answer.get("invalid") or ""
-        return FAILS if "error" in answer else INVALID if "invalid" in answer else answer["result"]
+        return json.loads(_OBJECT_ADDRESS.sub("@ADDRESS", line))
 
+    def close(self) -> None:
+        if self._process is not None:
+            self._process.communicate()
 
-@contextmanager
-def connect_oracle(jar_set: str | None = None) -> Iterator[ConnectOracle]:
-    """Run the JVM with Apache Kafka's jars or another set, or skip the test with the reason."""
-    try:
+    def _start(self) -> subprocess.Popen[str]:
         java = oracle.require_java()
-        class_path = oracle.compiled(Path(__file__).with_name("ConnectOracle.java"), against=jar_set)
-    except oracle.OracleMissing as missing:
-        pytest.skip(str(missing))
-    options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off"]
-    options += ["-Duser.timezone=UTC", "-Duser.language=en", "-Duser.country=US"]
-    command = [java, *options, "-cp", class_path, "ConnectOracle"]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8") as process:
-        yield ConnectOracle(process)
+        class_path = oracle.compiled(_SOURCE, against=self._jar_set)
+        options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off"]
+        options += ["-Duser.timezone=UTC", "-Duser.language=en", "-Duser.country=US"]
+        command = [java, *options, "-cp", class_path, "ConnectOracle"]
+        return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8")
 
 
 def apply_ours(class_name: str, config: Mapping[str, str], record: AnyRecord) -> Any:

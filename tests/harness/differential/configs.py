@@ -5,6 +5,7 @@ Every key is changed. An accepted change is described, with its synonyms, and re
 
 from __future__ import annotations
 
+import functools
 import itertools
 import time
 from collections.abc import Iterator, Sequence
@@ -27,6 +28,7 @@ from ottla.wire.messages.list_config_resources_request import ListConfigResource
 
 UNKNOWN, TOPIC, BROKER, LOGGER, METRICS, GROUP = 0, 2, 4, 8, 16, 32
 SET, DELETE, APPEND, SUBTRACT = range(4)
+DYNAMIC_BROKER_SOURCES = (2, 3)
 SAMPLES = {
     ConfigType.BOOLEAN: "true",
     ConfigType.STRING: "sample",
@@ -121,6 +123,25 @@ def outcome(twin: Twin, request: Any) -> Answer:
     return [(row["error_code"], row["error_message"]) for row in answer["responses"]]
 
 
+def restoring(case: Case) -> Case:
+    """Remove the broker's dynamic configuration after a case, because the topics of later cases would inherit it."""
+
+    @functools.wraps(case)
+    def steps(twin: Twin) -> Steps:
+        try:
+            yield from case(twin)
+        finally:
+            settle(twin)
+            for place in ("1", ""):
+                for key, (_, source, *_) in described(twin, BROKER, place).items():
+                    # The cluster's min.insync.replicas cannot be removed, and stays at its default.
+                    if source in DYNAMIC_BROKER_SOURCES and key != "min.insync.replicas":
+                        assert outcome(twin, change(BROKER, place, (key, DELETE, None)))[0][0] == 0, key
+            settle(twin)
+
+    return steps
+
+
 def sample(key: ConfigKey) -> str:
     """Return a valid value for the key."""
     if key.kafka_default:
@@ -150,6 +171,7 @@ def broker_keys_tried(twin: Twin) -> Steps:
                 yield f"{key.name} of {node or 'all'}: {label}", outcome(twin, request)
 
 
+@restoring
 def broker_keys_changed(twin: Twin) -> Steps:
     """The description of each key that can be changed, while it is set on the broker and as the default of all."""
     for key in kafkas(broker_keys()):
@@ -237,6 +259,7 @@ def broker_rules(twin: Twin) -> Steps:
         yield f"describe broker {name!r}", described(twin, BROKER, name, ["log.retention.ms"])
 
 
+@restoring
 def inheritance(twin: Twin) -> Steps:
     """The values that a topic gets from its broker, and removal of its own ones."""
     name = make(twin, "configs-heir")
@@ -317,6 +340,7 @@ def topic_keys_tried(twin: Twin) -> Steps:
         yield f"{label} away", outcome(twin, replace(TOPIC, name, {}))
 
 
+@restoring
 def whole(twin: Twin) -> Steps:
     """AlterConfigs, which removes all settings that the request does not contain."""
     name = make(twin, "configs-whole")
@@ -352,6 +376,7 @@ def whole(twin: Twin) -> Steps:
                 yield f"v{version} {label} shown", shown(twin, kind, resource)
 
 
+@restoring
 def groups(twin: Twin) -> Steps:
     group = "configs-group"
     yield "fresh", described(twin, GROUP, group)
@@ -391,7 +416,10 @@ def groups(twin: Twin) -> Steps:
     yield "before", before
     yield "away", outcome(twin, replace(GROUP, group, {}))
     settle(twin)
-    yield "listed", twin.ask_any(ListConfigResourcesRequest(resource_types=[GROUP]), 1)
+    listed = twin.ask_any(ListConfigResourcesRequest(resource_types=[GROUP]), 1)
+    # Cases of consumer groups give their groups configurations too.
+    rows = [row for row in listed["config_resources"] if not row["resource_name"].startswith("consumer-")]
+    yield "listed", listed | {"config_resources": rows}
 
 
 def metrics(twin: Twin) -> Steps:

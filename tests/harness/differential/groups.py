@@ -45,6 +45,7 @@ def ready(twin: Twin) -> None:
             if found.error_code == 0 and twin.call(_join(group + "-none", member="x"), 5).error_code == 25:
                 break
             time.sleep(0.05)
+    twin.call(DeleteGroupsRequest(groups_names=[""]), 2)  # The one group that several cases use.
 
 
 def _join(group: str, *, member: str = "", session: int = 10_000, **rest: Any) -> JoinGroupRequest:
@@ -269,6 +270,7 @@ def offset_fetches(twin: Twin) -> Steps:
     topic = make(twin, "offset-fetches", 2)
     ready(twin)
     yield "commit", twin.ask(_commit(8, "reader", topic, twin), 8)
+    yield "commit of the empty group", twin.ask(_commit(8, "", topic, twin), 8)
     for version in range(1, 11):
         for label, group, name, parts in (
             ("known", "reader", topic, (0,)),

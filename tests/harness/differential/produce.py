@@ -5,9 +5,12 @@ from __future__ import annotations
 import time
 
 from harness.differential.topics import NOW, Row, batch, fetch, make, new_producer, produce, put
+from harness.processes import wait_until
 from harness.twins import Case, Steps, Twin, legacy_message
 from ottla.records.compression import Codec, compress
+from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.describe_producers_request import DescribeProducersRequest, TopicRequest
+from ottla.wire.messages.describe_transactions_request import DescribeTransactionsRequest
 from ottla.wire.messages.fetch_request import FetchPartition
 from ottla.wire.messages.init_producer_id_request import InitProducerIdRequest
 
@@ -156,6 +159,7 @@ def append_time(twin: Twin) -> Steps:
 
 def limits(twin: Twin) -> Steps:
     topic = make(twin, "produce-limits", max_message_bytes="300")
+    plain = make(twin, "produce-unlimited")
     timed = make(twin, "produce-timed", message_timestamp_before_max_ms="3600000")
     compacted = make(twin, "produce-compacted", cleanup_policy="compact")
     both = make(twin, "produce-compact-delete", cleanup_policy="compact,delete", compression_type="gzip")
@@ -169,8 +173,8 @@ def limits(twin: Twin) -> Steps:
         yield f"v{version} fits", tell(topic, batch(Row(value=b"x" * 200)))
         yield f"v{version} just fits", tell(topic, batch(Row(value=b"x" * 229)))
         yield f"v{version} just not", tell(topic, batch(Row(value=b"x" * 230)))
-        yield f"v{version} future", tell("produce-acks", batch(Row(), Row(time_delta=2 * HOUR)))
-        yield f"v{version} near future", tell("produce-acks", batch(Row(), Row(time_delta=HOUR // 2)))
+        yield f"v{version} future", tell(plain, batch(Row(), Row(time_delta=2 * HOUR)))
+        yield f"v{version} near future", tell(plain, batch(Row(), Row(time_delta=HOUR // 2)))
         yield f"v{version} past", tell(timed, batch(Row(), Row(time_delta=HOUR), first_time=fresh - 2 * HOUR))
         yield f"v{version} past fine", tell(timed, batch(Row(), first_time=fresh))
         yield f"v{version} both wrong", tell(timed, batch(Row(), Row(time_delta=8 * HOUR), first_time=fresh - 2 * HOUR))
@@ -179,8 +183,8 @@ def limits(twin: Twin) -> Steps:
         yield f"v{version} key", tell(compacted, batch(Row(value=None)))
         yield f"v{version} compact gzip", tell(both, batch(Row(), Row(key=None)))
         yield f"v{version} compact gzip fine", tell(both, batch(Row(), Row()))
-    yield "far past", twin.ask(produce(twin, 9, "produce-acks", batch(first_time=0)), 9)
-    yield "negative", twin.ask(produce(twin, 9, "produce-acks", batch(first_time=-5)), 9)
+    yield "far past", twin.ask(produce(twin, 9, plain, batch(first_time=0)), 9)
+    yield "negative", twin.ask(produce(twin, 9, plain, batch(first_time=-5)), 9)
 
 
 def internal(twin: Twin) -> Steps:
@@ -202,6 +206,12 @@ def producer_ids(twin: Twin) -> Steps:
 
 
 def transactional_ids(twin: Twin) -> Steps:
+    describing = DescribeTransactionsRequest(transactional_ids=["tx"])
+    wait_until(
+        lambda: twin.call(describing, 0).transaction_states[0].error_code == ErrorCode.TRANSACTIONAL_ID_NOT_FOUND,
+        seconds=60,
+        what="the transaction coordinator",
+    )
     for version in range(6):
         request = InitProducerIdRequest(transactional_id="tx", transaction_timeout_ms=1000)
         yield f"v{version}", shape(twin.ask(request, version))

@@ -151,11 +151,12 @@ def init_errors(twin: Twin) -> Steps:
     yield "first", one.init()
     yield "again", one.init()
     for version in (3, 4, 5):
-        for pid, epoch in ((one.producer_id + 1000, 0), (one.producer_id, 77), (one.producer_id, -1), (-1, 0)):
+        ids = {"other": one.producer_id + 1000, "own": one.producer_id, "none": -1}
+        for which, epoch in (("other", 0), ("own", 77), ("own", -1), ("none", 0)):
             request = InitProducerIdRequest(
-                transactional_id=one.name, transaction_timeout_ms=1000, producer_id=pid, producer_epoch=epoch
+                transactional_id=one.name, transaction_timeout_ms=1000, producer_id=ids[which], producer_epoch=epoch
             )
-            yield f"v{version} as {pid - one.producer_id} {epoch}", twin.ask(request, version)
+            yield f"v{version} as {which} {epoch}", twin.ask(request, version)
     old = (one.producer_id, one.epoch)
     yield "bump", one.init(producer_id=old[0], producer_epoch=old[1])
     yield "retry of bump", one.init(producer_id=old[0], producer_epoch=old[1])
@@ -448,6 +449,7 @@ def markers(twin: Twin) -> Steps:
             yield f"{label} next epoch", ask((topic, 0), shift=1, **rest)
             yield f"{label} next again", ask((topic, 0), shift=1, **rest)
             yield f"{label} zombie", ask((topic, 0), shift=2, coordinator_epoch=1, **rest)
+            twin.producers[one.producer_id + 999] = "unknown producer"
             yield f"{label} nobody", ask((topic, 1), producer_id=one.producer_id + 999, commit=True, **rest)
             yield f"{label} producers", producers(twin, topic)
             yield f"{label} log", read(twin, topic, committed=False)
