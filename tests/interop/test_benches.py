@@ -1,4 +1,4 @@
-"""The measuring commands are there when somebody wants a figure: each says what it does."""
+"""The benchmarks still import, and each says what it does."""
 
 from __future__ import annotations
 
@@ -10,13 +10,22 @@ import pytest
 
 BENCHES = Path(__file__).parents[2] / "bench"
 COMMANDS = sorted(path.name for path in BENCHES.glob("*.py") if "__main__" in path.read_text())
+# One process for all benchmarks, because nearly all of the time goes into the imports that they share.
+SHOW_HELP = """
+import runpy, sys
+
+for name in sys.argv[1:]:
+    sys.argv = [name, "--help"]
+    try:
+        runpy.run_path(name, run_name="__main__")
+    except SystemExit as stop:
+        assert not stop.code, name
+"""
 
 
-@pytest.mark.parametrize("name", COMMANDS)
-def test_a_bench_says_what_it_does(name: str) -> None:
+def test_each_bench_imports_and_says_what_it_does() -> None:
     pytest.importorskip("confluent_kafka", reason="confluent-kafka is not installed (extra `interop`)")
-    done = subprocess.run(
-        [sys.executable, BENCHES / name, "--help"], capture_output=True, text=True, timeout=60, check=False
-    )
+    command = [sys.executable, "-c", SHOW_HELP, *COMMANDS]
+    done = subprocess.run(command, cwd=BENCHES, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    assert "usage:" in done.stdout
+    assert done.stdout.count("usage:") == len(COMMANDS) > 0
