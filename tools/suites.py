@@ -1,0 +1,295 @@
+"""Selects the test modules that protect what has changed since a commit, for `tools/check --changed`.
+
+A change to a package of `PLATFORM` affects that package and those that import it, directly or not. A test module runs
+if its suite declares an affected package in `SUITES`, or if it imports one, also through the harness. For example, a
+change to `streams` affects `sql` too, and selects `tests/streams` but not `tests/hostile`.
+
+When in doubt, everything runs: for a change to `CORE`, to the harness or the dependencies, or to a file without a rule.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+SOURCE = "src/ottla/"
+SERVICES = ("registry", "connect", "sql", "console")
+PLATFORM = ("cli", *SERVICES, "streams", "monitoring", "services", "formats", "operations")
+"""The packages above the client. A change to one of them needs only some suites."""
+CORE = (
+    "broker", "client", "config", "groups", "metadata", "model", "net", "quorum", "re2", "records", "replication",
+    "runtime", "security", "settings", "storage", "testing", "tiering", "transactions", "wire",
+)  # fmt: skip
+"""The broker, the client and what they are made of. Nearly every suite runs them."""
+
+SUITES: Mapping[str, tuple[str, ...]] = {
+    **{f"tests/unit/{package}/*": () for package in CORE},
+    "tests/unit/test_*.py": PLATFORM,
+    "tests/unit/cli/*": PLATFORM,
+    "tests/unit/connect/*": ("connect", "registry"),
+    "tests/unit/console/*": SERVICES,
+    "tests/unit/formats/*": ("formats",),
+    "tests/unit/monitoring/*": ("monitoring",),
+    "tests/unit/operations/*": ("operations",),
+    "tests/unit/registry/*": ("registry",),
+    "tests/unit/services/*": ("cli", *SERVICES),
+    "tests/unit/sql/*": ("sql", "registry"),
+    "tests/unit/streams/*": ("streams",),
+    "tests/unit/testing/*": ("registry",),
+    "tests/chaos/*": (),
+    "tests/chaos/test_connect.py": ("connect",),
+    "tests/chaos/test_sql.py": ("sql",),
+    "tests/chaos/test_streams.py": ("streams",),
+    "tests/cli/*": ("cli", "operations", "formats"),
+    "tests/cli/test_connect.py": ("connect",),
+    "tests/cli/test_planted_secrets.py": SERVICES,
+    "tests/cli/test_schemas.py": ("registry",),
+    "tests/cli/test_start_secure.py": SERVICES,
+    "tests/cli/test_tools.py": ("monitoring",),
+    "tests/client/*": (),
+    "tests/cluster/*": ("cli", "operations"),
+    "tests/cluster/test_containers.py": SERVICES,
+    "tests/cluster/test_start_brokers.py": ("registry",),
+    "tests/cluster/test_story_with_lost_disk.py": SERVICES,
+    "tests/connect/*": ("connect",),
+    "tests/docs/*": PLATFORM,
+    "tests/fuzz/*": (),
+    "tests/hostile/*": (),
+    "tests/interop/*": (),
+    "tests/interop/test_benches.py": PLATFORM,
+    "tests/platform/test_access.py": ("cli", *SERVICES),
+    "tests/platform/test_connect*.py": ("cli", "connect"),
+    "tests/platform/test_console*.py": ("console",),
+    "tests/platform/test_console_services.py": SERVICES,
+    "tests/platform/test_demo.py": PLATFORM,
+    "tests/platform/test_kafka_streams.py": ("streams",),
+    "tests/platform/test_metrics.py": PLATFORM,
+    "tests/platform/test_postgres_source.py": ("connect",),
+    "tests/platform/test_registr*.py": ("cli", "registry"),
+    "tests/platform/test_registry_access.py": SERVICES,
+    "tests/platform/test_released_state*.py": PLATFORM,
+    "tests/platform/test_secured_*.py": PLATFORM,
+    "tests/platform/test_serialisers.py": ("registry",),
+    "tests/platform/test_service_secrets.py": ("cli", *SERVICES),
+    "tests/platform/test_sql*.py": ("cli", "sql", "registry"),
+    "tests/platform/test_sql_rest.py": ("connect",),
+    "tests/platform/test_start.py": PLATFORM,
+    "tests/platform/test_streams*.py": ("streams",),
+    "tests/platform/test_tour.py": PLATFORM,
+    "tests/platform/test_worker_pool.py": ("connect", "sql"),
+    "tests/scenarios/*": PLATFORM,
+    "tests/simulation/*": (),
+    "tests/streams/*": ("streams",),
+}
+"""The packages of `PLATFORM` that test modules protect. All matching rows count; an empty row protects only `CORE`."""
+
+EVERYTHING = (
+    *(f"{SOURCE}{package}/*" for package in CORE),
+    f"{SOURCE}__*.py",
+    f"{SOURCE}py.typed",
+    # Every node of a test is started by this code.
+    f"{SOURCE}cli/launch/*",
+    f"{SOURCE}cli/commands/start.py",
+    f"{SOURCE}cli/main.py",
+    "tests/conftest.py",
+    "tests/harness/*",
+    "tests/data/golden/*",
+    "tests/data/legacy/*",
+    "tests/data/records/*",
+    "tools/oracle.py",
+    "hatch_build.py",
+    "pyproject.toml",
+)
+"""The files whose change runs all tests."""
+
+READERS: Mapping[str, tuple[str, ...]] = {
+    "docs/*": ("tests/docs/*",),
+    "docs/configuration.md": ("tests/unit/cli/commands/test_commands.py",),
+    "docs/connect/jdbc-*": ("tests/connect/jdbc/test_pages.py",),
+    "docs/monitoring.md": ("tests/platform/test_metrics.py",),
+    "README.md": ("tests/docs/*", "tests/platform/test_tour.py", "tests/cluster/test_story_with_lost_disk.py"),
+    "examples/*": ("tests/docs/*",),
+    "mkdocs.yml": ("tests/docs/*",),
+    "bench/*": ("tests/interop/test_benches.py",),
+    "web/*": ("tests/platform/test_console*.py",),
+    "Dockerfile": ("tests/cluster/test_containers.py",),
+    "compose.yaml": ("tests/cluster/test_containers.py",),
+    "tests/data/releases/*": ("tests/platform/test_released_state*.py", "tests/unit/test_public_api.py"),
+    "tests/data/sql/*": ("tests/unit/sql/*", "tests/platform/test_sql*.py"),
+    "tests/scenarios/*.txt": ("tests/unit/groups/*", "tests/unit/quorum/*", "tests/unit/transactions/*"),
+    "tests/unit/sql/cases/*": ("tests/platform/test_sql_cases.py",),
+    "tools/*": ("tests/unit/test_*.py",),
+    "tools/release_fixture*": ("tests/platform/test_released_state*.py",),
+    "tools/messages/*": ("tests/unit/wire/*",),
+    # The static checks cover these, or nothing does.
+    **dict.fromkeys(("ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "LICENSE"), ()),
+    **dict.fromkeys((".ci/*", ".github/*", ".dockerignore", ".gitattributes", ".gitignore", ".importlinter"), ()),
+}
+"""The test modules that read files other than Python modules."""
+
+_COMMAND = {"harness.clusters.ottla", "harness.clusters.ottla_command"}
+"""A module that imports one of these runs the `ottla` command, which counts as importing `cli`."""
+_RECORDING = re.compile(r"tests/data/recordings/(.+)\.json\.xz")
+# Text, not syntax trees: it is quicker, and finds the imports of programs that a test has in a string.
+_IMPORT = re.compile(r"^[ \t]*(?:import ([\w.]+)|from ([\w.]+) import (\([^)]*\)|.*))", re.MULTILINE)
+
+
+@dataclass(slots=True, kw_only=True)
+class Selection:
+    """The test modules to run, and one line for each reason."""
+
+    everything: bool = False
+    modules: set[str] = field(default_factory=set)
+    reasons: list[str] = field(default_factory=list)
+
+
+class Tree:
+    """The Python modules of a repository and their imports. All paths are relative to its root."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        files = [*root.glob("tests/**/*.py"), *root.glob("tools/**/*.py")]
+        paths = {file.relative_to(root).as_posix() for file in files}
+        self.tests = sorted(path for path in paths if _is_test(path))
+        imports = {path: _imported_by(root / path) for path in paths}
+        self._needs = {test: _reachable([test], imports) for test in self.tests}
+
+    def select(self, changed: Iterable[str]) -> Selection:
+        """Return the tests that protect the changed files."""
+        selection = Selection()
+        causes: dict[str, set[str]] = {}
+        packages: set[str] = set()
+        for path in sorted(changed):
+            package = _package_of(path)
+            if _matches(path, EVERYTHING):
+                return Selection(everything=True, reasons=[f"{path}: every suite depends on it"])
+            if package in PLATFORM:
+                packages.add(package)
+            elif (tests := self.tests_of_file(path)) is not None:
+                causes[path] = tests
+            else:
+                return Selection(everything=True, reasons=[f"{path}: no rule in tools/suites.py covers it"])
+        for package in sorted(packages):
+            affected = self.affected_by(package)
+            importers = sorted(affected - {package})
+            cause = f"{SOURCE}{package}" + (f", and so {', '.join(importers)}" if importers else "")
+            causes[cause] = self._tests_of_packages(affected)
+        for cause, tests in causes.items():
+            selection.modules |= tests
+            selection.reasons.append(f"{cause}: {len(tests)} test module{'' if len(tests) == 1 else 's'}")
+        if causes:
+            # A module without a row could protect anything.
+            for test in self.undeclared_tests():
+                selection.modules.add(test)
+                selection.reasons.append(f"{test}: runs always, because SUITES in tools/suites.py has no row for it")
+        return selection
+
+    def affected_by(self, package: str) -> set[str]:
+        """Return a package of `PLATFORM` and those that import it.
+
+        `cli` is not among them: it imports a service only for the commands of that service, whose suites declare it.
+        """
+        importers: dict[str, set[str]] = {}
+        for importer in set(PLATFORM) - {"cli"}:
+            for file in (self._root / SOURCE / importer).rglob("*.py"):
+                for imported in _imported_by(file):
+                    importers.setdefault(imported, set()).add(importer)
+        return _reachable([package], importers)
+
+    def tests_of_file(self, path: str) -> set[str] | None:
+        """Return the tests that depend on a file outside the source, or None if no rule covers it."""
+        if recording := _RECORDING.fullmatch(path):
+            path = f"tests/{recording[1]}.py"
+        rules = [readers for pattern, readers in READERS.items() if fnmatchcase(path, pattern)]
+        if _is_test(path):
+            rules.append((path,))
+        elif path.startswith("tests/") and not path.startswith("tests/data/"):
+            rules.append((f"{_suite_of(path)}/*",))  # A conftest, a helper or data.
+        if not rules:
+            return None
+        patterns = [pattern for rule in rules for pattern in rule]
+        return {test for test in self.tests if _matches(test, patterns) or path in self._needs[test]}
+
+    def undeclared_tests(self) -> list[str]:
+        """Return the test modules that no row of `SUITES` matches."""
+        return [test for test in self.tests if not _matches(test, SUITES)]
+
+    def shortest_paths(self, modules: set[str]) -> list[str]:
+        """Return the modules, with a directory in place of its modules where all of them are included."""
+        partial = {parent for test in self.tests if test not in modules for parent in Path(test).parents}
+        paths = set()
+        for module in map(Path, modules):
+            whole = [parent for parent in module.parents[:-1] if parent not in partial]
+            paths.add((whole[-1] if whole else module).as_posix())
+        return sorted(paths)
+
+    def _tests_of_packages(self, packages: set[str]) -> set[str]:
+        patterns = [pattern for pattern, protected in SUITES.items() if packages.intersection(protected)]
+        return {test for test in self.tests if _matches(test, patterns) or packages & self._needs[test]}
+
+
+def select_since(tree: Tree, root: Path, base: str) -> Selection:
+    """Return the tests for all changes since the branch left `base`, with uncommitted and untracked files."""
+    try:
+        commit = _git(root, "merge-base", "--end-of-options", base, "HEAD").strip()
+        listed = _git(root, "diff", "--name-only", "--no-renames", "-z", commit)
+        listed += _git(root, "ls-files", "--others", "--exclude-standard", "-z")
+    except (OSError, subprocess.CalledProcessError):
+        return Selection(everything=True, reasons=[f"{base}: Git finds no commit that it has in common with HEAD"])
+    changed = set(listed.split("\0")) - {""}
+    selection = tree.select(changed)
+    selection.reasons.insert(0, f"files changed since {base} ({commit[:8]}): {len(changed)}")
+    return selection
+
+
+def _git(root: Path, *arguments: str) -> str:
+    return subprocess.run(["git", *arguments], cwd=root, capture_output=True, text=True, check=True).stdout
+
+
+def _imported_by(file: Path) -> set[str]:
+    """Return what a file imports: the names of Ottla's packages, and the paths of modules of tests and tools."""
+    names = set()
+    for module, origin, members in _IMPORT.findall(file.read_text(encoding="utf-8")):
+        names.add(module or origin)
+        names.update(f"{origin}.{member}" for member in re.findall(r"\w+", members))
+    found = {name.split(".")[1] for name in names if name.startswith("ottla.")}
+    if names & _COMMAND:
+        found.add("cli")
+    for name in names:
+        stem = name.removeprefix("tests.").replace(".", "/")
+        # Also paths that do not exist: a module that imports a deleted file has to run.
+        found |= {f"{top}/{stem}{end}" for top in ("tests", "tools") for end in (".py", "/__init__.py")}
+    return found
+
+
+def _reachable(start: Iterable[str], edges: Mapping[str, set[str]]) -> set[str]:
+    reached = set(start)
+    pending = list(reached)
+    while pending:
+        new = edges.get(pending.pop(), set()) - reached
+        reached |= new
+        pending += new
+    return reached
+
+
+def _matches(path: str, patterns: Iterable[str]) -> bool:
+    return any(fnmatchcase(path, pattern) for pattern in patterns)
+
+
+def _is_test(path: str) -> bool:
+    return path.startswith("tests/") and fnmatchcase(Path(path).name, "test_*.py")
+
+
+def _package_of(path: str) -> str | None:
+    return path.removeprefix(SOURCE).partition("/")[0] if path.startswith(SOURCE) else None
+
+
+def _suite_of(path: str) -> str:
+    """Return the directory of a file's suite: `tests/chaos`, but `tests/unit/sql` and `tests/connect/jdbc`."""
+    directories = Path(path).parent.parts
+    depth = 3 if directories[1:2] in (("unit",), ("connect",)) else 2
+    return "/".join(directories[:depth])
