@@ -41,7 +41,7 @@ jobs:
   full:
     name: All checks and suites
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
