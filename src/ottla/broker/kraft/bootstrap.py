@@ -233,7 +233,7 @@ def _make_network(
     config: BrokerConfig, identity: NodeIdentity, own: VoterEndpoint, login: "NodeLogin | None"
 ) -> QuorumNetwork:
     """Return the connections to the other nodes. A node on its own has none, and does not import them."""
-    from ottla.broker.kraft.quorum_network import NetworkSettings, VoterNetwork  # noqa: PLC0415
+    from ottla.broker.kraft.quorum_network import FETCH_WAIT_MS_MAX, NetworkSettings, VoterNetwork  # noqa: PLC0415
 
     return VoterNetwork(
         NetworkSettings(
@@ -246,6 +246,8 @@ def _make_network(
             },
             own=(own.host, own.port),
             listener_name=config.controller_listener_names[0],
+            # The answer of an idle leader must come well before the follower gives that leader up.
+            fetch_wait_ms=min(FETCH_WAIT_MS_MAX, max(1, config.quorum.fetch_timeout_ms // 4)),
         ),
         login,
     )

@@ -58,6 +58,8 @@ from ottla.wire.messages.fetch_snapshot_response import FetchSnapshotResponse
 log = get_logger(__name__)
 
 FETCH_BYTES: Final = 1024 * 1024
+FETCH_WAIT_MS_MAX: Final = 500
+"""How long a leader that has no new records may hold a fetch."""
 RETRY_SECONDS: Final = 0.05
 LAST_WORDS_SECONDS: Final = 1.0
 """Time for the last requests of a node that stops: they tell the other voters to elect a new leader."""
@@ -74,7 +76,7 @@ class NetworkSettings(Struct, frozen=True, kw_only=True):
     directory_id: Uuid = Uuid(bytes(16))
     listener_name: str = "CONTROLLER"
     request_timeout_ms: int = 2000
-    fetch_wait_ms: int = 500
+    fetch_wait_ms: int = FETCH_WAIT_MS_MAX
 
 
 class VoterNetwork:

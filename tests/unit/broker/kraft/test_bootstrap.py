@@ -116,6 +116,22 @@ async def test_wiped_nodes_wait_for_their_cluster(
             assert list(node.partitions.image.topics) == ["orders", "payments"]
 
 
+async def test_idle_followers_keep_their_leader_with_a_short_fetch_timeout(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The leader must answer a fetch before the timeout of 300 ms, although it has nothing to send."""
+    nodes = Nodes(tmp_path, "controller.quorum.voters", {})
+    nodes.start(1, 2, 3)
+    try:
+        await nodes.all_ready()
+        with caplog.at_level("INFO", "ottla.broker.kraft.raft_driver"):
+            caplog.clear()
+            await asyncio.sleep(1.5)
+        assert [message for message in caplog.messages if "quorum role" in message] == []
+    finally:
+        await nodes.stop()
+
+
 async def test_a_copy_of_the_last_metadata_log_restores_a_majority(tmp_path: Path) -> None:
     async with cluster_with_topic(tmp_path, "controller.quorum.voters", {}) as nodes:
         nodes.wipe(1, 2)
