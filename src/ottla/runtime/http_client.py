@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 BODY_BYTES_MAX: Final = 256 * 1024 * 1024
 _CHUNK_BYTES: Final = 64 * 1024
+_EXCERPT_BYTES: Final = 500
 
 
 class TransportError(ConnectionError):
@@ -100,6 +101,11 @@ class Response(Struct, frozen=True):
     @property
     def ok(self) -> bool:
         return 200 <= self.status < 300
+
+    @property
+    def excerpt(self) -> str:
+        """The status and the start of the body, for an error message."""
+        return f"{self.status_text} {self.body[:_EXCERPT_BYTES].decode(errors='replace')}".rstrip()
 
     @property
     def status_text(self) -> str:

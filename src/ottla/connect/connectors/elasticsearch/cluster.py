@@ -11,7 +11,6 @@ import msgspec
 from msgspec import Struct
 
 from ottla.connect.connectors.elasticsearch.actions import DataStreams
-from ottla.connect.connectors.http.transport import describe
 from ottla.runtime.http_client import HttpClient, Response, TransportError, is_transient
 
 Outcome = Literal["written", "conflict", "malformed", "retriable", "failed"]
@@ -126,7 +125,7 @@ class Cluster:
             raise (RequestError if error.permanent else UnavailableError)(f"{node.url}: {error}") from None
         if is_transient(response.status):
             self._nodes.rotate(-1)
-            raise UnavailableError(f"{node.url}: {describe(response)}")
+            raise UnavailableError(f"{node.url}: {response.excerpt}")
         return response
 
 
@@ -136,7 +135,7 @@ def _segment(name: str) -> str:
 
 def _decode(response: Response, shape: Any, purpose: str) -> Any:
     if not response.ok:
-        raise RequestError(f"cannot {purpose}: {describe(response)}")
+        raise RequestError(f"cannot {purpose}: {response.excerpt}")
     try:
         return msgspec.json.decode(response.body, type=shape)
     except msgspec.DecodeError as error:

@@ -11,7 +11,6 @@ from ottla.connect.connectors.http.reporter import Reporter, report_topics, repo
 from ottla.connect.connectors.http.requests import Part, Request, Requests
 from ottla.connect.connectors.http.resumable import ResumableTask
 from ottla.connect.connectors.http.settings import SETTINGS, TRANSPORT, parse_headers, status_codes
-from ottla.connect.connectors.http.transport import describe
 from ottla.runtime.http_client import Response, TransportError, basic_auth, parse_endpoint
 
 _CREDENTIALS: Final = {
@@ -111,7 +110,7 @@ class HttpTask(ResumableTask[Request]):
             raise ConnectionError(message) from None
         if not response.ok:
             # Without the path and the query, which may have a secret.
-            message = f"{request.method} {self._client.url}: {describe(response)}"
+            message = f"{request.method} {self._client.url}: {response.excerpt}"
             if may_retry and response.status in self._retried_codes:
                 raise RetriableError(message, backoff_ms=max(backoff_ms, _retry_after_ms(response)))
             self._refused(request, response, message)

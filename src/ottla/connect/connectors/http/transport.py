@@ -1,17 +1,14 @@
 """How a connector reaches an HTTP server: TLS in Kafka's ``ssl.*`` settings under a prefix, and a proxy."""
 
 from collections.abc import Iterator
-from typing import Final
 from urllib.parse import quote
 
 from msgspec import Struct
 
 from ottla.client._internal import concerns_security, tls_settings
 from ottla.connect.api import ConfigError, Setting, TaskContext, Type, Values
-from ottla.runtime.http_client import Endpoint, HttpClient, Response, environment_proxy, parse_endpoint
+from ottla.runtime.http_client import Endpoint, HttpClient, environment_proxy, parse_endpoint
 from ottla.settings.setting import group
-
-_EXCERPT_BYTES: Final = 500
 
 
 class Transport(Struct, frozen=True, kw_only=True):
@@ -102,8 +99,3 @@ class Transport(Struct, frozen=True, kw_only=True):
         scheme, _, host = host.strip().rpartition("://")
         credentials = f"{quote(user, safe='')}:{quote(password, safe='')}@" if user else ""
         return f"{scheme or 'http'}://{credentials}{host}:{port}"
-
-
-def describe(response: Response) -> str:
-    """Return a response's status and the start of its body, for an error message."""
-    return f"{response.status_text} {response.body[:_EXCERPT_BYTES].decode(errors='replace')}".rstrip()
