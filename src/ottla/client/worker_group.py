@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol, Self
 from msgspec import Struct
 
 from ottla.client._cluster.cluster import Cluster
-from ottla.client._cluster.retry import Backoff
+from ottla.client._cluster.retry import request_backoff
 from ottla.client._config.translation import admin_options
 from ottla.client._errors import error_of
 from ottla.client._group.coordinator import GROUP_CONNECTION, GroupCoordinator
@@ -126,7 +126,7 @@ class WorkerGroup:
 
         However it ends, cancelled too, the assignment is revoked first. The end of the ``async with`` leaves the group.
         """
-        backoff = Backoff(self._cluster.rng, initial=0.1)
+        backoff = request_backoff(self._cluster.rng, initial=0.1)
         while not self._stopping:
             self._due.clear()
             try:

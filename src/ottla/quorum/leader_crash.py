@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
+from ottla.model.backoff import backoff_delay
 from ottla.quorum.roles import Follower
 
 if TYPE_CHECKING:
@@ -43,7 +44,8 @@ def record_refusal(raft: "Raft", sender: int, now_ms: int) -> None:
     follower.is_refused = True
     follower.has_fetched = False
     rank = sum(voter < raft.settings.node_id for voter in raft.voters.ids if voter != sender) if raft.is_voter else 0
-    delay_ms = (FIRST_TURN_MS << suspicion.attempts) + rank * TURN_MS
+    backoff_ms = backoff_delay(suspicion.attempts, initial=FIRST_TURN_MS, longest=suspicion.until_ms - now_ms)
+    delay_ms = backoff_ms + rank * TURN_MS
     suspicion.attempts += 1
     follower.fetch_deadline = min(now_ms + delay_ms, suspicion.until_ms)
 

@@ -17,6 +17,7 @@ from typing import Any, ClassVar, assert_never
 from msgspec import Struct
 
 from ottla.model import Uuid
+from ottla.model.backoff import backoff_delay
 from ottla.quorum import catching_up, following, leader_crash, leading, voter_changes
 from ottla.quorum.effects import (
     AnswerEpochChange,
@@ -494,7 +495,7 @@ class Raft:
         self._note_role()
         if self.settings.node_id in event.preferred_candidates:
             rank = event.preferred_candidates.index(self.settings.node_id)
-            span = min(self.settings.election_backoff_max_ms, 50 * (2**rank))
+            span = backoff_delay(rank, initial=50, longest=self.settings.election_backoff_max_ms)
             delay = 0 if rank == 0 else self.rng.randint(span // 2, span)
             self.role.election_deadline = now_ms + delay
             if delay == 0:

@@ -1,4 +1,4 @@
-"""The one place that classifies exceptions, for streams, SQL, Connect and the tools, and their shared backoff.
+"""The one place that classifies exceptions, for streams, SQL, Connect and the tools.
 
 Invariant: only ``ErrorClass.BAD_RECORD`` may be skipped or dead-lettered. An outage, a missing ACL or a damaged store
 fails every record alike, so skipping would lose them all.
@@ -7,12 +7,10 @@ An exception is classified by the outermost recognized exception of its ``__caus
 ``raise ... from`` does not change its class. ``__context__`` is not followed: it may be unrelated.
 """
 
-import asyncio
 import errno
 import socket
 from collections.abc import Iterator
 from enum import IntEnum
-from random import uniform
 from typing import Final
 
 from ottla.client import (
@@ -28,13 +26,11 @@ from ottla.client import (
 )
 from ottla.client._internal import is_retriable as is_retriable_request
 from ottla.formats.registry_client import RegistryClientError
-from ottla.runtime.futures import wait_for
 
 _NETWORK_ERRNOS: Final = frozenset({errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENETUNREACH})
 _SYSTEM_ERRNOS: Final = frozenset(
     {errno.EACCES, errno.EDQUOT, errno.EIO, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOSPC, errno.EROFS}
 )
-_JITTER: Final = 0.2
 
 
 class ErrorClass(IntEnum):
@@ -102,29 +98,6 @@ def causes(error: BaseException) -> Iterator[BaseException]:
 def describe(error: BaseException) -> str:
     """Return the type and the message of an exception, for a status or a log line."""
     return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
-
-
-class Backoff:
-    """Exponential backoff: the delay doubles from ``initial_seconds`` to ``max_seconds``, less up to 20 % of jitter."""
-
-    def __init__(self, initial_seconds: float = 1.0, max_seconds: float = 30.0) -> None:
-        self._initial_seconds = initial_seconds
-        self._max_seconds = max_seconds
-        self._seconds = initial_seconds
-
-    def next_seconds(self) -> float:
-        """Return the delay before the next attempt."""
-        seconds = min(self._seconds, self._max_seconds)
-        self._seconds = 2 * seconds
-        return seconds * uniform(1 - _JITTER, 1)
-
-    def reset(self) -> None:
-        """Start from the initial delay again, after a success."""
-        self._seconds = self._initial_seconds
-
-    async def wait(self, stopping: asyncio.Event) -> None:
-        """Wait for the next delay, or until ``stopping`` is set."""
-        await wait_for(stopping, self.next_seconds())
 
 
 def _class_of(error: BaseException) -> ErrorClass | None:

@@ -13,6 +13,7 @@ import socket
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from ottla.model.backoff import backoff_delay
 from ottla.runtime.children import send_settings
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
@@ -104,4 +105,4 @@ def restart_seconds(last: float, lived: float) -> float:
     """Return how long to wait after a child that ran for ``lived`` seconds; ``last`` is the wait before it, if any."""
     if not last or lived >= RESTART_SECONDS_MAX:
         return RESTART_SECONDS
-    return min(2 * last, RESTART_SECONDS_MAX)
+    return backoff_delay(1, initial=last, longest=RESTART_SECONDS_MAX)

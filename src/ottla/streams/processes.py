@@ -23,8 +23,9 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import Final
 
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
-from ottla.services.errors import Backoff, describe
+from ottla.services.errors import describe
 from ottla.streams import runner
 from ottla.streams.app import App
 from ottla.streams.directories import PROCESSES_MAX

@@ -21,9 +21,10 @@ from ottla.client import (
     TopicPartition,
     UnknownTopicError,
 )
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.services.errors import Backoff, is_retriable
+from ottla.services.errors import is_retriable
 from ottla.services.offset_retention import keep_offsets
 from ottla.streams.batch import Output
 from ottla.streams.directories import StateDirectory, TemporaryState

@@ -25,7 +25,7 @@ def waits(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """The seconds that the client would wait between attempts, at the upper end of their jitter."""
     seconds: list[float] = []
     monkeypatch.setattr("ottla.formats.registry.rest.sleep", seconds.append)
-    monkeypatch.setattr("ottla.formats.registry.rest.random", lambda: 1.0)
+    monkeypatch.setattr("random.uniform", lambda _low, high: high)
     return seconds
 
 

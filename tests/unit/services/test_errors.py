@@ -1,6 +1,5 @@
 """The classification of exceptions, and the backoff."""
 
-import asyncio
 import errno
 import gzip
 import socket
@@ -10,7 +9,7 @@ import pytest
 from ottla.client import DeserializationError, ErrorCode, KafkaError, SchemaUnavailableError
 from ottla.client._errors import error_of
 from ottla.formats.registry_client import RegistryClientError
-from ottla.services.errors import Backoff, ErrorClass, FatalError, classify, is_bad_record, is_rejection, is_retriable
+from ottla.services.errors import ErrorClass, FatalError, classify, is_bad_record, is_rejection, is_retriable
 
 BAD_RECORD, RETRIABLE, FATAL = ErrorClass.BAD_RECORD, ErrorClass.RETRIABLE, ErrorClass.FATAL
 RECOGNIZED = [
@@ -103,20 +102,3 @@ def test_a_group_has_the_class_of_its_most_severe_member() -> None:
 def test_a_cycle_of_causes_ends() -> None:
     first, second = ValueError(), ValueError()
     assert is_bad_record(caused(first, caused(second, first)))
-
-
-def test_the_backoff_doubles_up_to_its_maximum_until_it_is_reset() -> None:
-    backoff = Backoff(1, 5)
-    for ceiling in [1, 2, 4] + [5] * 2000:
-        assert 0.8 * ceiling <= backoff.next_seconds() <= ceiling
-    backoff.reset()
-    assert backoff.next_seconds() <= 1
-
-
-async def test_stopping_ends_the_backoff() -> None:
-    stopping = asyncio.Event()
-    waiting = asyncio.create_task(Backoff(3600, 3600).wait(stopping))
-    await asyncio.sleep(0)
-    assert not waiting.done()
-    stopping.set()
-    await asyncio.wait_for(waiting, 30)

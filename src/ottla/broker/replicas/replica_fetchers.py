@@ -28,6 +28,7 @@ from ottla.config.broker import ReplicationConfig
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.image import ClusterImage, PartitionImage
 from ottla.model import TopicPartition
+from ottla.model.backoff import backoff_delay
 from ottla.net.peer import PeerLost
 from ottla.replication.follower_session import FollowerSession, Key, SessionRequest
 from ottla.runtime.clock import Clock
@@ -285,7 +286,7 @@ class LeaderLoop:
         await asyncio.sleep(self._pause_seconds(self._failures))
 
     def _pause_seconds(self, failures: int) -> float:
-        return min(FIRST_PAUSE_SECONDS * 2 ** min(failures - 1, 20), self._config.fetch_backoff_ms / 1000)
+        return backoff_delay(failures - 1, initial=FIRST_PAUSE_SECONDS, longest=self._config.fetch_backoff_ms / 1000)
 
     async def _fetch(self, session: SessionRequest) -> FetchResponse:
         """Send a request and return the answer. Raises ``PeerLost`` and ``KafkaError``."""

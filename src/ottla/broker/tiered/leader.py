@@ -19,6 +19,7 @@ from ottla.broker.tiered.parts import FAILURES, TieredParts, id_of, lineage_of, 
 from ottla.broker.tiered.uploads import RemoteWriter, latest_ms, prepare_upload
 from ottla.metadata.image import ClusterImage
 from ottla.model import Uuid
+from ottla.model.backoff import backoff_delay
 from ottla.runtime.logging import get_logger
 from ottla.runtime.object_store import ObjectNotFoundError
 from ottla.storage.remote_history import RemoteHistory
@@ -125,7 +126,7 @@ class TieredLeader:
             except FAILURES as error:
                 self.error, config = reason_of(error), shared.config()
                 log.warning("tiering will be retried", partition=self.partition.topic_partition, reason=self.error)
-                backoff_ms = min(config.backoff_ms << min(failures, 20), config.backoff_ms_max)
+                backoff_ms = backoff_delay(failures, initial=config.backoff_ms, longest=config.backoff_ms_max)
                 failures += 1
                 await asyncio.sleep(backoff_ms * (1 + self._parts.rng.uniform(-1, 1) * config.backoff_jitter) / 1000)
 

@@ -33,6 +33,7 @@ from ottla.config.key import ConfigError
 from ottla.config.remote_storage import ENDPOINT, URL, RemoteStorageConfig
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.image import ClusterImage
+from ottla.model.backoff import backoff_delay
 from ottla.runtime.buckets.bucket import AsyncBucket
 from ottla.runtime.buckets.urls import open_bucket
 from ottla.runtime.clock import Clock
@@ -172,7 +173,7 @@ class TieredStorage:
             except FAILURES as error:
                 report = log.debug if failures < QUIET_FAILURES else log.warning
                 report("tiering will be retried", reason=reason_of(error))
-                wait_ms = min(wait_ms, self._config().backoff_ms << min(failures, 20))
+                wait_ms = backoff_delay(failures, initial=self._config().backoff_ms, longest=wait_ms)
                 failures += 1
             await wait_for(changed, wait_ms / 1000)
             await asyncio.sleep(min(PASS_PAUSE_SECONDS, wait_ms / 1000))

@@ -7,7 +7,7 @@ from enum import IntEnum
 from typing import Any, Final
 
 from ottla.client._cluster.cluster import Cluster
-from ottla.client._cluster.retry import Backoff
+from ottla.client._cluster.retry import request_backoff
 from ottla.client._cluster.shared_requests import shared_requests_of
 from ottla.client._errors import ClientClosedError, KafkaTimeoutError, error_of
 from ottla.net.peer import Peer, PeerLost
@@ -72,7 +72,7 @@ class CoordinatorLink:
         loop = asyncio.get_running_loop()
         began = loop.time()
         deadline = began + seconds
-        backoff = Backoff(self._cluster.rng, initial=0.02)
+        backoff = request_backoff(self._cluster.rng, initial=0.02)
         what = f"the coordinator of {self._kind.name.lower()} {self._key!r}"
         reason = "no answer"
         while not self._cluster.closed:

@@ -5,12 +5,16 @@ The backoff is exponential and has jitter, so that many clients do not retry at 
 
 import asyncio
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from ottla.model.backoff import backoff_delay
+from ottla.runtime.backoff import Backoff
 from ottla.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
     from ottla.client._cluster.cluster import Cluster
+
+_JITTER: Final = (0.8, 1.2)
 
 
 def is_retriable(error: ConnectionError | KafkaError) -> bool:
@@ -18,39 +22,20 @@ def is_retriable(error: ConnectionError | KafkaError) -> bool:
     return isinstance(error, ConnectionError) or error.retriable or error.code is ErrorCode.UNKNOWN_SERVER_ERROR
 
 
-def pause_seconds(rng: Random, failures: int, *, initial: float, longest: float) -> float:
-    """Return the next pause: ``initial`` doubled for each of the ``failures`` before the last one, ``longest`` at most,
-    with a jitter of 20 %.
-    """
-    return min(longest, initial * 2.0 ** min(failures, 16)) * rng.uniform(0.8, 1.2)
+def pause_seconds(rng: Random, earlier_failures: int, *, initial: float, longest: float) -> float:
+    """Return the next pause of something that counts its own failures."""
+    return backoff_delay(earlier_failures, initial=initial, longest=longest) * rng.uniform(*_JITTER)
 
 
-class Backoff:
-    """Pauses that grow from ``initial`` to ``longest`` until ``reset``, which is called after a success."""
-
-    __slots__ = ("_failures", "_initial", "_longest", "_rng")
-
-    def __init__(self, rng: Random, *, initial: float = 0.1, longest: float = 1.0) -> None:
-        self._rng = rng
-        self._initial = initial
-        self._longest = longest
-        self._failures = 0
-
-    def next_seconds(self) -> float:
-        """Return the length of the next pause."""
-        seconds = pause_seconds(self._rng, self._failures, initial=self._initial, longest=self._longest)
-        self._failures += 1
-        return seconds
-
-    def reset(self) -> None:
-        """Begin with the shortest pause again."""
-        self._failures = 0
+def request_backoff(rng: Random, *, initial: float) -> Backoff:
+    """Return the pauses between the tries of a request. They grow from ``initial`` to a second."""
+    return Backoff(initial, 1.0, jitter=_JITTER, rng=rng)
 
 
 class Retries:
     """The tries of one call: they end after ``seconds``, or when the client is closed.
 
-    Loops of tasks that a program does not wait for have no deadline; they use ``Backoff`` alone.
+    Loops of tasks that a program does not wait for have no deadline; they use ``request_backoff`` alone.
     """
 
     __slots__ = ("_backoff", "_cluster", "_deadline", "_loop")
@@ -59,7 +44,7 @@ class Retries:
         self._cluster = cluster
         self._loop = asyncio.get_running_loop()
         self._deadline = self._loop.time() + seconds
-        self._backoff = Backoff(cluster.rng, initial=initial)
+        self._backoff = request_backoff(cluster.rng, initial=initial)
 
     @property
     def seconds_left(self) -> float:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from ottla.client._cluster.metadata import TopicMetadata, topic_error
-from ottla.client._cluster.retry import Backoff
+from ottla.client._cluster.retry import request_backoff
 from ottla.client._errors import KafkaTimeoutError
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode
@@ -90,7 +90,7 @@ class TopicLookup:
                 self._search = None
 
     async def _run(self) -> None:
-        backoff = Backoff(self._cluster.rng, initial=0.02)
+        backoff = request_backoff(self._cluster.rng, initial=0.02)
         while True:
             self._ask_now.clear()
             for wanted in self._wanted.values():

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
-from ottla.client._cluster.retry import Backoff, is_retriable
+from ottla.client._cluster.retry import is_retriable, request_backoff
 from ottla.client._consumer.fetch_session import SESSION_LOST, TOPIC_ID_VERSION, FetchPosition, FetchSession
 from ottla.client._consumer.positions import Reading
 from ottla.client._errors import error_of
@@ -69,7 +69,7 @@ class BrokerFetcher:
     async def run(self) -> None:
         fetcher, cluster = self._fetcher, self._fetcher.cluster
         outages = cluster.outages
-        backoff = Backoff(cluster.rng, initial=0.05)
+        backoff = request_backoff(cluster.rng, initial=0.05)
         begun = False
         while not fetcher.stopping:
             wanted = fetcher.wanted(self._node_id)

@@ -12,8 +12,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.client._cluster.retry import Backoff
+from ottla.client._cluster.retry import request_backoff
 from ottla.client._consumer.positions import Reading
+from ottla.runtime.backoff import Backoff
 
 ERRORS_MAX: Final = 16
 """The number of errors without a partition that may wait for the application."""
@@ -74,7 +75,7 @@ class FetchErrors:
         """
         backoff = self._backoffs.get(reading)
         if backoff is None:
-            self._backoffs[reading] = Backoff(self._rng, initial=0.05)
+            self._backoffs[reading] = request_backoff(self._rng, initial=0.05)
             return True
         self.resting.add(reading)
         asyncio.get_running_loop().call_later(backoff.next_seconds(), self._release, {reading})

@@ -22,7 +22,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ottla.client._cluster.cluster import Cluster, topic_error
-from ottla.client._cluster.retry import Backoff, is_retriable
+from ottla.client._cluster.retry import is_retriable, request_backoff
 from ottla.client._consumer.broker_fetcher import Asked, BrokerFetcher
 from ottla.client._consumer.decode import Fetched, only_header, whole_batches
 from ottla.client._consumer.fetch_errors import FetchErrors
@@ -135,7 +135,7 @@ class Fetcher:
         """Keep a lane for each broker and every position certain, until ``stop``."""
         async with asyncio.TaskGroup() as group:
             self._group = group
-            backoff = Backoff(self.cluster.rng, initial=0.02)
+            backoff = request_backoff(self.cluster.rng, initial=0.02)
             refresh_at = self._loop.time() + self._metadata_seconds
             while not self.stopping:
                 due = self._loop.time() >= refresh_at

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.client._cluster.cluster import Cluster
-from ottla.client._cluster.retry import Backoff
+from ottla.client._cluster.retry import request_backoff
 from ottla.client._errors import error_of
 from ottla.client._group.assignment import (
     CLOSING_SECONDS,
@@ -103,7 +103,7 @@ class ClassicMembership:
         """Rebalance when it is due. Heartbeats continue meanwhile, also while a listener runs."""
         async with asyncio.TaskGroup() as group:
             beats = group.create_task(self._beat(), name="group heartbeats")
-            backoff = Backoff(self._cluster.rng, initial=0.05)
+            backoff = request_backoff(self._cluster.rng, initial=0.05)
             while not self._stopping:
                 await self._due.wait()
                 if self._stopping:

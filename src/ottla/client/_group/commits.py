@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.client._cluster.cluster import Cluster
-from ottla.client._cluster.retry import Backoff
+from ottla.client._cluster.retry import request_backoff
 from ottla.client._cluster.shared_requests import SharedRequests
 from ottla.client._consumer.offset_lookup import OffsetAndMetadata
 from ottla.client._errors import KafkaTimeoutError, error_of
@@ -229,7 +229,7 @@ class Commits:
         """Return a function that refreshes the metadata of topics and pauses before the next try, longer each time. It
         returns False if there is no time for another try.
         """
-        backoff = Backoff(self._cluster.rng, initial=0.02)
+        backoff = request_backoff(self._cluster.rng, initial=0.02)
         loop = asyncio.get_running_loop()
 
         async def refreshed(topics: Iterable[str]) -> bool:

@@ -14,7 +14,7 @@ from math import inf
 from typing import Final
 
 from ottla.client._cluster.cluster import Cluster
-from ottla.client._cluster.retry import Backoff
+from ottla.client._cluster.retry import request_backoff
 from ottla.client._errors import error_of
 from ottla.client._group.assignment import (
     CLOSING_SECONDS,
@@ -96,7 +96,7 @@ class Kip848Membership:
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
             reconciling = group.create_task(self._reconcile(), name="group reconciliation")
-            backoff = Backoff(self._cluster.rng, initial=0.05)
+            backoff = request_backoff(self._cluster.rng, initial=0.05)
             while not self._stopping:
                 # Clear the event before the heartbeat, not after the wait: an event set during a heartbeat causes the
                 # next one, an event set before the first one does not.
@@ -268,7 +268,7 @@ class Kip848Membership:
     # Reconciliation
 
     async def _reconcile(self) -> None:
-        backoff = Backoff(self._cluster.rng, initial=0.05)
+        backoff = request_backoff(self._cluster.rng, initial=0.05)
         while True:
             await self._retarget.wait()
             self._retarget.clear()

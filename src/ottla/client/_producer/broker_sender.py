@@ -7,7 +7,7 @@ import asyncio
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
-from ottla.client._cluster.retry import Backoff
+from ottla.client._cluster.retry import request_backoff
 from ottla.client._producer.accumulator import PartitionQueue
 from ottla.client._producer.batch import Batch
 from ottla.net.peer import Peer
@@ -99,7 +99,7 @@ class BrokerSender:
     async def _wait_ready(self) -> None:
         """Wait for a connection that takes requests, as long as batches wait for this broker."""
         sender = self.sender
-        backoff = Backoff(sender.cluster.rng, initial=sender.settings.retry_seconds)
+        backoff = request_backoff(sender.cluster.rng, initial=sender.settings.retry_seconds)
         try:
             while self.ready and not sender.stopping:
                 try:

@@ -20,7 +20,7 @@ from typing import Any, Final, Protocol
 
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.metadata import topic_error
-from ottla.client._cluster.retry import Backoff, pause_seconds
+from ottla.client._cluster.retry import pause_seconds, request_backoff
 from ottla.client._errors import ClientClosedError, KafkaTimeoutError, error_of
 from ottla.client._producer.accumulator import Accumulator, PartitionQueue
 from ottla.client._producer.batch import NO_PRODUCER, Batch
@@ -459,7 +459,7 @@ class Sender:
             self.want_metadata(self.cluster.topic_names)
 
     async def _refresh_metadata(self) -> None:
-        backoff = Backoff(self.cluster.rng, initial=self.settings.retry_seconds)
+        backoff = request_backoff(self.cluster.rng, initial=self.settings.retry_seconds)
         try:
             while self._topics_wanted:
                 topics, self._topics_wanted = self._topics_wanted, set()
@@ -488,7 +488,7 @@ class Sender:
         """Request a producer id, as long as batches wait to be sent."""
         from ottla.wire.messages.init_producer_id_request import InitProducerIdRequest  # noqa: PLC0415 - loaded on demand
 
-        backoff = Backoff(self.cluster.rng, initial=0.02)
+        backoff = request_backoff(self.cluster.rng, initial=0.02)
         request = InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=60_000)
         try:
             while self._producer[0] < 0 and not self.accumulator.empty:

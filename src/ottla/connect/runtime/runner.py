@@ -28,9 +28,9 @@ from ottla.connect.tasks.messages import (
     TaskMessage,
     TaskSpecification,
 )
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.services.errors import Backoff
 from ottla.services.pool.errors import JobUnavailableError
 from ottla.services.pool.job import Job
 from ottla.services.pool.pool import WorkerPool

@@ -15,9 +15,10 @@ from ottla.connect.tasks.contexts import Context
 from ottla.connect.tasks.error_policy import RECORD_BYTES_MAX, ErrorPolicy
 from ottla.connect.tasks.messages import Counts, Progress, TaskSpecification
 from ottla.connect.tasks.thread import TaskThread
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.futures import wait_for
 from ottla.runtime.supervisor import Supervisor
-from ottla.services.errors import Backoff, describe, is_retriable
+from ottla.services.errors import describe, is_retriable
 
 IDLE_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 0.3

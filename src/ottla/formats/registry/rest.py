@@ -5,12 +5,12 @@ server error, with exponential backoff and full jitter. Each attempt tries every
 """
 
 import json
-from random import random
 from time import sleep
 from typing import Any, Final
 
 from ottla.client import AuthenticationError, ConfigError
 from ottla.formats.registry.config import RegistryConfig
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.http_client import HttpClient, Response, TransportError, environment_proxy, is_transient
 
 MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
@@ -78,17 +78,16 @@ class RestService:
     def request(self, method: str, path: str, body: Any = None) -> Any:
         """Return the JSON of a successful response. Raises ``RegistryClientError``."""
         data = None if body is None else json.dumps(body).encode()
-        wait_seconds = self._config.retry_wait_seconds
-        for _ in range(self._config.retries_max):
+        config = self._config
+        backoff = Backoff(config.retry_wait_seconds, config.retry_wait_seconds_max, jitter=(0.0, 1.0))
+        for _ in range(config.retries_max):
             try:
                 return self._attempt(method, path, data)
             except RegistryClientError as error:
                 if not error.retriable or not _is_safe_to_repeat(method, error):
                     raise
-                wait_seconds = min(wait_seconds, self._config.retry_wait_seconds_max)
-                asked_seconds = min(error.retry_after_seconds, self._config.retry_wait_seconds_max)
-            sleep(max(random() * wait_seconds, asked_seconds))
-            wait_seconds *= 2
+                asked_seconds = min(error.retry_after_seconds, config.retry_wait_seconds_max)
+            sleep(max(backoff.next_seconds(), asked_seconds))
         return self._attempt(method, path, data)
 
     def _attempt(self, method: str, path: str, data: bytes | None) -> Any:

@@ -14,6 +14,8 @@ from collections.abc import Set as AbstractSet
 from enum import Enum, auto
 from typing import Final
 
+from ottla.model.backoff import backoff_delay
+
 REFUSALS: Final = 5
 PROBE_INTERVAL_MS: Final = 50
 """With ``REFUSALS``, this leaves a live broker 200 ms to connect again, or to find a new controller."""
@@ -45,7 +47,7 @@ class CrashEvidence:
         self._session_timeout_ms = session_timeout_ms
         self._suspect_until_ms: int | None = None
         self._refusals = 0
-        self._backoff_ms = 0
+        self._retries = 0
 
     def is_suspect(self, now_ms: int) -> bool:
         """Return True if a connection ended so recently that a refusal counts."""
@@ -59,7 +61,7 @@ class CrashEvidence:
         self._suspect_until_ms = now_ms + self._session_timeout_ms
         self._refusals = 0
         if now_ms - opened_ms >= SHORT_LIVED_MS:
-            self._backoff_ms = 0
+            self._retries = 0
         return self._back_off()
 
     def record_failure(self, now_ms: int, *, refused: bool, channels: AbstractSet[Channel] | None) -> int:
@@ -79,6 +81,8 @@ class CrashEvidence:
         return self._refusals >= REFUSALS
 
     def _back_off(self) -> int:
-        delay_ms = self._backoff_ms
-        self._backoff_ms = min(max(2 * delay_ms, PROBE_INTERVAL_MS), BACKOFF_MS_MAX)
-        return delay_ms
+        """Return the next delay. The first retry has none."""
+        self._retries += 1
+        if self._retries == 1:
+            return 0
+        return backoff_delay(self._retries - 2, initial=PROBE_INTERVAL_MS, longest=BACKOFF_MS_MAX)

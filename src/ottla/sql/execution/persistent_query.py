@@ -11,8 +11,9 @@ import time
 from typing import Final
 
 from ottla.client import OffsetAndMetadata, TopicPartition
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
-from ottla.services.errors import Backoff, causes, describe
+from ottla.services.errors import causes, describe
 from ottla.sql.execution.cluster import Cluster, replicas_of
 from ottla.sql.execution.processing_log import ProcessingLog
 from ottla.sql.execution.provisioning import register_schemas

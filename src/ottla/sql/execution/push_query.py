@@ -12,7 +12,8 @@ from contextlib import AsyncExitStack
 from typing import Final, Literal
 
 from ottla.client import Consumer, RecordBatch, TopicPartition
-from ottla.services.errors import Backoff, is_retriable
+from ottla.runtime.backoff import Backoff
+from ottla.services.errors import is_retriable
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.cluster import Cluster, fetch_schemas
 from ottla.sql.execution.processing_log import ProcessingLog

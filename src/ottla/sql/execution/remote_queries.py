@@ -9,9 +9,9 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ottla.client import KafkaError
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.services.errors import Backoff
 from ottla.services.pool.errors import JobUnavailableError, RemoteError
 from ottla.services.pool.job import Job
 from ottla.services.pool.pool import WorkerPool

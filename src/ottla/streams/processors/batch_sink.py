@@ -13,8 +13,9 @@ from typing import Any, Final
 
 import msgspec
 
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
-from ottla.services.errors import Backoff, describe, is_retriable
+from ottla.services.errors import describe, is_retriable
 from ottla.streams.batch import Batch, Record
 from ottla.streams.errors import SinkError, UnavailableError
 from ottla.streams.failures import describe_failure

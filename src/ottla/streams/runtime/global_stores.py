@@ -14,8 +14,9 @@ from functools import partial
 from typing import Final
 
 from ottla.client import Admin, Consumer, TopicMetadata, TopicPartition, UnknownTopicError
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
-from ottla.services.errors import Backoff, is_retriable
+from ottla.services.errors import is_retriable
 from ottla.streams.batch import Input, Output
 from ottla.streams.directories import StateDirectory, TemporaryState
 from ottla.streams.errors import StateError, TopologyError

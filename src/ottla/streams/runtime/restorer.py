@@ -27,8 +27,9 @@ from ottla.client import (
     TopicPartition,
     UnknownTopicError,
 )
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
-from ottla.services.errors import Backoff, is_retriable
+from ottla.services.errors import is_retriable
 from ottla.streams.runtime import checkpoints
 from ottla.streams.runtime.checkpoints import ChangelogLostError, Checkpoint
 from ottla.streams.runtime.settings import Settings

@@ -12,7 +12,7 @@ import pytest
 from harness.clocks import Stopwatch
 from harness.scripted import TOPIC, TOPIC_ID, ScriptedCluster
 from ottla.client import Consumer, KafkaTimeoutError, OffsetAndMetadata, TopicPartition
-from ottla.client._cluster.retry import Backoff
+from ottla.runtime.backoff import Backoff
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages.consumer_group_heartbeat_response import (
     Assignment,

@@ -12,9 +12,9 @@ from harness import scripted
 from harness.clocks import Stopwatch
 from ottla.client import Consumer, ErrorCode, KafkaError, TopicPartition
 from ottla.client._cluster.cluster import Cluster
-from ottla.client._cluster.retry import Backoff
 from ottla.client._consumer.fetch_session import FetchSession, FetchSettings
 from ottla.client._consumer.fetcher import Fetcher
+from ottla.runtime.backoff import Backoff
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages.fetch_response import FetchResponse, LeaderIdAndEpoch, NodeEndpoint
 from ottla.wire.messages.offset_for_leader_epoch_response import (

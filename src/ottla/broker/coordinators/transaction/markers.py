@@ -18,6 +18,7 @@ from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.partition import Partition
 from ottla.metadata.image import NO_LEADER, ClusterImage
 from ottla.model import TopicPartition
+from ottla.model.backoff import backoff_delay
 from ottla.model.internal_topics import CONSUMER_OFFSETS
 from ottla.runtime.clock import Clock
 from ottla.runtime.logging import get_logger
@@ -103,7 +104,7 @@ class MarkerSender(Struct, frozen=True, kw_only=True):
         A deleted partition needs no marker.
         """
         missing = list(partitions)
-        pause = RETRY_SECONDS_MIN
+        failures = 0
         while wanted():
             by_leader = self._by_leader(missing)
             outcomes = await asyncio.gather(
@@ -118,8 +119,8 @@ class MarkerSender(Struct, frozen=True, kw_only=True):
             if not missing:
                 return True
             log.info("transaction markers are sent again", producer_id=marker.producer_id, partitions=missing)
-            await asyncio.sleep(pause)
-            pause = min(pause * 2, RETRY_SECONDS_MAX)
+            await asyncio.sleep(backoff_delay(failures, initial=RETRY_SECONDS_MIN, longest=RETRY_SECONDS_MAX))
+            failures += 1
         return False
 
     def _by_leader(self, partitions: Sequence[TopicPartition]) -> dict[int, list[TopicPartition]]:

@@ -15,7 +15,7 @@ from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
-from ottla.services.errors import Backoff
+from ottla.runtime.backoff import Backoff
 
 SUBJECT: Final = "Incremental Snapshot"
 

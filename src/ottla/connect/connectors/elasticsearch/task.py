@@ -9,6 +9,7 @@ from ottla.connect.connectors.elasticsearch.actions import Action, Actions, Layo
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, Item, RequestError, UnavailableError
 from ottla.connect.connectors.elasticsearch.mappings import mapping_of
 from ottla.connect.connectors.http.resumable import ResumableTask
+from ottla.model.backoff import backoff_delay
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
@@ -59,7 +60,7 @@ class BulkTask(ResumableTask[Action]):
         except UnavailableError as error:
             if self.retries >= self._config["max.retries"]:
                 raise
-            backoff_ms = min(self._config["retry.backoff.ms"] << self.retries, _BACKOFF_MS_MAX)
+            backoff_ms = backoff_delay(self.retries, initial=self._config["retry.backoff.ms"], longest=_BACKOFF_MS_MAX)
             raise RetriableError(str(error), backoff_ms=backoff_ms) from None
 
     def close(self) -> None:

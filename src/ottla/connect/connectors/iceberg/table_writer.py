@@ -32,7 +32,7 @@ from ottla.connect.connectors.iceberg.rows import MissingColumnError, row_conver
 from ottla.connect.connectors.iceberg.settings import TableOptions
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.model import DataType
-from ottla.services.errors import Backoff
+from ottla.runtime.backoff import Backoff
 
 COMMIT_ATTEMPTS: Final = 10
 _CONVERTERS_MAX: Final = 256
