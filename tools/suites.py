@@ -5,12 +5,15 @@ if its suite declares an affected package in `SUITES`, or if it imports one, als
 change to `streams` affects `sql` too, and selects `tests/streams` but not `tests/hostile`.
 
 When in doubt, everything runs: for a change to `CORE`, to the harness or the dependencies, or to a file without a rule.
+
+As a program, this is the check that each test module has a row in `SUITES`.
 """
 
 from __future__ import annotations
 
 import re
 import subprocess
+import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -68,10 +71,12 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/platform/test_demo.py": PLATFORM,
     "tests/platform/test_kafka_streams.py": ("streams",),
     "tests/platform/test_metrics.py": PLATFORM,
+    "tests/platform/test_offset_retention.py": ("connect", "sql", "streams"),
     "tests/platform/test_postgres_source.py": ("connect",),
     "tests/platform/test_registr*.py": ("cli", "registry"),
     "tests/platform/test_registry_access.py": SERVICES,
     "tests/platform/test_released_state*.py": PLATFORM,
+    "tests/platform/test_schema_readers.py": PLATFORM,
     "tests/platform/test_secured_*.py": PLATFORM,
     "tests/platform/test_serialisers.py": ("registry",),
     "tests/platform/test_service_secrets.py": ("cli", *SERVICES),
@@ -293,3 +298,15 @@ def _suite_of(path: str) -> str:
     directories = Path(path).parent.parts
     depth = 3 if directories[1:2] in (("unit",), ("connect",)) else 2
     return "/".join(directories[:depth])
+
+
+def main() -> int:
+    """Print the test modules without a row. Return 1 if there are any."""
+    undeclared = Tree(Path(__file__).resolve().parent.parent).undeclared_tests()
+    for test in undeclared:
+        print(f"{test}: add a row with the packages that it protects to SUITES in tools/suites.py")
+    return 1 if undeclared else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
