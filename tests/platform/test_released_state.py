@@ -1,6 +1,6 @@
 """Today's code opens what a release has stored, and continues its work.
 
-`tools/release_fixture.py` wrote the archives, and shows what is in them.
+`tools/release_fixture/services.py` shows what is in the archives.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ import json
 import shutil
 import sqlite3
 import sys
-import tarfile
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
@@ -22,9 +21,10 @@ import pytest
 from harness.processes import end, spawn, wait_until
 from harness.started import ask, started
 from ottla.client import ConfigResource, TopicPartition
-from ottla.client.sync import Admin, Consumer, Producer
+from ottla.client.sync import Admin, Producer
 from ottla.formats import SchemaDeserializer
-from release_fixture import ARCHIVES
+from release_fixture.archives import ARCHIVES, archives_of, name_of, unpack
+from release_fixture.topics import read
 
 TIMEOUT_SECONDS = 60
 
@@ -43,30 +43,17 @@ class Upgraded:
 
     def read(self, topic: str, decode: Callable[[bytes], Any] = bytes.decode) -> list[tuple[str | None, Any]]:
         """Return the keys and values of all committed records of a topic."""
-        records = []
-        with Consumer(
-            self.bootstrap,
-            topics=[topic],
-            auto_offset_reset="earliest",
-            isolation_level="read_committed",
-            fetch_max_wait_ms=10,
-            key_deserializer=bytes.decode,
-            value_deserializer=decode,
-        ) as consumer:
-            ends = consumer.end_offsets()
-            while any(end and consumer.position(partition) < end for partition, end in ends.items()):
-                records += consumer.get_many(seconds=0.02)
+        records = read(self.bootstrap, topic, key_deserializer=bytes.decode, value_deserializer=decode)
         return [(record.key, record.value) for record in records]
 
     def values(self, topic: str, decode: Callable[[bytes], Any] = bytes.decode) -> list[Any]:
         return [value for _, value in self.read(topic, decode)]
 
 
-@pytest.fixture(scope="module", params=sorted(ARCHIVES.glob("*.tar.xz")), ids=lambda path: path.name.split(".tar")[0])
+@pytest.fixture(scope="module", params=[ARCHIVES / "8a9a541.tar.xz", *archives_of("services")], ids=name_of)
 def upgraded(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Upgraded]:
     directory = tmp_path_factory.mktemp("release")
-    with tarfile.open(request.param) as archive:
-        archive.extractall(directory, filter="data")
+    unpack(request.param, directory)
     responses = json.loads((directory / "responses.json").read_text())
     options = ("--config", "server.properties", "--services", "registry,connect,sql")
     with started(directory, *options, lines=4, cwd=directory) as (_, addresses):
@@ -183,7 +170,7 @@ def test_a_streams_program_continues_from_its_state_directory(upgraded: Upgraded
     # With an empty changelog, the counts can only come from the directory.
     changelog = "at-least-once-counts-changelog"
     with Admin(upgraded.bootstrap) as admin:
-        admin.alter_configs({ConfigResource("topic", changelog): {"cleanup.policy": "delete"}})
+        admin.alter_configs({ConfigResource("topic", changelog): {"cleanup.policy": "compact,delete"}})
         admin.delete_records({TopicPartition(changelog, partition): -1 for partition in (0, 1)})
     assert upgraded.read(changelog, bytes) == []
     assert new_counts(upgraded, "at-least-once") == [("rice", "2"), ("salt", "1"), ("tea", "3")]

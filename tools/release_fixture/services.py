@@ -1,40 +1,18 @@
-"""Write the stored state of a release into `tests/data/releases/COMMIT.tar.xz`.
+"""The schema registry, Connect, SQL and a word count side by side, each at rest.
 
-    python tools/release_fixture.py COMMIT
-
-The commit's own source runs a broker with the schema registry, Connect and SQL, and a streams program. The archive has
-their working directory, and `responses.json` with the release's answers to read-only requests.
-`tests/platform/test_released_state.py` opens each archive with today's code and continues the work.
+`responses.json` has the release's answers to read-only requests.
 """
 
 from __future__ import annotations
 
-import argparse
-import io
 import json
-import os
-import socket
 import sqlite3
-import subprocess
-import sys
-import tarfile
-import tempfile
-import time
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
-from pathlib import Path
+from contextlib import closing
 from typing import Any
-from urllib.request import Request, urlopen
 
-REPOSITORY = Path(__file__).resolve().parent.parent
-ARCHIVES = REPOSITORY / "tests" / "data" / "releases"
-TIMEOUT_SECONDS = 60
-
-# Records and committed offsets must not expire, however old the archive is when a test opens it.
-SERVER_PROPERTIES = """\
-log.retention.ms=-1
-offsets.retention.minutes=2147483647
-"""
+from ottla.client.sync import Admin
+from release_fixture.release import Release, wait_until
+from release_fixture.topics import committed_offsets, read
 
 WORD_COUNT = """\
 import sys
@@ -94,64 +72,16 @@ CONNECTORS = {
 }
 
 
-class Release:
-    """The processes of one release, in a working directory."""
-
-    def __init__(self, source: Path, directory: Path) -> None:
-        self.directory = directory
-        self.addresses: dict[str, str] = {}
-        self._environment = os.environ | {"PYTHONPATH": str(source)}
-        imported = self._run("-c", "import ottla; print(ottla.__file__)")
-        if not imported.startswith(str(source)):
-            raise RuntimeError(f"the release is shadowed by {imported}")
-
-    @contextmanager
-    def process(self, *arguments: str) -> Iterator[subprocess.Popen[str]]:
-        """Run Python with these arguments until the block ends, then stop it with SIGTERM."""
-        command = [sys.executable, *arguments]
-        with subprocess.Popen(
-            command, cwd=self.directory, env=self._environment, stdout=subprocess.PIPE, text=True
-        ) as process:
-            try:
-                yield process
-            finally:
-                process.terminate()
-        if process.returncode != 0:
-            raise subprocess.CalledProcessError(process.returncode, command)
-
-    @contextmanager
-    def started(self) -> Iterator[None]:
-        """Run the broker and its services."""
-        services = ("registry", "connect", "sql")
-        options = ("--port", "0", "--data", "data", "--config", "server.properties", "--services", ",".join(services))
-        with self.process("-m", "ottla", "start", *options) as process:
-            assert process.stdout is not None
-            for _ in ("bootstrap", *services):
-                name, address = process.stdout.readline().removeprefix("ready ").strip().split("=")
-                self.addresses[name] = address
-            self._environment["SCHEMA_REGISTRY_URL"] = self.addresses["registry"]
-            yield
-
-    def command(self, *arguments: str, stdin: str = "") -> str:
-        """Run a command of `ottla` against the broker, and return its output."""
-        return self._run("-m", "ottla", *arguments, "-b", self.addresses["bootstrap"], stdin=stdin)
-
-    def consume(self, topic: str) -> list[str]:
-        """Return the committed records of a topic, each as its key and value."""
-        return self.command("consume", topic, "--exit", "--isolation", "read_committed", "-f", r"%k %v\n").splitlines()
-
-    def request(self, service: str, method: str, path: str, body: Any = None) -> Any:
-        """Send a request to a service, and return the JSON of its response."""
-        data = None if body is None else json.dumps(body).encode()
-        request = Request(self.addresses[service] + path, data, {"Content-Type": "application/json"}, method=method)
-        with urlopen(request, timeout=TIMEOUT_SECONDS) as response:
-            return json.loads(response.read() or "null")
-
-    def _run(self, *arguments: str, stdin: str = "") -> str:
-        command = [sys.executable, *arguments]
-        return subprocess.check_output(
-            command, cwd=self.directory, env=self._environment, input=stdin, text=True, timeout=TIMEOUT_SECONDS
-        )
+def write(release: Release) -> None:
+    """Give each service some work, and let it finish."""
+    with release.started("registry", "connect", "sql"):
+        write_queries(release)
+        # After the queries, which register schemas too: the highest id has to be that of a deleted schema.
+        write_schemas(release)
+        write_connectors(release)
+        write_word_counts(release)
+        write_responses(release)
+        release.kill_if_due()
 
 
 def write_schemas(release: Release) -> None:
@@ -206,8 +136,10 @@ def write_connectors(release: Release) -> None:
     paused = {"name": "paused", "config": CONNECTORS["log-in"], "initial_state": "PAUSED"}
     release.request("connect", "POST", "/connectors", paused)
     output = release.directory / "out.log"
-    _wait_until(lambda: len(release.consume("shop-orders")) == 2)
-    _wait_until(lambda: output.exists() and output.read_text() == "first\nsecond\n")
+    wait_until(lambda: len(_lines(release, "shop-orders")) == 2, "the rows")
+    wait_until(lambda: output.exists() and output.read_text() == "first\nsecond\n", "the lines")
+    with Admin(release.bootstrap) as admin:
+        wait_until(lambda: committed_offsets(admin, "connect-log-out"), "the sink's commit")
 
 
 def write_queries(release: Release) -> None:
@@ -216,7 +148,7 @@ def write_queries(release: Release) -> None:
     # One at a time, because the rows go to different partitions and some aggregates depend on their order.
     for count, row in enumerate(("(1, 'tea', 3)", "(2, 'rice', 5)", "(3, 'tea', 4)"), start=1):
         release.request("sql", "POST", "/ksql", {"ksql": f"INSERT INTO sales VALUES {row};"})
-        _wait_until(lambda: len(release.consume("SOLD")) == len(release.consume("PRICED")) == count)  # noqa: B023
+        wait_until(lambda: len(_lines(release, "SOLD")) == len(_lines(release, "PRICED")) == count, row)  # noqa: B023
 
 
 def write_word_counts(release: Release) -> None:
@@ -224,10 +156,11 @@ def write_word_counts(release: Release) -> None:
     (release.directory / "word_count.py").write_text(WORD_COUNT)
     release.command("topic", "create", "lines", "--partitions", "2")
     release.command("produce", "lines", stdin="tea and rice\ntea\n")
+    counts = {"tea 2", "and 1", "rice 1"}
     for name in ("exactly-once", "at-least-once"):
         release.command("topic", "create", f"{name}-output")
-        with release.process("word_count.py", name, release.addresses["bootstrap"]):
-            _wait_until(lambda: {"tea 2", "and 1", "rice 1"} <= set(release.consume(f"{name}-output")))  # noqa: B023
+        with release.process("word_count.py", name, release.bootstrap):
+            wait_until(lambda: counts <= set(_lines(release, f"{name}-output")), "the counts")  # noqa: B023
 
 
 def write_responses(release: Release) -> None:
@@ -243,54 +176,12 @@ def write_responses(release: Release) -> None:
         service: {path: release.request(service, "GET", path) for path in paths}
         for service, paths in (("registry", registry), ("connect", connect))
     }
-    (release.directory / "responses.json").write_text(json.dumps(responses, indent=2))
+    release.note("responses.json", responses)
 
 
-def pack(directory: Path, archive: Path) -> None:
-    """Write the archive, without anything that identifies this machine."""
-    files = sorted(path for path in directory.rglob("*") if path.is_file())
-    for path in files:
-        if any(trace.encode() in path.read_bytes() for trace in (str(directory), socket.gethostname())):
-            raise RuntimeError(f"{path.relative_to(directory)} contains a path or the name of this machine")
-
-    def anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo:
-        return member.replace(uid=0, gid=0, uname="", gname="", mtime=int(member.mtime), deep=False)
-
-    with tarfile.open(archive, "w:xz") as tar:
-        tar.add(directory, ".", filter=anonymous)
-
-
-def _wait_until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError("the release did not write the expected records")
-        time.sleep(0.1)
-
-
-def main() -> None:
-    """Write the archive of the commit on the command line."""
-    parser = argparse.ArgumentParser(description="Write the stored state of a release as a test fixture.")
-    parser.add_argument("commit", help="the commit or tag of the release")
-    commit = parser.parse_args().commit
-    with tempfile.TemporaryDirectory() as temporary:
-        root = Path(temporary)
-        exported = subprocess.check_output(["git", "archive", commit, "src"], cwd=REPOSITORY)
-        with tarfile.open(fileobj=io.BytesIO(exported)) as tar:
-            tar.extractall(root, filter="data")
-        directory = root / "work"
-        directory.mkdir()
-        (directory / "server.properties").write_text(SERVER_PROPERTIES)
-        release = Release(root / "src", directory)
-        with release.started():
-            write_queries(release)
-            # After the queries, which register schemas too: the highest id has to be that of a deleted schema.
-            write_schemas(release)
-            write_connectors(release)
-            write_word_counts(release)
-            write_responses(release)
-        pack(directory, ARCHIVES / f"{commit}.tar.xz")
-
-
-if __name__ == "__main__":
-    main()
+def _lines(release: Release, topic: str) -> list[str]:
+    """Return the committed records of a topic, each as its key and value."""
+    return [
+        b" ".join((record.key or b"", record.value or b"")).decode(errors="replace")
+        for record in read(release.bootstrap, topic)
+    ]
