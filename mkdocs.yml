@@ -41,6 +41,7 @@ nav:
       - connect/writing-connectors.md
       - streams.md
       - streams/tutorial.md
+      - streams/event-time.md
       - streams/joins.md
       - streams/windows.md
       - streams/state.md

@@ -15,7 +15,7 @@ from ottla.settings.values import render
 from ottla.sql.errors import SqlError, suggestion
 from ottla.sql.formats.layout import FORMATS
 from ottla.sql.functions.aggregates.collecting import LIMIT_SETTINGS
-from ottla.streams.runtime.settings import CACHE, STANDBYS, TASK_IDLE
+from ottla.streams.runtime.settings import CACHE, STANDBYS, TASK_IDLE, TIMESTAMP_AHEAD
 
 STREAMS_PREFIX: Final = "ksql.streams."
 OFFSET_RESET: Final = "auto.offset.reset"
@@ -64,6 +64,7 @@ QUERY_SETTINGS: Final = Definition(
         choices=("exactly_once_v2", "exactly_once", "at_least_once"),
     ),
     TASK_IDLE,
+    TIMESTAMP_AHEAD,
     STANDBYS,
     Setting(
         "producer.compression.type",

@@ -14,6 +14,7 @@ from ottla.settings.values import parse_boolean
 from ottla.streams.dsl import GlobalTable, Stream, Table, source_stream, source_table
 from ottla.streams.durations import TIMESTAMP_MAX, Duration, duration_ms
 from ottla.streams.errors import RecordError
+from ottla.streams.failures import Dropped
 from ottla.streams.processors.stores import KeyValueStore, StoreDefinition, VersionedStore
 from ottla.streams.processors.ttl import Ttl
 from ottla.streams.stores import StoreSpec
@@ -43,6 +44,7 @@ class App:
     ``on_error`` is for records that cannot be deserialized or that make a function fail: ``"stop"`` ends the
     application with a ``RecordError`` that names the record, ``"skip"`` logs and skips it, and ``"dead_letter"`` also
     writes it to ``dead_letter_topic``, by default ``NAME-dead-letters``. Naming that topic selects this policy.
+    ``late_topic`` gets the records that arrive after the grace period of a window or join, in the form of dead letters.
     ``tracing`` processes each record of a sampled OpenTelemetry trace in a span of its own.
     ``http`` serves interactive queries and probes at ``HOST:PORT``, or at a port of 127.0.0.1; 0 takes a free one.
     ``config`` has settings under Kafka's names: those of the clients, such as for TLS and SASL, and Kafka Streams'
@@ -60,6 +62,7 @@ class App:
         commit_interval_ms: int | None = None,
         on_error: Literal["stop", "skip", "dead_letter"] | None = None,
         dead_letter_topic: str | None = None,
+        late_topic: str | None = None,
         tracing: bool = False,
         http: str | int | None = None,
         config: dict[str, Any] | None = None,
@@ -78,6 +81,11 @@ class App:
         self.skip_errors = on_error == "skip" or self.dead_letter_topic is not None
         self.on_skipped: Callable[[RecordError], None] | None = None
         """Gets the error of each skipped record, in place of the log."""
+        self.on_dropped: Callable[[Dropped], None] | None = None
+        """Gets the records that are late, have no key, or have a timestamp in the future."""
+        if late_topic is not None:
+            check_name(late_topic, "the late topic")
+        self.late_topic = late_topic
         self.config = {**(config or {}), "bootstrap.servers": bootstrap_servers}
         self.http = http
         self.instance: Instance | None = None

@@ -120,6 +120,10 @@ class Input(Struct, frozen=True):
             self.headers and self.headers[start:end],
         )
 
+    def size_bytes(self) -> int:
+        """Return the size of the keys and values."""
+        return sum(sum(map(len, filter(None, column))) for column in (self.keys, self.values))
+
     def offset_at(self, index: int) -> int:
         """Return the position of a consumer that has processed the records before ``index``."""
         return self.offsets[index] if index < len(self.offsets) else self.next_offset

@@ -28,6 +28,10 @@ class RecordError(Exception):
         self.topic, self.partition, self.offset = topic, partition, offset
 
 
+class LateRecordError(Exception):
+    """The cause in the headers of a record in the late topic. It is never raised."""
+
+
 class UnavailableError(ConnectionError):
     """Records cannot be processed yet, because a service that the application needs does not answer.
 

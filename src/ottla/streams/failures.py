@@ -1,7 +1,6 @@
 """Describes a record that cannot be processed: in a ``RecordError``, and in the record for a dead-letter topic."""
 
 import traceback
-from bisect import bisect_left
 from pathlib import Path
 from typing import Any, Final
 
@@ -10,12 +9,39 @@ import msgspec
 from ottla.streams.batch import Batch, Headers, Input, Output
 from ottla.streams.errors import RecordError
 from ottla.streams.queues import DeserializationError
+from ottla.streams.timestamps import SETTING as TIMESTAMP_AHEAD
 
 HEADER_PREFIX: Final = "__streams.errors."
 """Of the headers that Kafka Streams gives a dead letter (KIP-1034)."""
 HEADER_BYTES_MAX: Final = 8192
 
+LOSSES: Final = {
+    "late": "the record is late: it has arrived after the grace period",
+    "null key": "the record has no key",
+    "future timestamp": f"the record's timestamp is further in the future than {TIMESTAMP_AHEAD} allows",
+}
+"""The reasons for dropping a record that make a result incomplete. A tombstone in a stream, for example, does not."""
+
 _PACKAGE: Final = str(Path(__file__).parent.parent)
+
+
+class Dropped(msgspec.Struct, frozen=True, kw_only=True):
+    """Records that an operator has left out of its result, although no function has failed for them."""
+
+    reason: str
+    """One of ``LOSSES``."""
+    count: int
+    topic: str
+    partition: int
+    offset: int
+    """Of the first one. It is -1, and ``topic`` is empty, for records that no single input record accounts for."""
+
+    def __str__(self) -> str:
+        position = (
+            f"{self.topic}-{self.partition}, offset {self.offset}" if self.topic else f"partition {self.partition}"
+        )
+        others = f" (and {self.count - 1} more)" if self.count > 1 else ""
+        return f"{position}{others}: {LOSSES[self.reason]}"
 
 
 def record_error(topic: str, partition: int, offset: int, cause: Exception) -> RecordError:
@@ -42,11 +68,12 @@ def dead_letter(topic: str, error: RecordError, origin: Input | None, batch: Bat
     A record that no single input record accounts for is written as JSON instead.
     """
     headers: Headers
-    if origin is None:
+    # An operator may have held the record back beyond its input.
+    if origin is None or origin.topic != error.topic or error.offset not in origin.offsets:
         key, value = _as_json(batch.keys[index]), _as_json(batch.values[index])
         timestamp, headers = batch.timestamps[index], batch.headers[index] if batch.headers else ()
     else:
-        index = bisect_left(origin.offsets, error.offset)
+        index = origin.offsets.index(error.offset)
         key, value = origin.keys[index], origin.values[index]
         timestamp, headers = origin.timestamps[index], origin.headers[index] if origin.headers else ()
     cause = error.__cause__

@@ -6,11 +6,14 @@ The test driver and SQL's push queries run like this.
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from ottla.client import murmur2
 from ottla.streams.batch import Input, Output
 from ottla.streams.errors import RecordError
+from ottla.streams.event_time.ordering import Ordering
+from ottla.streams.event_time.stamps import merged_by_order_time
 from ottla.streams.runtime.copartitioning import internal_partitions
 from ottla.streams.stores import MemoryBackend, Store
 from ottla.streams.stores.versioned import is_versioned, latest_items
@@ -50,7 +53,9 @@ class LocalRun:
         self._offsets: dict[tuple[str, int], int] = defaultdict(int)
         self._tasks: dict[tuple[str, int], Task] = {}
         self.start_global_tasks()
-        for part in topology.split():
+        parts = topology.split()
+        self._ordering = Ordering(parts)
+        for part in parts:
             for partition in range(max(self._counts.get(topic, partitions) for topic in part.topics)):
                 self.start_task(part, partition, {spec.name: Store(spec, MemoryBackend()) for spec in part.stores}, {})
 
@@ -96,17 +101,35 @@ class LocalRun:
 
     def run(self, step: Callable[[Task], list[Output]], tasks: Iterable[Task], *, in_batches: bool = False) -> None:
         """Run a step of some tasks, and process all that follows from it: record by record, unless ``in_batches``."""
-        try:
+        with _raising_causes():
             outputs = deque(output for task in tasks for output in step(task))
             while outputs:
                 for records in self._deliver(outputs.popleft(), in_batches=in_batches):
                     outputs.extend(output for task in self.enqueue(records) for output in task.process())
-        except RecordError as error:
-            cause = error.__cause__
-            assert cause is not None
-            if error.topic:
-                cause.add_note(f"record: {error.topic}-{error.partition}, offset {error.offset}")
-            raise cause from cause.__cause__
+
+    def run_backlog(self) -> None:
+        """Process all queued records as workers do: each sub-topology after those upstream, in the order of time."""
+        with _raising_causes():
+            while ready := [task for task in self.tasks if task.can_process()]:
+                part = min((task.topology for task in ready), key=lambda part: len(self._ordering.upstream_of(part)))
+                self._run_part([task for task in ready if task.topology.number == part.number])
+
+    def _run_part(self, tasks: list[Task]) -> None:
+        ordered = defaultdict(list)
+        for task in tasks:
+            for output in task.process():
+                if output.topic in self._ordering.writers:
+                    ordered[output.topic].append(output)
+                else:
+                    self._pass_on(output)
+        for outputs in ordered.values():
+            self._pass_on(merged_by_order_time(outputs))
+
+    def _pass_on(self, output: Output) -> None:
+        for records in self._deliver(output, in_batches=True):
+            for task in self.enqueue(records):
+                if task not in self.tasks:  # That of a global table.
+                    self.run(Task.process, [task], in_batches=True)
 
     def items(self, store: str) -> Iterator[tuple[Any, Any]]:
         """Yield the keys and values of a store in all tasks. Raises ``ValueError`` if there is no such store."""
@@ -133,3 +156,16 @@ class LocalRun:
             return records.partitions[index]
         key, count = (records.partition_keys or records.keys)[index], self._counts.get(records.topic, self._partitions)
         return 0 if key is None or count == 1 else (murmur2(key) & 0x7FFFFFFF) % count
+
+
+@contextmanager
+def _raising_causes() -> Iterator[None]:
+    """Raise the application's own exception in place of a ``RecordError``."""
+    try:
+        yield
+    except RecordError as error:
+        cause = error.__cause__
+        assert cause is not None
+        if error.topic:
+            cause.add_note(f"record: {error.topic}-{error.partition}, offset {error.offset}")
+        raise cause from cause.__cause__

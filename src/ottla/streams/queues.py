@@ -3,8 +3,11 @@
 Records are deserialized when they reach the head of their queue, because their order among the task's inputs may depend
 on a timestamp in their value. One that cannot be deserialized keeps its place, so that the error policy meets it in
 order and commits its outcome together with its offset.
+
+A tombstone has no value to extract a timestamp from. It keeps its own, unless the next record's is lower.
 """
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -15,6 +18,7 @@ from ottla.formats.serdes import STRING, Serde
 from ottla.services.errors import is_bad_record
 from ottla.streams.batch import Batch, BulkSerde, Headers, HeaderSerde, Input, drop_schema_headers, joined
 from ottla.streams.durations import timestamp_ms
+from ottla.streams.timestamps import FutureTimestamps, date_by_successors
 from ottla.streams.topology import Source, walk
 
 Head = tuple[int, int, str]
@@ -22,6 +26,9 @@ Head = tuple[int, int, str]
 MERGED_RECORDS: Final = 4096
 MERGED_BYTES: Final = 512 * 1024
 """Inputs are joined until they reach one of these sizes."""
+UNDATED_RECORDS_MAX: Final = 20_000
+UNDATED_BYTES_MAX: Final = 4 * 1024 * 1024
+"""How many tombstones in a row wait for the next record. It is less than what pauses an input."""
 _FIRST: Final = -(2**63)
 
 
@@ -32,7 +39,7 @@ class DeserializationError(ValueError):
 class InputQueue:
     """The records of one topic, in the order of their offsets."""
 
-    def __init__(self, topic: str, source: Source) -> None:
+    def __init__(self, topic: str, source: Source, future: FutureTimestamps | None = None) -> None:
         self.topic = topic
         self.size = 0
         self.size_bytes = 0
@@ -45,6 +52,14 @@ class InputQueue:
         self._errors: deque[tuple[int, Exception]] = deque()
         """Of the first input, by index."""
         self._taken = 0
+        self._future = future
+        self._undated = 0
+        """How many of the last added records are tombstones whose timestamps depend on the next record."""
+
+    @property
+    def has_final_head(self) -> bool:
+        """True if there is a next record, and no record that is still to be added can change its rank."""
+        return self.size > self._undated or self.size >= UNDATED_RECORDS_MAX or self.size_bytes >= UNDATED_BYTES_MAX
 
     @property
     def first(self) -> Input:
@@ -58,7 +73,9 @@ class InputQueue:
 
     def add(self, records: Input) -> None:
         if records.offsets:
-            size_bytes = sum(sum(map(len, filter(None, column))) for column in (records.keys, records.values))
+            if self._source.timestamp is not None:
+                self._count_undated(records)
+            size_bytes = records.size_bytes()
             self._inputs.append((records, size_bytes))
             self.size_bytes += size_bytes
             self.size += len(records.offsets)
@@ -68,6 +85,12 @@ class InputQueue:
         batch = self._deserialize() if self._batch is None else self._batch
         is_bad = self._errors and self._errors[0][0] == self._taken
         return _FIRST if is_bad else batch.timestamps[self._taken], self._rank, self.topic
+
+    def timestamps_before(self, offset: float) -> list[int]:
+        """Return the timestamps of the records below an offset that wait, as far as they are deserialized."""
+        if self._batch is None:
+            return []
+        return self._batch.timestamps[self._taken : bisect_left(self.first.offsets, offset)]
 
     def take(self, rival: Head | None, count_max: int) -> tuple[Batch, Exception | None, int]:
         """Take records while they come before the ``rival`` queue's head, or take one bad record with its error.
@@ -94,15 +117,37 @@ class InputQueue:
             self._batch, self._taken = None, 0
         return batch.part(start, end), error, position
 
+    def _count_undated(self, added: Input) -> None:
+        if self._batch is not None and self.size <= self._undated:
+            # Only tombstones wait. They are dated again, together with the added records.
+            first = self.first
+            self._replace_first([first.part(self._taken, len(first.offsets))])
+            self._batch = None
+            self._taken = 0
+        tombstones = _trailing_tombstones(added)
+        self._undated = tombstones + (self._undated if tombstones == len(added.offsets) else 0)
+
+    def _replace_first(self, parts: list[Input]) -> None:
+        self.size_bytes -= self._inputs.popleft()[1]
+        for part in reversed(parts):
+            size_bytes = part.size_bytes()
+            self._inputs.appendleft((part, size_bytes))
+            self.size_bytes += size_bytes
+
     def _merge_first(self) -> Input:
         """Join the first inputs, up to a limit, and return them. A producer's batches are often small."""
         parts: list[Input] = []
         records = size_bytes = 0
-        while self._inputs and records < MERGED_RECORDS and size_bytes < MERGED_BYTES:
+        is_undated = False
+        while self._inputs and (is_undated or (records < MERGED_RECORDS and size_bytes < MERGED_BYTES)):
             part, part_bytes = self._inputs.popleft()
             parts.append(part)
             records, size_bytes = records + len(part.offsets), size_bytes + part_bytes
-        self._inputs.appendleft((joined(parts), size_bytes))
+            is_undated = self._source.timestamp is not None and part.values[-1] is None
+        merged = joined(parts)
+        self._inputs.appendleft((merged, size_bytes))
+        if is_undated and (dated := records - _trailing_tombstones(merged)):
+            self._replace_first([merged.part(0, dated), merged.part(dated, records)])
         return self.first
 
     def _deserialize(self) -> Batch:
@@ -116,15 +161,31 @@ class InputQueue:
 
         keys = _deserialized(source.key, records.keys, records.headers, "key", note)
         values = _deserialized(source.value, records.values, records.headers, "value", note)
-        timestamps = records.timestamps
-        if (extract := source.timestamp) is not None:
-            extracted = _converted(lambda value: timestamp_ms(extract(value)), values, note)
-            # A tombstone has no value to extract from.
-            timestamps = [own if found is None else found for found, own in zip(extracted, timestamps, strict=True)]
+        timestamps = self._event_times(records, values, note)
         self._errors = deque(sorted(errors.items()))
         headers = drop_schema_headers(_consumed_headers(source), records.headers)
         self._batch = Batch(keys, values, timestamps, headers, records.offsets)
         return self._batch
+
+    def _event_times(self, records: Input, values: list[Any], note: Callable[[int, Exception], None]) -> list[int]:
+        timestamps = records.timestamps
+        undated: list[int] = []
+        if (extract := self._source.timestamp) is not None:
+            extracted = timestamps = _converted(lambda value: timestamp_ms(extract(value)), values, note)
+            if None in extracted:
+                undated = [index for index, timestamp in enumerate(extracted) if timestamp is None]
+            for index in undated:
+                timestamps[index] = records.timestamps[index]
+        if self._future is not None:
+            timestamps, invalid = self._future.check_input(self.topic, timestamps, records.timestamps, note)
+            undated += invalid
+        date_by_successors(timestamps, undated)
+        return timestamps
+
+
+def _trailing_tombstones(records: Input) -> int:
+    values = records.values
+    return next((count for count, value in enumerate(reversed(values)) if value is not None), len(values))
 
 
 def _consumed_headers(source: Source) -> list[Part]:

@@ -3,24 +3,30 @@
 Records go in as ``Input``, results come out as ``Output``. The same task runs in a worker, in the test driver and under
 SQL. Of several inputs the one whose next record is oldest goes first, and tables go first among records of one time, so
 a stream meets a table as it was at that time. The caller names the inputs whose next records are still to be fetched
-(``runtime/intake``): the task does not run ahead of them.
+(``runtime/intake``): the task does not run ahead of them. Nor does it run ahead of its watermark, if it reads ordered
+repartition topics (``event_time``).
 
 After any exception, drop the task and roll back its stores.
 """
 
 import time
 from bisect import insort
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any, Final, NoReturn
 
 from ottla.services.errors import ErrorClass, classify
 from ottla.streams.batch import Batch, Input, Output, concatenated
-from ottla.streams.errors import RecordError, TopologyError, UnavailableError
-from ottla.streams.failures import dead_letter, record_error
+from ottla.streams.errors import LateRecordError, RecordError, TopologyError, UnavailableError
+from ottla.streams.event_time.ordering import TaskOrdering
+from ottla.streams.event_time.reorder import Cursor, is_cursor_mark
+from ottla.streams.event_time.stamps import stamp
+from ottla.streams.event_time.watermark import Promise, Watermark
+from ottla.streams.failures import LOSSES, Dropped, dead_letter, record_error
 from ottla.streams.operators.context import Context, Forward, Wait
 from ottla.streams.operators.graph import build_graph
 from ottla.streams.queues import Head, InputQueue
 from ottla.streams.stores import Store
+from ottla.streams.timestamps import FutureTimestampError, FutureTimestamps
 from ottla.streams.topology import SubTopology
 
 __all__ = ["Input", "Output", "RecordError", "Task", "UnavailableError", "refuse"]
@@ -46,7 +52,9 @@ class Task:
     """Processes the records of one partition. Its stores must be restored, and ``marks`` be those of its last commit.
 
     ``failed`` gets the error of each record that cannot be processed. It raises, or the record is skipped from the
-    failing operator on, and written to ``dead_letter_topic`` if there is one.
+    failing operator on, and written to ``dead_letter_topic`` if there is one. ``on_dropped`` gets the records that
+    are late or lack a key, and late ones are written to ``late_topic`` if there is one. Without ``ordering``, the
+    caller delivers the records of repartition topics in order.
     """
 
     def __init__(
@@ -58,25 +66,46 @@ class Task:
         global_stores: Mapping[str, Store] | None = None,
         failed: Callable[[RecordError], None] = refuse,
         dead_letter_topic: str | None = None,
+        on_dropped: Callable[[Dropped], None] | None = None,
+        late_topic: str | None = None,
         marks: Mapping[str, int] | None = None,
         clock: Callable[[], int] = wall_clock_ms,
         wait: Wait = _cannot_wait,
+        ordering: TaskOrdering | None = None,
+        future: FutureTimestamps | None = None,
     ) -> None:
         self.topology = topology
         self.partition = partition
         self.stores = stores
-        self.marks: Final = dict(marks or {})
+        self.ordering: Final = ordering or TaskOrdering()
+        self.marks: Final = {name: mark for name, mark in (marks or {}).items() if not is_cursor_mark(name)}
         """What operators need to resume, besides their stores. It is committed with the offsets."""
         self.positions: dict[str, int] = {}
         """The offset after the last processed record, by topic, of topics that were read since the last commit."""
         self.processed = 0
+        self.future: Final = future
         self._failed = failed
         self._dead_letter_topic = dead_letter_topic
-        self._queues = {topic: InputQueue(topic, source) for source in topology.sources for topic in source.topics}
+        self._on_dropped = on_dropped
+        self._late_topic = late_topic
+        self._queues = {
+            topic: InputQueue(topic, source, future) for source in topology.sources for topic in source.topics
+        }
+        cursors = {topic: Cursor.from_marks(topic, marks or {}) for topic in self.ordering.inputs}
+        self.watermark: Final = Watermark(self._queues, cursors)
+        self.is_held_back = False
+        """Whether the records that wait have reached the watermark, and nothing has changed since."""
         self._origin: Input | None = None
         """The input of the records that are being processed."""
         self._context = Context(
-            partition, stores, self.marks, clock=clock, wait=wait, fail=self._fail, skips_errors=failed is not refuse
+            partition,
+            stores,
+            self.marks,
+            clock=clock,
+            wait=wait,
+            fail=self._fail,
+            drop=self._drop,
+            skips_errors=failed is not refuse,
         )
         self._context.global_stores = global_stores or {}
         self._context.stream_time = self.marks.get(STREAM_TIME, -1)
@@ -95,15 +124,38 @@ class Task:
 
     def add(self, records: Input) -> None:
         """Queue records of one of the task's topics."""
-        self._queues[records.topic].add(records)
+        self.is_held_back = False
+        if records.topic in self.ordering.inputs:
+            self.watermark.add(records)
+        else:
+            self._queues[records.topic].add(records)
+
+    def accept(self, promise: Promise) -> None:
+        """Let the watermark advance. All records to which the promise refers must have been added."""
+        self.is_held_back = False
+        self.watermark.accept(promise)
 
     def queued(self, topic: str) -> int:
         """Return how many records of a topic wait."""
-        return self._queues[topic].size
+        buffer = self.watermark.buffers.get(topic)
+        return self._queues[topic].size + (0 if buffer is None else buffer.size)
+
+    def has_next(self, topic: str) -> bool:
+        """Return True if a record of a topic waits whose place among the other inputs is known."""
+        if topic in self.ordering.inputs:
+            return self.queued(topic) > 0
+        return self._queues[topic].has_final_head
 
     def next_offset(self, topic: str) -> int | None:
-        """Return the offset of the first record of a topic that waits, or None."""
-        return self._queues[topic].next_offset
+        """Return the lowest offset of the records of a topic that wait, or None."""
+        queue, buffer = self._queues[topic], self.watermark.buffers.get(topic)
+        return queue.next_offset if buffer is None else buffer.first_unprocessed(queue.size)
+
+    def marks_for(self, topic: str, position: int) -> dict[str, int]:
+        """Return the marks to commit with the position of one input."""
+        if (buffer := self.watermark.buffers.get(topic)) is None:
+            return dict(self.marks)
+        return self.marks | buffer.cursor_marks(position, self._queues[topic].size)
 
     def queued_bytes(self, topic: str) -> int:
         """Return the size of the keys and values of a topic that the task holds."""
@@ -111,8 +163,7 @@ class Task:
 
     def can_process(self, awaited: Collection[str] = ()) -> bool:
         """Return True if a record is queued, and each of the ``awaited`` topics has one."""
-        queues = self._queues
-        return any(queue.size for queue in queues.values()) and all(queues[topic].size for topic in awaited)
+        return not self.is_held_back and any(map(self.queued, self._queues)) and all(map(self.has_next, awaited))
 
     def process(
         self, records_max: int | None = None, awaited: Collection[str] = (), *, lags: bool = False
@@ -124,17 +175,12 @@ class Task:
 
         Raises the exceptions of ``failed``, ``UnavailableError``, and fatal errors such as ``StateError``.
         """
-        left = records_max if records_max is not None else sum(queue.size for queue in self._queues.values())
-        heads = sorted(self._head(queue) for queue in self._queues.values() if queue.size)
-        ready = self.can_process(awaited)
-        while left > 0 and ready:
-            queue = self._queues[heads.pop(0)[2]]
-            left -= self._process_next(queue, heads[0] if heads else None, left)
-            if queue.size:
-                insort(heads, self._head(queue))
-            else:
-                ready = bool(heads) and queue.topic not in awaited
-        if not heads and not lags:
+        left = records_max if records_max is not None else sum(map(self.queued, self._queues))
+        while left > 0 and self.can_process(awaited):
+            count = self._process_merged(left, awaited)
+            self.is_held_back = not count
+            left -= count
+        if not lags and not self.can_process():
             self._catch_up()
         return self._take_outputs()
 
@@ -164,8 +210,31 @@ class Task:
         return self._take_outputs()
 
     def close(self) -> None:
+        self.watermark.close()
         for operator in self._graph.operators:
             operator.close()
+
+    def _process_merged(self, count_max: int, awaited: Collection[str]) -> int:
+        """Process records up to the watermark, or until an awaited or ordered input runs empty. Return how many."""
+        heads = self._heads()
+        if self.ordering.inputs:
+            barrier = self.watermark.release()
+            heads = sorted(self._heads() + ([] if barrier is None else [barrier]))
+        left = count_max
+        while left > 0 and heads:
+            if (queue := self._queues.get(heads.pop(0)[2])) is None:
+                break  # The barrier is next.
+            left -= self._process_next(queue, heads[0] if heads else None, left)
+            if queue.topic in awaited and not queue.has_final_head:
+                break
+            if queue.size:
+                insort(heads, self._head(queue))
+            elif queue.topic in self.ordering.inputs:
+                break
+        return count_max - left
+
+    def _heads(self) -> list[Head]:
+        return sorted(self._head(queue) for queue in self._queues.values() if queue.size)
 
     def _catch_up(self) -> None:
         self._origin = None
@@ -212,16 +281,43 @@ class Task:
 
     def _fail(self, batch: Batch, index: int, cause: Exception) -> None:
         """Apply the error policy to a record, if the exception is its fault."""
-        topic, offset = ("", -1) if batch.offsets is None else (self._context.topic, batch.offsets[index])
-        origin = self._origin if topic else None
+        topic, offset = self._position_of(batch, index)
         if classify(cause, ErrorClass.BAD_RECORD) is not ErrorClass.BAD_RECORD:
             position = f"{topic}-{self.partition}, from offset {offset}" if topic else f"partition {self.partition}"
             self._escalate(cause, position)
         error = record_error(topic, self._context.source_partition, offset, cause)
-        self._failed(error)
-        self.dropped["error"] += 1
+        if isinstance(cause, FutureTimestampError):
+            self._drop(
+                "future timestamp", batch, [index]
+            )  # As with a late record, no policy stops the application for it.
+        else:
+            self._failed(error)
+            self.dropped["error"] += 1
         if self._dead_letter_topic is not None:
-            self._context.outputs.append(dead_letter(self._dead_letter_topic, error, origin, batch, index))
+            self._divert(self._dead_letter_topic, error, batch, index)
+
+    def _drop(self, reason: str, batch: Batch, indexes: Sequence[int]) -> None:
+        """Count and report records that an operator leaves out."""
+        self.dropped[reason] += len(indexes)
+        partition = self._context.source_partition
+        if reason == "late" and self._late_topic is not None:
+            for index in indexes:
+                topic, offset = self._position_of(batch, index)
+                error = record_error(topic, partition, offset, LateRecordError(LOSSES[reason]))
+                self._divert(self._late_topic, error, batch, index)
+        if reason in LOSSES and self._on_dropped is not None:
+            topic, offset = self._position_of(batch, indexes[0])
+            self._on_dropped(
+                Dropped(reason=reason, count=len(indexes), topic=topic, partition=partition, offset=offset)
+            )
+
+    def _position_of(self, batch: Batch, index: int) -> tuple[str, int]:
+        """Return the topic and the offset of the input record that a record comes from, or "" and -1."""
+        return ("", -1) if batch.offsets is None else (self._context.topic, batch.offsets[index])
+
+    def _divert(self, topic: str, error: RecordError, batch: Batch, index: int) -> None:
+        origin = self._origin if error.topic else None
+        self._context.outputs.append(dead_letter(topic, error, origin, batch, index))
 
     def _escalate(self, error: Exception, position: str) -> NoReturn:
         """Raise an error that no record has caused."""
@@ -233,4 +329,6 @@ class Task:
     def _take_outputs(self) -> list[Output]:
         outputs = concatenated(self._context.outputs)
         self._context.outputs.clear()
-        return outputs
+        if self.future is not None:
+            outputs = list(map(self.future.check_output, outputs))
+        return [stamp(output, self.marks) if output.topic in self.ordering.outputs else output for output in outputs]

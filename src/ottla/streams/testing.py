@@ -53,7 +53,9 @@ class TestDriver:
         self._written: dict[str, list[Serialized]] = defaultdict(list)
         self._changelogs: dict[tuple[str, int], list[ChangelogRecord]] = defaultdict(list)
         self._marks: dict[tuple[int, int], dict[str, int]] = defaultdict(dict)
-        self._topics = {sink.topic for sink in topology.sinks()} | {*filter(None, [app.dead_letter_topic])}
+        self._topics = {sink.topic for sink in topology.sinks()} | {
+            *filter(None, [app.dead_letter_topic, app.late_topic])
+        }
         self._topics |= {topology.changelog(store.name) for part in topology.split() for store in part.stores}
         self._global_topics = {part.topics[0] for part in topology.global_parts}
         self._writes_any_topic = any(isinstance(node, DynamicSink) for node in walk(topology.sources))
@@ -65,6 +67,8 @@ class TestDriver:
             tap=self._uncommitted.append,
             failed=(lambda _: None) if app.skip_errors else refuse,
             dead_letter_topic=app.dead_letter_topic,
+            on_dropped=app.on_dropped,
+            late_topic=app.late_topic,
             clock=lambda: self._wall_clock_ms,
             wait=self._loop.wait,
         )
@@ -177,7 +181,10 @@ class TestDriver:
                 if topic in self._global_topics:  # They are not merged by timestamp, but applied as they arrive.
                     self._run.run(Task.process, dict.fromkeys(tasks), in_batches=in_batches)
                     tasks = []
-            self._run.run(Task.process, dict.fromkeys(tasks), in_batches=in_batches)
+            if in_batches:
+                self._run.run_backlog()
+            else:
+                self._run.run(Task.process, dict.fromkeys(tasks))
 
     @contextmanager
     def _transaction(self) -> Iterator[None]:

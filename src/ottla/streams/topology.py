@@ -38,6 +38,10 @@ class Node(Struct, kw_only=True, eq=False):
     """Whether the operator forwards one batch for each, in order and with its offsets, and uses no store or time."""
     merges_changes: bool = False
     """Whether its results allow its parent to merge consecutive changes of a key."""
+    is_commutative: bool = False
+    """Whether its state in the end is the same for every order of its records, as a count is."""
+    has_windows: bool = False
+    """Whether the timestamps of its records close windows, so that older records are late."""
     children: list["Node"] = []
 
     def then(

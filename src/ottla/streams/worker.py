@@ -46,6 +46,7 @@ from ottla.streams.runtime.settings import Program, settings_of
 from ottla.streams.runtime.standbys import Standbys
 from ottla.streams.runtime.tasks import AssignedTasks
 from ottla.streams.runtime.topics import create_topics, purge
+from ottla.streams.runtime.watermarks.observer import Observer
 from ottla.streams.runtime.writer import Writer
 from ottla.streams.stores.mapped_pages import MAPPED_PAGES
 
@@ -128,6 +129,7 @@ class Worker(RebalanceListener):
         self._writer: Writer
         self._committer: Committer
         self._partitioners: PartitionerCheck
+        self._observer: Observer
 
     @property
     def has_joined(self) -> bool:
@@ -175,6 +177,8 @@ class Worker(RebalanceListener):
                 return
             async with self._consumer:
                 supervisor.spawn(confirm_end_offsets(self._running, self._consumer), "confirm end offsets")
+                if self._tasks.ordering.writers:
+                    supervisor.spawn(self._observer.run(), "observe upstream tasks")
                 await self._run(supervisor)
         finally:
             await supervisor.stop()
@@ -251,8 +255,10 @@ class Worker(RebalanceListener):
             finally:
                 self._connecting = None
             # This is not interrupted: a topic could be created after the application has ended.
-            partition_counts = await create_topics(app.topology, admin, self._settings, app.dead_letter_topic)
+            side_outputs = app.dead_letter_topic, app.late_topic
+            partition_counts = await create_topics(app.topology, admin, self._settings, side_outputs)
         self._partitioners = PartitionerCheck(app.topology, partition_counts)
+        self._observer = Observer(app, self._settings, self._tasks, partition_counts, self._poller.wake)
         return True
 
     async def _run(self, supervisor: Supervisor) -> None:
@@ -302,6 +308,7 @@ class Worker(RebalanceListener):
         batches = await self._poll()
         for batch in filter(len, batches):
             self._enqueue(batch)
+        self._observer.advance(self.assignment.partitions)
         await self.listener.prepare(batches)
         ends_at = time.monotonic() + TURN_SECONDS
         busy = True
@@ -313,6 +320,8 @@ class Worker(RebalanceListener):
                 if self._seconds_to_commit() <= 0 or self._tasks.exceeds_cache():
                     await self._commit()
             await asyncio.sleep(0)
+        if not self._pacing.paused:
+            self._observer.request_if_needed()
 
     async def _poll(self) -> list[RecordBatch]:
         is_busy = self._writer.open or self._rewind_due or not self.is_restored
@@ -356,7 +365,7 @@ class Worker(RebalanceListener):
         intakes = self._running.values()
         seconds = self._commits.seconds_left(intake.task for intake in intakes)
         delay_ms = self._pacing.backlog_commit_interval_ms - self._app.commit_interval_ms
-        if delay_ms > 0 and not all(intake.is_caught_up() for intake in intakes):
+        if delay_ms > 0 and any(intake.has_backlog() for intake in intakes):
             seconds += delay_ms / 1000
         return seconds
 
@@ -365,7 +374,7 @@ class Worker(RebalanceListener):
         for (part, _), intake in list(self._running.items()):
             task, began = intake.task, time.monotonic()
             awaited = intake.awaited(began)
-            if task.can_process(awaited):
+            if not intake.is_too_fast and task.can_process(awaited):
                 step, before = max(self._steps.get(part, STEP_RECORDS[0]), task.step_records_min), task.processed
                 records_max = min(step, self._settings.consumer.get("max_poll_records", step))
                 outputs = await self._call(partial(task.process, records_max, awaited, lags=intake.lags()))

@@ -14,6 +14,7 @@ from harness.streams_oracle.jvm import APPLICATION_ID
 from harness.streams_oracle.steps import Record
 from ottla.client import Admin, Consumer, NewTopic, Producer, TopicPartition
 from ottla.streams import App, Stream
+from ottla.streams.event_time.stamps import HEADER as ORDER_HEADER
 from ottla.streams.task import Output, Task
 
 INTERRUPTIONS = 3
@@ -130,7 +131,9 @@ class WorkerRun:
                 for record in await consumer.get_many(10_000, 0.02):
                     prefix = f"{APPLICATION_ID}-" if record.topic in self._internal else ""
                     topic = prefix + record.topic.removeprefix(f"{self._app.name}-")
-                    records.append(Record(topic, record.key, record.value, record.timestamp, tuple(record.headers)))
+                    # Only a worker adds the order time, and only to repartition topics.
+                    headers = tuple(header for header in record.headers if not (prefix and header[0] == ORDER_HEADER))
+                    records.append(Record(topic, record.key, record.value, record.timestamp, headers))
         return records
 
     def _topic(self, step: Record) -> str:

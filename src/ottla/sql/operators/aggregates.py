@@ -120,6 +120,8 @@ class PartialAggregate(Operator):
         self._pane = range(0)
         self._closing_timestamp = inf if windows is None else 0
         """The lowest timestamp that may close a window."""
+        self._late_before = 0
+        """Rows with lower timestamps have missed a window. Each is forwarded alone, so that late rows are counted."""
 
     def process(self, batch: Batch) -> None:
         add, initial, partials, latest = self._states.add, self._states.initial, self._partials, self._partials.latest
@@ -136,7 +138,9 @@ class PartialAggregate(Operator):
                 self._forward_partials()
             try:
                 partial = latest.get(key)
-                if partial is None or (has_windows and timestamp not in partial.pane):
+                if partial is None or (
+                    has_windows and (timestamp not in partial.pane or timestamp < self._late_before)
+                ):
                     partial = latest[key] = _Partial(key, initial(), self._pane_of(timestamp), timestamp)
                     partials.all.append(partial)
                 elif timestamp > partial.timestamp:
@@ -174,7 +178,9 @@ class PartialAggregate(Operator):
     def _close_windows(self, timestamp: int) -> None:
         assert self._windows is not None
         grace_ms = self._windows.grace_ms
-        self._closing_timestamp = self._windows.starts_at(max(timestamp - grace_ms, 0))[1].stop + grace_ms
+        closing_pane = self._windows.starts_at(max(timestamp - grace_ms, 0))[1]
+        self._late_before = closing_pane.start
+        self._closing_timestamp = closing_pane.stop + grace_ms
         self._forward_partials()
 
     def _take_partials(self) -> list[_Partial]:

@@ -173,7 +173,10 @@ class _Builder:
             stream = Stream(self._topology, node, key, INTERNAL)
         grouped = (stream if topic is None else stream.repartition(name=topic.name)).group_by_key()
         if windows is None:
-            return grouped.aggregate(states.initial, add, name=name, value=INTERNAL, ttl=step.ttl_ms)
+            table = grouped.aggregate(states.initial, add, name=name, value=INTERNAL, ttl=step.ttl_ms)
+            # Partial states are merged in any order already.
+            table.node.is_commutative = step.partial
+            return table
         if isinstance(windows, Session):
             return grouped.window(windows).aggregate(
                 states.initial, states.add, states.merge, name=name, value=INTERNAL

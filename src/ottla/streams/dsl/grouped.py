@@ -48,7 +48,7 @@ class Grouped(Flow[K, V]):
         increments: Flow[K, int] = Flow(
             self.topology, add_increments(self.topology, self.node, self.key_serde), self.key_serde, LONG
         )
-        return aggregated([(increments, Aggregator(int, operator.add))], LONG, name, ttl)
+        return aggregated([(increments, Aggregator(int, operator.add))], LONG, name, ttl, is_commutative=True)
 
     def reduce(self, function: Callable[[V, V], V], *, name: str, ttl: Duration | Ttl | None = None) -> Table[K, V]:
         """Combine the values of each key, two at a time."""
@@ -146,11 +146,13 @@ class GroupedTable(Flow[K, V]):
         changes = change_aggregator(
             checked_aggregator(aggregator, value, name), synchronous(subtract, "total", "value")
         )
-        return aggregated([(self, changes)], value, name)
+        return aggregated([(self, changes)], value, name, is_commutative=True)
 
 
-def aggregated(inputs: Inputs, value: Serde, name: str, ttl: Duration | Ttl | None = None) -> Table[Any, Any]:
-    """Return the table of aggregates in the store ``name``."""
+def aggregated(
+    inputs: Inputs, value: Serde, name: str, ttl: Duration | Ttl | None = None, *, is_commutative: bool = False
+) -> Table[Any, Any]:
+    """Return the table of aggregates in the store ``name``. ``is_commutative``: the order of records is irrelevant."""
     first = inputs[0][0]
     store = key_value_store(first.topology, name, first.key_serde, value)
     view = store_view(store)
@@ -158,5 +160,7 @@ def aggregated(inputs: Inputs, value: Serde, name: str, ttl: Duration | Ttl | No
         flow.node.then("aggregate", partial(Aggregate, aggregator, store, view), writes=[store])
         for flow, aggregator in inputs
     ]
+    for node in nodes:
+        node.is_commutative = is_commutative
     node = add_expiry(first.topology, nodes[0] if len(nodes) == 1 else merged(nodes), view, ttl)
     return Table(first.topology, node, store, view=view, emit="coalesced")

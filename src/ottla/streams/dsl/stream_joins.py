@@ -113,12 +113,15 @@ def add_stream_join(
         stores=(stores[LEFT], stores[RIGHT]),
         unmatched=unmatched,
     )
-    return merged(
+    sides = [
         stream.node.then(
             kind.value, partial(StreamJoinSide, side, join), writes=[stores[side], *shared], reads=[stores[1 - side]]
         )
         for side, stream in enumerate(streams)
-    )
+    ]
+    for node in sides:
+        node.has_windows = True
+    return merged(sides)
 
 
 def _record_store(

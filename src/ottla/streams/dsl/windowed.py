@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from ottla.formats.serdes import LONG, Serde
+from ottla.formats.serdes import LONG, STRING, Serde
 from ottla.streams.batch import Batch
-from ottla.streams.dsl.flow import Flow, aggregate_serde, synchronous
+from ottla.streams.dsl.flow import Flow, aggregate_serde, key_value_store, synchronous
 from ottla.streams.dsl.table import Table
 from ottla.streams.errors import TopologyError
 from ottla.streams.operators.aggregate import COUNT, Aggregator, reducer
@@ -17,6 +17,7 @@ from ottla.streams.operators.context import Context
 from ottla.streams.operators.counting import add_increments
 from ottla.streams.operators.hints import checked_aggregator
 from ottla.streams.operators.tables import Lookup, View
+from ottla.streams.stores import StoreSpec
 from ottla.streams.stores.segmented import SegmentedSpec, SegmentedStore
 from ottla.streams.stores.session import SessionStore, session_store_spec
 from ottla.streams.stores.window import WindowStore, window_store_spec
@@ -158,9 +159,17 @@ def _aggregated(
         return typed(context.stores[name], context.marks).find
 
     view = View(stores=(store,), lookup=lookup)
-    node = records.then("aggregate", lambda *task: WindowAggregate(aggregation, *task), writes=[store])
+    writes: list[StoreSpec] = [store]
+    idle_store = None
+    if windows.idle_ms is not None:
+        idle_store = key_value_store(first.topology, f"{name}-idle", STRING, LONG)
+        writes.append(idle_store)
+    node = records.then("aggregate", lambda *task: WindowAggregate(aggregation, *task), writes=writes)
+    node.has_windows = True
     finals = FinalResults.of(node, name)
-    aggregation = WindowedAggregation(windows=windows, windower=windower, store=store, view=view, finals=finals)
+    aggregation = WindowedAggregation(
+        windows=windows, windower=windower, store=store, idle_store=idle_store, view=view, finals=finals
+    )
     serdes = windows.serde(key), value
     return Table(first.topology, finals.updates, store, view=view, serdes=serdes, emit="coalesced", finals=finals)
 

@@ -91,7 +91,8 @@ class StreamJoinSide(Operator):
                     self._emit(batch, pairs)
                     pairs = []
                     self._emit_unmatched(closed)
-            self._add(index, key, value, timestamp, pairs)
+            if (reason := self._add(index, key, value, timestamp, pairs)) is not None:
+                self._context.drop(reason, batch, [index])
         self._own.expire(self._own.retained_from)
         if state.idle is not None:
             state.idle.reset()
@@ -106,35 +107,34 @@ class StreamJoinSide(Operator):
             self._context.marks[state.mark] = state.stream_time  # Not at every tick: each change causes a commit.
             self._emit_unmatched(closed)
 
-    def _add(self, index: int, key: bytes | None, value: bytes | None, timestamp: int, pairs: list[Pair]) -> None:
-        """Store a record, and append its results to ``pairs``."""
+    def _add(self, index: int, key: bytes | None, value: bytes | None, timestamp: int, pairs: list[Pair]) -> str | None:
+        """Store a record, and append its results to ``pairs``. Return why some may be missing, or None."""
         context, own, side = self._context, self._own, self._side
         if key is None:
             if value is None or not self._join.kind.keeps_unmatched(side):
-                context.dropped["null key"] += 1
-            else:
-                pairs.append((index, timestamp, None))
-            return
+                return "null key"
+            pairs.append((index, timestamp, None))
+            return None
         sequence = next_sequence(own.spec.name, context.marks)  # Kafka Streams spends one on a null value too.
         if value is None:
-            context.dropped["null value"] += 1
-            return
+            return "null value"
         self._store_record(key, timestamp, sequence, value)
         reach_ms, count = self._join.reach_ms, len(pairs)
-        first, last = max(timestamp - reach_ms[1 - side], self._other.retained_from), timestamp + reach_ms[side]
-        for time, _, match in self._matches(key, first, last):
+        first, last = max(timestamp - reach_ms[1 - side], 0), timestamp + reach_ms[side]
+        retained_from = self._other.retained_from
+        is_late = first < retained_from  # Some of its matches may have expired.
+        for time, _, match in self._matches(key, retained_from if is_late else first, last):
             pairs.append((index, max(timestamp, time), match))
             if self._other_unmatched is not None:
                 self._other_unmatched.discard(time, key)
-        if len(pairs) > count:
-            return
-        if not self._join.kind.keeps_unmatched(side):
-            if timestamp < own.retained_from:
-                context.dropped["late"] += 1
-        elif self._own_unmatched is None or last + self._join.grace_ms < self._state.stream_time:
-            pairs.append((index, timestamp, None))
-        else:
-            self._own_unmatched.add(timestamp, key, value)
+        if len(pairs) == count:
+            if not self._join.kind.keeps_unmatched(side):
+                is_late = is_late or timestamp < own.retained_from
+            elif self._own_unmatched is None or last + self._join.grace_ms < self._state.stream_time:
+                pairs.append((index, timestamp, None))
+            else:
+                self._own_unmatched.add(timestamp, key, value)
+        return "late" if is_late else None
 
     def _take_closed(self) -> list[tuple[int, bytes, bytes, int]]:
         """Remove the unmatched records whose windows are closed. Return them in timestamp order, with their sides."""

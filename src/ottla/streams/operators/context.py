@@ -6,7 +6,7 @@ continues with the next.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Hashable, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from types import CoroutineType
 from typing import Any, Protocol
 
@@ -74,6 +74,7 @@ class Context:
         clock: Callable[[], int],
         wait: Wait,
         fail: Callable[[Batch, int, Exception], None],
+        drop: Callable[[str, Batch, Sequence[int]], None],
         skips_errors: bool,
     ) -> None:
         self.partition = partition
@@ -88,6 +89,8 @@ class Context:
         self.wait = wait
         self.fail = fail
         """Takes a batch, an index and that record's exception. Raises, unless the error policy skips the record."""
+        self.drop = drop
+        """Takes a reason, a batch, and the indexes of its records that an operator leaves out."""
         self.skips_errors = skips_errors
         self.source_partition = partition
         """The partition of the records that are being processed, if one task is given those of several."""
@@ -97,7 +100,8 @@ class Context:
         """The task's highest timestamp so far. Only maintained if an operator ``observes_stream_time``."""
         self.outputs: list[Output] = []
         self.dropped: Counter[str] = Counter()
-        """How many records were dropped, by reason: "null key", "null value", "late", "stale response" or "error"."""
+        """How many records were dropped, by reason: "null key", "null value", "late", "future timestamp",
+        "stale response" or "error"."""
         self.shared: dict[Hashable, Any] = {}
         """In-memory state that several operators share, such as the two sides of a join, by store name or by join."""
 
@@ -148,7 +152,7 @@ class Context:
         for item in column:
             if item is None:
                 nulls = [index for index, item in enumerate(column) if item is None]
-                self.dropped[reason] += len(nulls)
+                self.drop(reason, batch, nulls)
                 return batch.without(nulls)
         return batch
 

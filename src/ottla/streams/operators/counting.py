@@ -103,7 +103,7 @@ def add_increments(topology: Topology, records: Node, key: Serde, same_windows: 
 
     def build(context: Context, forward: Forward) -> Operator:
         (aggregation,) = node.children
-        (store,) = aggregation.writes
+        store = aggregation.writes[0]
         is_read = any(read is store for other in walk(topology.sources) for read in other.reads)
         if is_read or not _is_coalesced(aggregation):
             return _Ones(forward)

@@ -7,7 +7,7 @@ of their calls matters, and records are passed on one at a time from the node wh
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Sequence
-from itertools import combinations
+from itertools import combinations, count
 from typing import Final
 
 from msgspec import Struct
@@ -52,11 +52,15 @@ class Graph(Struct, frozen=True):
         self.inputs[topic](batch)
         gate.held = None
         (results,) = held or [Batch([], [], [])]
-        offsets = results.offsets or []
+        assert batch.offsets is not None
+        # Records that were sorted by event time are not in the order of their offsets.
+        index_of = dict(zip(batch.offsets, count()))
+        indexes = [index_of[offset] for offset in results.offsets or ()]
 
         def resume(part: Batch) -> None:
             assert part.offsets is not None
-            gate.forward(results.part(bisect_left(offsets, part.offsets[0]), bisect_right(offsets, part.offsets[-1])))
+            first, last = index_of[part.offsets[0]], index_of[part.offsets[-1]]
+            gate.forward(results.part(bisect_left(indexes, first), bisect_right(indexes, last)))
 
         return resume
 

@@ -54,7 +54,7 @@ class MaterializeVersions(Operator):
         batch, old_values = self._context.apply(put, batch, keys, batch.values, batch.timestamps)
         late = [index for index, old in enumerate(old_values) if old is _LATE]
         if late:
-            self._context.dropped["late"] += len(late)
+            self._context.drop("late", batch, late)
         self._forward(batch.with_values(batch.values, old_values if sends_old_values else None).without(late))
 
 
@@ -70,7 +70,7 @@ class DropSuperseded(Operator):
     def process(self, batch: Batch) -> None:
         (key,), (timestamp,) = batch.keys, batch.timestamps
         if self._versions.is_superseded(self._serialize(key), timestamp):
-            self._context.dropped["late"] += 1
+            self._context.drop("late", batch, [0])
         else:
             self._forward(batch)
 

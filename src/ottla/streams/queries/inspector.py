@@ -137,9 +137,15 @@ class Inspector(Struct, kw_only=True):
         if intake is None:
             restoration = self._restoration(task_id, self.tasks.stores[task_id])
             return TaskStatus(id=_name(task_id), state="restoring", lag=lags, restoration=restoration)
-        task = intake.task
+        task, holder = intake.task, intake.held_back_by
         return TaskStatus(
-            id=_name(task_id), state="running", lag=lags, processed=task.processed, dropped=dict(task.dropped)
+            id=_name(task_id),
+            state="running",
+            lag=lags,
+            processed=task.processed,
+            dropped=dict(task.dropped),
+            watermark=task.watermark.time,
+            held_back_by=None if holder is None else f"{holder.topic}-{holder.partition}",
         )
 
     def _restoration(self, task_id: TaskId, stores: Mapping[str, Store]) -> dict[str, Restoration]:

@@ -24,6 +24,10 @@ class TaskStatus(Struct, frozen=True, kw_only=True):
     processed: int = 0
     dropped: dict[str, int] = {}
     """By reason."""
+    watermark: int | None = None
+    """Of a task behind an ordered repartition topic: the event time up to which it may process, once that is known."""
+    held_back_by: str | None = None
+    """The partition, as ``TOPIC-PARTITION``, whose backlog keeps the watermark from advancing."""
 
 
 class RetriableError(Struct, frozen=True, kw_only=True):

@@ -20,6 +20,7 @@ from zlib import crc32
 from msgspec import Struct
 
 from ottla.client import TopicPartition
+from ottla.streams.event_time.reorder import is_cursor_mark
 from ottla.streams.runtime.marks import pack_marks, unpack_marks
 from ottla.streams.stores import StateError
 
@@ -81,6 +82,14 @@ def decode_marks(metadata: Iterable[str]) -> dict[str, int]:
     for text in metadata:
         for name, mark in _parse(text).marks.items():
             marks[name] = max(mark, marks.get(name, mark))
+    return marks
+
+
+def decode_task_marks(metadata: Mapping[str, str]) -> dict[str, int]:
+    """As ``decode_marks``, from the metadata by input topic. A cursor counts only with its own topic's offset."""
+    marks = {name: mark for name, mark in decode_marks(metadata.values()).items() if not is_cursor_mark(name)}
+    for topic, text in metadata.items():
+        marks |= {name: mark for name, mark in _parse(text).marks.items() if is_cursor_mark(name, topic)}
     return marks
 
 

@@ -91,8 +91,10 @@ class Committer:
         offsets: dict[TopicPartition, OffsetAndMetadata] = {}
         for intake, moved in positions.items():
             task = intake.task
-            metadata = checkpoints.encode(self._checkpoints(task, ends), task.marks, task.topology.number)
-            offsets |= {place: OffsetAndMetadata(offset, metadata) for place, offset in moved.items()}
+            extents = self._checkpoints(task, ends)
+            for place, offset in moved.items():
+                metadata = checkpoints.encode(extents, task.marks_for(place.topic, offset), task.topology.number)
+                offsets[place] = OffsetAndMetadata(offset, metadata)
         try:
             await self._writer.commit(offsets, self._consumer)
         except KafkaError as error:
@@ -155,6 +157,9 @@ class Committer:
         """Return the offsets to commit: those that have moved, even back, or all if only their metadata has changed."""
         task, positions = intake.task, intake.positions()
         moved = {place: offset for place, offset in positions.items() if offset != self._committed.get(place, 0)}
+        # Records of an ordered input are processed also while an earlier one waits. That moves only the cursor.
+        reordered = task.ordering.inputs & task.positions.keys()
+        moved |= {place: offset for place, offset in positions.items() if place.topic in reordered}
         has_changed = task.marks != self._marks.get(task, {}) or any(place in changed for place in self._stores(task))
         return positions if has_changed and not moved else moved
 
@@ -176,7 +181,7 @@ class Committer:
             await self._writer.abort()
             found = await self._consumer.committed(intake.inputs)
             committed = {place: known for place, known in found.items() if known is not None}
-            marks = checkpoints.decode_marks(known.metadata for known in committed.values())
+            marks = checkpoints.decode_task_marks({place.topic: known.metadata for place, known in committed.items()})
             metadata = checkpoints.encode(marked, marks, intake.task.topology.number)
             await self._consumer.commit(
                 {place: replace(known, metadata=metadata) for place, known in committed.items()}

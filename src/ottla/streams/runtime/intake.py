@@ -8,12 +8,15 @@ Lag is measured from the consumer's position, which moves past transaction marke
 stable offset under ``read_committed``. So markers, open transactions and empty partitions never stall a task.
 """
 
+from collections import deque
 from collections.abc import Collection, Mapping
 from math import inf
 from typing import Final, Protocol
 
 from ottla.client import RecordBatch, TopicPartition
 from ottla.streams.batch import Input
+from ottla.streams.event_time.watermark import Promise
+from ottla.streams.runtime.watermarks.upstream import Progress
 from ottla.streams.task import Task
 
 QUEUED_RECORDS_MAX: Final = 50_000
@@ -23,6 +26,8 @@ NO_IDLING: Final = -1
 """The ``max.task.idle.ms`` with which a task processes whatever is queued."""
 CONFIRMATION_SECONDS: Final = 3.0
 """How long end offsets from the brokers show that a task has no backlog."""
+PROGRESS_REPORTS_MAX: Final = 1000
+"""How many reports about upstream tasks wait for their records to be fetched. Losing one only delays the watermark."""
 
 
 class Fetching(Protocol):
@@ -39,7 +44,8 @@ class Intake:
 
     def __init__(self, task: Task, inputs: Collection[TopicPartition], consumer: Fetching, max_idle_ms: int) -> None:
         self.task = task
-        self.synchronizes = len(task.topology.topics) > 1 and max_idle_ms != NO_IDLING
+        # One input is merged with others too if its records go to an ordered topic.
+        self.synchronizes = (len(task.topology.topics) > 1 or bool(task.ordering.outputs)) and max_idle_ms != NO_IDLING
         """Whether the task idles for its inputs."""
         self.inputs = set(inputs)
         self._consumer = consumer
@@ -52,6 +58,13 @@ class Intake:
         self._confirmed_until = -inf
         self._has_lapsed = False
         """Whether there was a gap between confirmations that ``has_no_backlog`` has not reported yet."""
+        self._progress: deque[Progress] = deque(maxlen=PROGRESS_REPORTS_MAX)
+        self.upstream_idle_until = -inf if task.ordering.inputs else inf
+        """Until when the upstream tasks are known to have no backlog."""
+        self.held_back_by: TopicPartition | None = None
+        """The upstream partition whose backlog limits the watermark."""
+        self.is_too_fast = False
+        """Whether the task waits for slower tasks that write the same ordered topic."""
 
     def add(self, place: TopicPartition) -> None:
         """Add a paused input: one of the task's topics has gained the task's partition."""
@@ -66,11 +79,35 @@ class Intake:
 
     def is_ready(self, now: float) -> bool:
         """Return True if the task can process a record."""
-        return self.task.can_process(self.awaited(now))
+        return not self.is_too_fast and self.task.can_process(self.awaited(now))
 
     def needs_turns(self) -> bool:
         """Return True if the task may have work to do without a new record."""
         return self.task.observes_idleness or any(self.task.queued(place.topic) for place in self.inputs)
+
+    def has_backlog(self) -> bool:
+        """Return True if there are records to fetch or to process. Those that wait for the watermark do not count."""
+        return self.lags() or self.task.can_process()
+
+    def known_ends(self) -> dict[TopicPartition, int]:
+        """Return for each input an offset below which all records exist already."""
+        consumer = self._consumer
+        return {place: consumer.position(place) + max(0, consumer.lag(place)) for place in self.inputs}
+
+    def report(self, progress: Progress) -> None:
+        """Take the progress of the upstream tasks. It takes effect in ``advance_watermark``."""
+        self._progress.append(progress)
+
+    def advance_watermark(self) -> None:
+        """Pass on the progress whose records have been added to the task."""
+        ordered = [place for place in self.inputs if place.topic in self.task.ordering.inputs]
+        while self._progress:
+            progress = self._progress[0]
+            if any(self._consumer.position(place) < progress.fetch_until.get(place, 0) for place in ordered):
+                return
+            self._progress.popleft()
+            known_until = {place.topic: progress.known_until.get(place, 0) for place in self.inputs}
+            self.task.accept(Promise(time=progress.time, known_until=known_until))
 
     def is_caught_up(self) -> bool:
         """Return True if the task has processed all records of its inputs, as of the last fetch."""
@@ -90,7 +127,8 @@ class Intake:
         position, ends = self._consumer.position, self._confirmed_ends
         reached = all(position(partition) >= ends.get(partition, inf) for partition in self.inputs)
         has_lapsed, self._has_lapsed = self._has_lapsed, False
-        return reached and not has_lapsed and now < self._confirmed_until and self.is_caught_up()
+        is_confirmed = now < min(self._confirmed_until, self.upstream_idle_until)
+        return reached and not has_lapsed and is_confirmed and self.is_caught_up()
 
     def confirm(self, ends: Mapping[TopicPartition, int], asked_at: float) -> None:
         """Take end offsets that the brokers were asked for at this time."""
@@ -123,18 +161,19 @@ class Intake:
         task = self.task
         positions = {}
         for place in self.inputs:
-            queued = task.next_offset(place.topic)
-            consumed = self._consumer.position(place) if queued is None else queued
-            position = max(consumed, task.positions.get(place.topic, -1))
+            position = task.next_offset(place.topic)
+            if position is None:
+                position = max(self._consumer.position(place), task.positions.get(place.topic, -1))
             if position >= 0:
                 positions[place] = position
         return positions
 
     def _is_awaited(self, place: TopicPartition, now: float) -> bool:
-        if self._lags(place):
+        # For an ordered input, the watermark decides that.
+        if self._lags(place) and place.topic not in self.task.ordering.inputs:
             self._idle_since.pop(place, None)
             return True
-        if self.task.queued(place.topic):
+        if self.task.has_next(place.topic):
             # The idle time begins when this queue runs empty.
             self._idle_since.pop(place, None)
             return self._max_idle_ms > 0
@@ -147,6 +186,8 @@ class Intake:
     def _fill(self, place: TopicPartition) -> float:
         """Return how full the queue of an input is; 1 is the limit."""
         task = self.task
+        if place.topic in task.ordering.inputs and task.is_held_back:
+            return 0.0  # The records that it waits for lie further on.
         return max(task.queued(place.topic) / QUEUED_RECORDS_MAX, task.queued_bytes(place.topic) / QUEUED_BYTES_MAX)
 
 

@@ -21,6 +21,7 @@ class Poller:
         self._consumer = consumer
         self._active_at = time.monotonic()
         self._wait: asyncio.Timeout | None = None
+        self._is_woken = False
 
     async def poll(self, seconds: float, *, may_sleep: bool) -> list[RecordBatch]:
         """Wait up to ``seconds`` for records, or longer if the worker ``may_sleep`` and has been idle for a while."""
@@ -28,11 +29,16 @@ class Poller:
             self._active_at = time.monotonic()
         sleeps = time.monotonic() - self._active_at >= IDLE_AFTER_SECONDS
         self._consumer._fetcher.extend_wait(IDLE_FETCH_EXTRA_MS if sleeps else 0)  # noqa: SLF001 - not public API
+        if sleeps:
+            seconds = IDLE_POLL_SECONDS
+        elif self._is_woken:
+            seconds = 0.0
+        self._is_woken = False
         batches: list[RecordBatch] = []
         try:
             async with asyncio.timeout(None) as wait:
                 self._wait = wait
-                batches = await self._consumer.poll(IDLE_POLL_SECONDS if sleeps else seconds)
+                batches = await self._consumer.poll(seconds)
         except TimeoutError:
             if not wait.expired():
                 raise
@@ -43,9 +49,11 @@ class Poller:
         return batches
 
     def wake(self) -> None:
-        """End the current wait, if there is one."""
+        """End the current wait, or else the next one."""
         self._active_at = time.monotonic()
         wait = self._wait
         self._wait = None
-        if wait is not None:
+        if wait is None:
+            self._is_woken = True
+        else:
             wait.reschedule(0.0)

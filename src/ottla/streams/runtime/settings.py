@@ -19,7 +19,9 @@ from ottla.services.security.settings import AUTHENTICATION, MECHANISMS, TLS_PRE
 from ottla.settings.definition import Definition, Values
 from ottla.settings.setting import Setting, Support, Type, ignored, rejected
 from ottla.streams.errors import RecordError
+from ottla.streams.failures import Dropped
 from ottla.streams.runtime.placement import Replication
+from ottla.streams.timestamps import SETTING as TIMESTAMP_AHEAD_NAME
 from ottla.streams.topology import Topology
 
 log = get_logger(__name__)
@@ -53,9 +55,16 @@ def _check_application_server(address: str) -> None:
         raise ValueError(f"{address!r} is not valid: use host:port, and add the path of a mounted query API")
 
 
-# A SQL statement can set these three for its query.
+# A SQL statement can set these four for its query.
 TASK_IDLE: Final = _number(
     "max.task.idle.ms", "How long a task waits for an input without records; -1 never waits.", default=0, minimum=-1
+)
+TIMESTAMP_AHEAD: Final = _number(
+    TIMESTAMP_AHEAD_NAME,
+    "How far event time may be ahead of the wall clock. A later record is dropped before windows and stream-stream "
+    "joins, and elsewhere gets another timestamp.",
+    default=3_600_000,  # That of the brokers' log.message.timestamp.after.max.ms.
+    minimum=0,
 )
 CACHE: Final = _number(
     "statestore.cache.max.bytes",
@@ -90,6 +99,7 @@ SETTINGS: Final = Definition(
         "Settings of these topics when they are created, such as `topic.min.insync.replicas`.",
     ),
     TASK_IDLE,
+    TIMESTAMP_AHEAD,
     CACHE,
     _number(
         "statestore.mapped.max.bytes",
@@ -163,7 +173,9 @@ class Program(Protocol):
     commit_interval_ms: int
     skip_errors: bool
     on_skipped: Callable[[RecordError], None] | None
+    on_dropped: Callable[[Dropped], None] | None
     dead_letter_topic: str | None
+    late_topic: str | None
     config: dict[str, Any]
     process_number: int
 
@@ -181,6 +193,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     topic_config: Mapping[str, str]
     """Of internal topics."""
     max_task_idle_ms: int
+    timestamp_ahead_ms_max: int
     cache_bytes_max: int
     """The budget for the write buffers of all stores in the process."""
     mapped_bytes_max: int | None
@@ -216,6 +229,7 @@ def settings_of(app: Program) -> Settings:
         replication_factor=values["replication.factor"],
         topic_config={name: _topic_value(value) for name, value in values[f"{TOPIC_PREFIX}*"].items()},
         max_task_idle_ms=values[TASK_IDLE.name],
+        timestamp_ahead_ms_max=values[TIMESTAMP_AHEAD.name],
         cache_bytes_max=values[CACHE.name],
         mapped_bytes_max=values["statestore.mapped.max.bytes"],
         replication=Replication(

@@ -9,6 +9,7 @@ from weakref import WeakSet
 from ottla.client import Consumer, OffsetAndMetadata, TopicPartition
 from ottla.runtime.logging import get_logger
 from ottla.streams.errors import RecordError
+from ottla.streams.event_time.ordering import Ordering
 from ottla.streams.runtime import checkpoints
 from ottla.streams.runtime.assignor import TaskId
 from ottla.streams.runtime.intake import Intake
@@ -17,7 +18,8 @@ from ottla.streams.runtime.restorer import Restorer
 from ottla.streams.runtime.settings import Program, Settings
 from ottla.streams.runtime.standbys import Standbys
 from ottla.streams.stores import Store
-from ottla.streams.task import Task, refuse
+from ottla.streams.task import Task, refuse, wall_clock_ms
+from ottla.streams.timestamps import FutureTimestamps
 
 log = get_logger(__name__)
 
@@ -50,6 +52,7 @@ class AssignedTasks:
         self._processing = processing
         self._standbys = standbys
         self._parts = app.topology.split()
+        self.ordering = Ordering(self._parts)
         self._part_of = {topic: part.number for part in self._parts for topic in part.topics}
         self._repartitions = app.topology.repartition_topics()
         self._stopped: list[Task] = []
@@ -125,7 +128,8 @@ class AssignedTasks:
         return any(self._restorer.follows(self._changelog(name, task_id)) for name in self.stores[task_id])
 
     async def _start(self, task_id: TaskId, committed: Mapping[TopicPartition, OffsetAndMetadata | None]) -> None:
-        offsets = [committed.get(partition) for partition in self.inputs([task_id])]
+        offsets = {partition.topic: committed.get(partition) for partition in self.inputs([task_id])}
+        metadata = {topic: offset.metadata for topic, offset in offsets.items() if offset is not None}
         make_task = partial(
             Task,
             self._parts[task_id[0]],
@@ -134,8 +138,14 @@ class AssignedTasks:
             global_stores=self.global_stores,
             failed=error_policy(self._app),
             dead_letter_topic=self._app.dead_letter_topic,
-            marks=checkpoints.decode_marks(offset.metadata for offset in offsets if offset is not None),
+            on_dropped=self._app.on_dropped,
+            late_topic=self._app.late_topic,
+            marks=checkpoints.decode_task_marks(metadata),
             wait=self._processing.wait,
+            future=FutureTimestamps(
+                self._settings.timestamp_ahead_ms_max, wall_clock_ms, self.ordering.windowed_topics
+            ),
+            ordering=self.ordering.of(self._parts[task_id[0]]),
         )
         task = await self._processing.call(make_task)
         inputs = self.inputs([task_id])

@@ -38,10 +38,11 @@ UNKNOWN_RETENTION: Final = Retention(delete_retention_ms=0, may_expire=True)
 
 
 async def create_topics(
-    topology: Topology, admin: Admin, settings: Settings, dead_letter_topic: str | None = None
+    topology: Topology, admin: Admin, settings: Settings, side_outputs: Iterable[str | None] = ()
 ) -> dict[str, int]:
     """Create missing internal and output topics. Return the partition counts of the input and internal topics.
 
+    ``side_outputs`` are the dead-letter topic and the late topic, or None for each.
     Raises ``TopologyError`` and ``KafkaError``.
     """
     existing = {topic.name: len(topic.partitions) for topic in await admin.list_topics(internal=True)}
@@ -56,7 +57,7 @@ async def create_topics(
         NewTopic(name, partitions, settings.replication_factor, {**configs[name], **settings.topic_config})
         for name, partitions in internal.items()
     ]
-    outputs = {sink.topic for sink in topology.sinks()} | {*filter(None, [dead_letter_topic])}
+    outputs = {sink.topic for sink in topology.sinks()} | {*filter(None, side_outputs)}
     wanted += [NewTopic(name) for name in sorted(outputs - repartitions)]
     wanted = [topic for topic in wanted if topic.name not in existing]
     for name, result in (await admin.create_topics(wanted)).items() if wanted else ():

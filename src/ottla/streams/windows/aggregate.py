@@ -15,6 +15,7 @@ from ottla.streams.batch import Batch
 from ottla.streams.durations import TIMESTAMP_MAX
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.tables import View
+from ottla.streams.stores import StoreSpec
 from ottla.streams.stores.segmented import Row, SegmentedSpec, SegmentedStore
 from ottla.streams.windows.definitions import Windows
 from ottla.streams.windows.finals import FinalResults
@@ -25,6 +26,7 @@ from ottla.streams.windows.windower import Late, Update, Windower
 
 FORWARD_RECORDS_MAX: Final = 10_000
 """Bounds the deserialized results in memory when records have many windows, or many windows close at once."""
+_CLOSE_TIME: Final = "close-time"
 
 
 class WindowedAggregation(Struct, frozen=True, kw_only=True):
@@ -33,6 +35,8 @@ class WindowedAggregation(Struct, frozen=True, kw_only=True):
     windows: Windows
     windower: Callable[[SegmentedStore, Late], Windower]
     store: SegmentedSpec
+    idle_store: StoreSpec | None
+    """With ``idle``: holds the close time at which the wall clock has last closed a window."""
     view: View
     finals: FinalResults
 
@@ -52,6 +56,7 @@ class WindowAggregate(Operator):
         self._windower = aggregation.windower(self._entries, self._late.record)
         self._idle = None if windows.idle_ms is None else IdleClock(windows.idle_ms, context.clock)
         self.observes_idleness = self._idle is not None
+        self._idle_closings = None if aggregation.idle_store is None else context.stores[aggregation.idle_store.name]
         self._close_time = context.marks[self._name] = self._resumed_close_time()
         self._emitted_until = self._close_time
         """The close time up to which final results were emitted."""
@@ -66,6 +71,7 @@ class WindowAggregate(Operator):
             return
         add, delay_ms, inclusive = self._windower.add, self._delay_ms, self._windower.inclusive
         close_time, awaits_closing, forwards = self._close_time, self._awaits_closing, self._forward is not None
+        late = self._late
         updates: list[Update] = []
         indexes: list[int] = []
         for index, (key, value, timestamp) in enumerate(zip(keys, batch.values, batch.timestamps, strict=True)):
@@ -76,6 +82,8 @@ class WindowAggregate(Operator):
                 self._context.fail(batch, index, error)
                 continue
             close_time = advanced
+            if late.is_pending:
+                late.drop(batch, index)
             for update in changed:
                 if update[1] < self._first_end:  # noqa: PLR1730 - min() is slower
                     self._first_end = update[1]
@@ -106,16 +114,19 @@ class WindowAggregate(Operator):
             self._close_windows()
             # Not at every tick: an idle task would never stop committing.
             self._context.marks[self._name] = self._close_time
+            assert self._idle_closings is not None
+            self._idle_closings.put(_CLOSE_TIME, self._close_time, now_ms)
 
     def _resumed_close_time(self) -> int:
         if self._name in self._context.marks:
             return self._context.marks[self._name]
-        stream_time = -1
-        if self._context.stream_time >= 0:
-            # Kafka Streams has committed last, without a close time. Its latest record shows which windows are closed.
-            rows = self._entries.by_time(self._entries.retained_from, self._entries.newest)
-            stream_time = max((self._windower.window_of(row)[2] for row in rows), default=-1)
-        return stream_time - self._delay_ms
+        # Kafka Streams has committed last, or the offsets were moved, deleted or have expired. Closed windows stay
+        # closed: the latest record in the store shows which they are, unless idle input has closed more.
+        rows = self._entries.by_time(self._entries.retained_from, self._entries.newest)
+        close_time = max((self._windower.window_of(row)[2] for row in rows), default=-1) - self._delay_ms
+        if self._idle_closings is not None and (closed := self._idle_closings.get(_CLOSE_TIME)) is not None:
+            return max(close_time, int(closed))
+        return close_time
 
     def _forward_updates(self, batch: Batch, indexes: list[int], updates: list[Update]) -> None:
         """Forward the updates that the records with these indexes have caused."""

@@ -75,7 +75,7 @@ async def test_by_default_a_worker_keeps_turning_for_its_wall_clock_timers() -> 
 @pytest.mark.parametrize(("backlog_ms", "caught_up", "seconds"), [(1000, False, 1), (1000, True, 0.1), (0, False, 0.1)])
 def test_the_commit_interval_can_grow_with_a_backlog(backlog_ms: int, caught_up: bool, seconds: float) -> None:
     worker, _ = joined_worker(Pacing(backlog_commit_interval_ms=backlog_ms))
-    worker._running[0, 0] = Mock(is_caught_up=lambda: caught_up)
+    worker._running[0, 0] = Mock(has_backlog=lambda: not caught_up)
     with patch("time.monotonic", return_value=50.0):
         worker._commits.restart()
         assert worker._seconds_to_commit() == pytest.approx(seconds)

@@ -1,0 +1,84 @@
+"""Decides which repartition topics are read in the order of event time."""
+
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+
+from ottla.streams.topology import Node, Sink, SubTopology, walk
+
+
+class TaskOrdering(Struct, frozen=True, kw_only=True):
+    """The ordered topics that the tasks of one sub-topology read and write."""
+
+    inputs: frozenset[str] = frozenset()
+    outputs: frozenset[str] = frozenset()
+
+
+class Ordering:
+    """The ordered topics of an application.
+
+    A repartition topic is ordered if its reader depends on the order of records, or writes an ordered topic. Topics on
+    a cycle, such as those of a foreign-key join, are never ordered: their reader would wait for itself.
+    """
+
+    def __init__(self, parts: Sequence[SubTopology]) -> None:
+        writers = {topic: part for part in parts for topic in _repartitions_written_by(part)}
+        self.windowed_topics = _windowed_topics(parts)
+        """The topics whose records can close windows, here or behind a repartition topic."""
+        self.writers: dict[str, SubTopology] = {}
+        """The sub-topology that writes each ordered topic."""
+        pending = [part for part in parts if any(map(_depends_on_order, walk(part.sources)))]
+        while pending:
+            reader = pending.pop()
+            for topic in reader.topics:
+                writer = writers.get(topic)
+                if writer is None or topic in self.writers or reader.number in _ancestors(writer, writers):
+                    continue
+                self.writers[topic] = writer
+                pending.append(writer)
+
+    def of(self, part: SubTopology) -> TaskOrdering:
+        return TaskOrdering(
+            inputs=frozenset(topic for topic in part.topics if topic in self.writers),
+            outputs=frozenset(topic for topic, writer in self.writers.items() if writer.number == part.number),
+        )
+
+    def upstream_of(self, part: SubTopology) -> list[SubTopology]:
+        """Return the sub-topologies whose records reach this one through ordered topics, each before its readers."""
+        found: dict[int, SubTopology] = {}
+        for topic in part.topics:
+            if (writer := self.writers.get(topic)) is not None:
+                for ancestor in (*self.upstream_of(writer), writer):
+                    found.setdefault(ancestor.number, ancestor)
+        return list(found.values())
+
+
+def _depends_on_order(node: Node) -> bool:
+    return bool(node.writes or node.reads) and not node.is_commutative
+
+
+def _windowed_topics(parts: Sequence[SubTopology]) -> frozenset[str]:
+    streams = [source for part in parts for source in part.sources if not source.is_table]
+    found: set[str] = set()
+    for _ in streams:  # Each pass finds the topics that are one more repartition away.
+        for source in streams:
+            if any(node.has_windows or (isinstance(node, Sink) and node.topic in found) for node in walk([source])):
+                found.update(source.topics)
+    return frozenset(found)
+
+
+def _repartitions_written_by(part: SubTopology) -> list[str]:
+    return [node.topic for node in walk(part.sources) if isinstance(node, Sink) and node.repartition]
+
+
+def _ancestors(part: SubTopology, writers: Mapping[str, SubTopology]) -> set[int]:
+    """Return the number of a sub-topology, and of all whose records reach it."""
+    found = {part.number}
+    pending = [part]
+    while pending:
+        for topic in pending.pop().topics:
+            writer = writers.get(topic)
+            if writer is not None and writer.number not in found:
+                found.add(writer.number)
+                pending.append(writer)
+    return found

@@ -1,0 +1,61 @@
+"""The order time of a record: the highest timestamp that its task has written to the topic so far, including its own.
+
+    timestamps    10  30  20  40
+    order times   10  30  30  40
+
+Order times never decrease within a task. So sorting by them keeps the order of each task's records, and a task's last
+order time is a lower bound for all that it will write. Only a record whose order time is not its timestamp carries it
+in a header. Records that are in order are written exactly as Kafka Streams writes them.
+"""
+
+from collections.abc import Sequence
+from itertools import accumulate, repeat
+from typing import Final
+
+from msgspec.structs import replace
+
+from ottla.streams.batch import Headers, Input, Output, concatenated
+
+HEADER: Final = "__ottla.order"
+_TIME_BYTES: Final = 8
+
+
+def order_mark(topic: str) -> str:
+    """Return the name of the mark that holds the last order time which a task has written to a topic."""
+    return f"{topic}:order"
+
+
+def stamp(output: Output, marks: dict[str, int]) -> Output:
+    """Return the records with their order times, and advance the mark of their topic."""
+    name, timestamps = order_mark(output.topic), output.timestamps
+    previous = marks.get(name, timestamps[0])
+    if previous <= timestamps[0] and timestamps == sorted(timestamps):
+        marks[name] = timestamps[-1]
+        return output
+    times = list(accumulate(timestamps, max, initial=previous))[1:]
+    marks[name] = times[-1]
+    stamps: dict[int, Headers] = {time: ((HEADER, time.to_bytes(_TIME_BYTES, signed=True)),) for time in set(times)}
+    headers = [
+        own if time == timestamp else own + stamps[time]
+        for own, timestamp, time in zip(output.headers or repeat(()), timestamps, times, strict=False)
+    ]
+    return replace(output, headers=headers)
+
+
+def unstamp(records: Input) -> tuple[list[int], list[Headers] | None]:
+    """Return the order times of records, and their own headers."""
+    if records.headers is None:
+        return records.timestamps, None
+    times, headers = list(records.timestamps), list(records.headers)
+    for index, own in enumerate(records.headers):
+        if own and own[-1][0] == HEADER:
+            times[index] = max(times[index], int.from_bytes(own[-1][1] or b"", signed=True))
+            headers[index] = own[:-1]
+    return times, headers
+
+
+def merged_by_order_time(outputs: Sequence[Output]) -> Output:
+    """Return the records that several tasks have written to one topic, in the order in which it is read."""
+    times = [time for output in outputs for time in accumulate(output.timestamps, max)]
+    (merged,) = concatenated(outputs)
+    return merged.chosen(sorted(range(len(times)), key=times.__getitem__))

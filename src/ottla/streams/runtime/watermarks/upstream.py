@@ -1,0 +1,153 @@
+"""Turns the committed offsets and the end offsets of upstream partitions into promises for the tasks that read them.
+
+An upstream task is *behind* while it has not committed the input that existed at the start of a round. Under steady
+traffic some task is behind at every lookup, and may even lag in event time for ever. So besides the round of each
+lookup, one earlier round is followed until all tasks have passed it.
+
+The same lookups keep the writers together. When too many of their records wait, only the slowest ones go on.
+"""
+
+from collections.abc import Collection, Mapping
+from math import inf
+from typing import Final
+
+from msgspec import Struct
+
+from ottla.client import OffsetAndMetadata, TopicPartition
+from ottla.streams.event_time.ordering import Ordering
+from ottla.streams.event_time.reorder import NO_TIME
+from ottla.streams.event_time.stamps import order_mark
+from ottla.streams.runtime import checkpoints
+from ottla.streams.runtime.placement import TaskId
+from ottla.streams.topology import SubTopology
+
+WAITING_RECORDS_MAX: Final = 1_000_000
+WAITING_RECORDS_PER_WRITER: Final = 100_000
+"""How far the writers may be ahead of the committed offsets of their readers. It covers a few commits of each."""
+
+
+class Lookup(Struct, frozen=True, kw_only=True):
+    """Offsets that were read in the order of these fields."""
+
+    known_until: Mapping[TopicPartition, int]
+    """Of the inputs of the local tasks: the records below existed before the others were read."""
+    committed: Mapping[TopicPartition, OffsetAndMetadata]
+    ends: Mapping[TopicPartition, int]
+    """Of ordered topics the high watermarks: a committed record may lie behind another writer's open transaction."""
+
+    def committed_offset(self, partition: TopicPartition) -> int:
+        committed = self.committed.get(partition)
+        return 0 if committed is None else committed.offset
+
+
+class Progress(Struct, frozen=True, kw_only=True):
+    """The ``Promise`` for all tasks of a sub-topology. It holds for one that has fetched up to ``fetch_until``."""
+
+    time: float
+    known_until: Mapping[TopicPartition, int]
+    fetch_until: Mapping[TopicPartition, int]
+
+
+class _Round(Struct):
+    known_until: Mapping[TopicPartition, int]
+    targets: dict[TopicPartition, int] = {}
+    """The offset that the task of each partition must commit. That of an ordered topic is set when its writers have."""
+
+
+class Upstream:
+    """The tasks whose records reach one sub-topology. ``counts`` has the number of partitions of each topic."""
+
+    def __init__(self, part: SubTopology, ordering: Ordering, counts: Mapping[str, int]) -> None:
+        self.held_back_by: TopicPartition | None = None
+        """The input partition with the backlog that limits the watermark, as of the last lookup."""
+        self.slowest: set[TaskId] = set()
+        """The writers whose backlog limits it."""
+        self.too_fast: set[TaskId] = set()
+        """The writers that should wait for those."""
+        self._part = part
+        self._writers = ordering.writers
+        self._stages = ordering.upstream_of(part)
+        self._counts = counts
+        self._inputs = sorted(ordering.of(part).inputs)
+        self._round: _Round | None = None
+
+    @property
+    def is_trivial(self) -> bool:
+        """True if the records arrive in order anyway: the only input has only one writer."""
+        return len(self._part.topics) == 1 and len(self._tasks_of(self._writers[self._inputs[0]])) == 1
+
+    def is_written_by(self, part: int) -> bool:
+        return any(self._writers[topic].number == part for topic in self._inputs)
+
+    def partitions(self) -> set[TopicPartition]:
+        """Return the partitions that a lookup must include."""
+        topics = {topic for stage in self._stages for topic in stage.topics}.union(self._inputs)
+        return {partition for topic in topics for partition in self._partitions_of(topic)}
+
+    def observe(self, lookup: Lookup) -> list[Progress]:
+        """Return what follows from a lookup."""
+        fetch_until = {
+            partition: lookup.ends[partition] for topic in self._inputs for partition in self._partitions_of(topic)
+        }
+        current = _Round(lookup.known_until)
+        behind = self._behind(current, lookup)
+        times = self._order_times(behind, lookup)
+        time = min(times.values(), default=inf)
+        self.slowest = {task for task in times if times[task] == time}
+        self.held_back_by = min((behind[task] for task in self.slowest), default=None)
+        self.too_fast = times.keys() - self.slowest if self._is_congested(lookup) else set()
+        progress = [Progress(time=time, known_until=lookup.known_until, fetch_until=fetch_until)]
+        earlier = self._round
+        if self.held_back_by is None:
+            self._round = None
+        elif earlier is None:
+            self._round = current
+        elif not self._behind(earlier, lookup):
+            self._round = current
+            progress.insert(0, Progress(time=inf, known_until=earlier.known_until, fetch_until=fetch_until))
+        return progress
+
+    def _behind(self, current: _Round, lookup: Lookup) -> dict[TaskId, TopicPartition]:
+        """Return the tasks that are behind a round, each with a partition whose backlog is the reason."""
+        behind: dict[TaskId, TopicPartition] = {}
+        for stage in self._stages:
+            for topic in stage.topics:
+                writer = self._writers.get(topic)
+                causes = [] if writer is None else [behind[task] for task in self._tasks_of(writer) if task in behind]
+                for partition in self._partitions_of(topic):
+                    task = stage.number, partition.partition
+                    if causes:
+                        behind.setdefault(task, causes[0])
+                        continue
+                    target = current.targets.setdefault(partition, lookup.ends[partition])
+                    if lookup.committed_offset(partition) < target:
+                        behind.setdefault(task, partition)
+        return behind
+
+    def _order_times(self, behind: Collection[TaskId], lookup: Lookup) -> dict[TaskId, float]:
+        """Return for each writer that is behind the lowest order time that it may still write."""
+        times: dict[TaskId, float] = {}
+        for topic in self._inputs:
+            for task in self._tasks_of(self._writers[topic]):
+                if task in behind:
+                    times[task] = min(times.get(task, inf), self._order_time(topic, task, lookup))
+        return times
+
+    def _is_congested(self, lookup: Lookup) -> bool:
+        partitions = [partition for topic in self._inputs for partition in self._partitions_of(topic)]
+        waiting = sum(lookup.ends[partition] - lookup.committed_offset(partition) for partition in partitions)
+        writers = sum(len(self._tasks_of(self._writers[topic])) for topic in self._inputs)
+        return waiting > WAITING_RECORDS_MAX + writers * WAITING_RECORDS_PER_WRITER
+
+    def _order_time(self, topic: str, writer: TaskId, lookup: Lookup) -> int:
+        """Return the last order time that a task has committed for a topic."""
+        _, number = writer
+        offsets = (lookup.committed.get(TopicPartition(source, number)) for source in self._writers[topic].topics)
+        marks = checkpoints.decode_marks(offset.metadata for offset in offsets if offset is not None)
+        return marks.get(order_mark(topic), NO_TIME)
+
+    def _tasks_of(self, part: SubTopology) -> list[TaskId]:
+        return [(part.number, number) for number in range(max(self._counts[topic] for topic in part.topics))]
+
+    def _partitions_of(self, topic: str) -> list[TopicPartition]:
+        return [TopicPartition(topic, number) for number in range(self._counts[topic])]
