@@ -19,6 +19,7 @@ from harness.clusters import Cluster
 from harness.streams import create, read_values, run, running, until
 from ottla.client import Admin, KafkaError, NewTopic, Producer, RecordBatch
 from ottla.streams import App, Stream, Ttl, Tumbling
+from ottla.streams.embedding import WorkerListener
 from ottla.streams.runtime import idleness, intake
 from ottla.streams.worker import Worker
 
@@ -87,11 +88,15 @@ def test_a_window_that_closed_just_before_a_stop_is_not_emitted_again(cluster: C
     windows = app.stream(f"{name}-in").group_by_key().window(Tumbling(1, idle=100)).reduce(max, name="values")
     windows.to_stream(emit="final").peek(closed.append).to(f"{name}-out")
 
-    class StopsWithBacklog(Worker):
+    class StopsWithBacklog(Worker, WorkerListener):
+        def __init__(self, app: App) -> None:
+            super().__init__(app)
+            self.listener = self
+
         def _seconds_to_commit(self) -> float:
             return 1.0 if closed else super()._seconds_to_commit()
 
-        async def _prepare(self, batches: Iterable[RecordBatch]) -> None:
+        async def prepare(self, batches: Iterable[RecordBatch]) -> None:
             if closed and batches:
                 self.stop()
 
