@@ -56,7 +56,7 @@ def test_an_application_is_found_and_not_run(target: str, name: str, capsys: pyt
         ("loading_none:app", "loading_none has no App"),
         ("loading_two", "has several applications: use loading_two:app or loading_two:other"),
         ("loading_one:ap", "has no App named 'ap': use loading_one:app"),
-        ("loading_invalid", "num.stream.threads is not supported"),
+        ("loading_invalid", "num.stream.threads: this setting is not supported"),
     ],
 )
 def test_wrong_targets(target: str, message: str, capsys: pytest.CaptureFixture[str]) -> None:
