@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-SUBJECTS = ("services", "streams", "sql")
+SUBJECTS = ("services", "streams", "sql", "broker", "connectors", "change_capture")
 
 
 def main() -> None:

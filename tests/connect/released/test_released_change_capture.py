@@ -1,0 +1,106 @@
+"""Today's change data capture resumes from the offsets and the schema history of a release.
+
+The release's servers are gone. New ones get the same statements and an identity that fits the offsets, as after a
+failover. Their logs have the old changes too, so only the stored offsets keep a connector from repeating them.
+`tools/release_fixture/change_capture.py` shows what is in the archives.
+"""
+
+from __future__ import annotations
+
+import json
+import struct
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from harness.mariadb import Mariadb, mariadb_server, program
+from harness.postgres import Postgres, programs
+from harness.processes import wait_until
+from harness.started import started
+from release_fixture.archives import archives_of, name_of, unpack
+from release_fixture.change_capture import TOPICS
+from release_fixture.places import write_places
+from release_fixture.topics import read
+
+# A binlog has no column names, and the server no longer knows those of the first row: they are in the schema history.
+WHILE_STOPPED = (
+    "INSERT INTO items VALUES (4, 'milk', 40)",
+    "ALTER TABLE items DROP COLUMN name",
+    "INSERT INTO items VALUES (5, 50)",
+)
+EVENTS = [
+    ("r", {"id": 1, "name": "tea"}),
+    ("c", {"id": 2, "name": "rice"}),
+    ("c", {"id": 3, "name": "salt", "price": 30}),
+    ("c", {"id": 4, "name": "milk", "price": 40}),
+    ("c", {"id": 5, "price": 50}),
+]
+
+
+@contextmanager
+def matching_postgres(binaries: Path, notes: dict[str, Any]) -> Iterator[Postgres]:
+    """Run a server with the system identifier of the release's, whose slot has changes before and after the offset."""
+    with tempfile.TemporaryDirectory(prefix="ottla-postgres-") as home:
+        server = Postgres(binaries, Path(home), {})
+        # The control file begins with the identifier. pg_resetwal corrects the checksum, and starts a matching WAL.
+        with Path(home, "data/global/pg_control").open("r+b") as control:
+            control.write(struct.pack("=q", notes["system_id"]))
+        server._run("pg_resetwal", "--force", "data").check_returncode()
+        try:
+            server.start()
+            with server.connect() as session:
+                session.execute("CREATE PUBLICATION pinned FOR ALL TABLES")
+                session.execute("SELECT pg_create_logical_replication_slot('pinned', 'pgoutput')")
+                for statement in notes["statements"]:
+                    session.execute(statement)
+                # The offset may have moved a little beyond the noted end before the release stopped.
+                is_behind = "SELECT pg_current_wal_lsn() <= %s::pg_lsn + 1000000"
+                while session.execute(is_behind, [notes["wal_end"]]).fetchone()[0]:
+                    session.execute("SELECT pg_logical_emit_message(false, 'padding', ''), pg_switch_wal()")
+                for statement in WHILE_STOPPED:
+                    session.execute(statement)
+            yield server
+        finally:
+            server.kill()
+
+
+@contextmanager
+def matching_mariadb(binary: Path, notes: dict[str, Any]) -> Iterator[Mariadb]:
+    """Run another server, whose binlog has the GTIDs of the release's, as that of a replica would."""
+    with mariadb_server(binary, {"server-id": "2"}) as server:
+        with server.connect() as session:
+            for statement in ("SET server_id = 1", "CREATE DATABASE shop", "USE shop", *notes["statements"]):
+                session.query(statement)
+            for statement in ("SET server_id = 2", *WHILE_STOPPED):
+                session.query(statement)
+        yield server
+
+
+@pytest.fixture(scope="module", params=archives_of("change_capture"), ids=name_of)
+def bootstrap(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    pytest.importorskip("psycopg", reason="the postgres extra is not installed")
+    pytest.importorskip("pymysql", reason="the mysql extra is not installed")
+    if programs() is None or program() is None:
+        pytest.skip("PostgreSQL or MariaDB is not installed")
+    directory = tmp_path_factory.mktemp("release")
+    unpack(request.param, directory)
+    notes = json.loads((directory / "databases.json").read_text())
+    options = ("--config", "server.properties", "--services", "connect")
+    with matching_postgres(programs(), notes) as postgres, matching_mariadb(program(), notes) as mariadb:
+        write_places(directory, postgres=postgres.port, mariadb=mariadb.port)
+        with started(directory, *options, lines=2, cwd=directory) as (_, addresses):
+            yield addresses["bootstrap"]
+
+
+@pytest.mark.parametrize("database", TOPICS)
+def test_the_connector_streams_only_the_changes_after_its_offset(bootstrap: str, database: str) -> None:
+    def events() -> list[tuple[str, Any]]:
+        records = read(bootstrap, TOPICS[database], value_deserializer=json.loads)
+        return [(record.value["op"], record.value["after"]) for record in records]
+
+    wait_until(lambda: EVENTS[-1] in events(), seconds=60, what="the last change", pause=0.1)
+    assert events() == EVENTS
