@@ -99,12 +99,12 @@ def finish(directory: Path, bootstrap: str) -> Finished:
 
 
 def assert_eventually(actual: Callable[[], Any], expected: Any) -> None:
-    """Wait for a result. One that stays wrong fails with the difference."""
+    """Wait for a result. One that stays wrong fails with both values."""
     assert expected
     try:
         wait_until(lambda: actual() == expected, seconds=20, what="the result", pause=0.2)
     except TimeoutError:
-        assert actual() == expected
+        pytest.fail(f"expected {expected}\nbut found {actual()}")
 
 
 def time_window(key: bytes, size: int) -> Window:
