@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from ottla.client import OffsetAndMetadata, TopicPartition
+from ottla.client import NewTopic, OffsetAndMetadata, TopicPartition
 from ottla.client.sync import Admin, Producer
 from ottla.connect.api import Definition, SinkConnector, SinkContext, SinkRecord, SinkTask, Values
 from ottla.connect.config.client_settings import connector_clients
@@ -256,7 +256,8 @@ def test_a_running_sink_commits_durable_offsets() -> None:
                 thread.end()
 
     with KafkaBroker() as kafka:
-        kafka.topic("orders")
+        with Admin(kafka.bootstrap_servers) as admin:
+            admin.create_topics([NewTopic("orders", partitions=1)])
         with Producer(kafka.bootstrap_servers) as producer:
             for value in "abcd":
                 producer.send("orders", value.encode())
