@@ -4,13 +4,16 @@
 into account.
 """
 
-import csv
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
 from itertools import pairwise
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from ottla.formats.csv.options import CsvFormat
+from ottla.formats.csv.splitter import Dialect, Splitter
 
 SAMPLE_LINES: Final = 30
 _DELIMITERS: Final = ",;\t|"
@@ -58,15 +61,20 @@ def matching_name(name: str, known: Collection[str]) -> str | None:
     return similar[0] if len(similar) == 1 else None
 
 
-def detect_layout(lines: Sequence[str], options: CsvFormat, expected: Collection[str], *, final: bool) -> Layout | None:
+def detect_layout(
+    lines: Sequence[str], options: CsvFormat, expected: Collection[str], dialect: Dialect, *, final: bool
+) -> Layout | None:
     """Return the layout of CSV that begins with ``lines``, or None if more lines are needed. ``expected`` are names
-    that the header may have. Raises ``ValueError`` if two delimiters fit equally well."""
+    that the header may have, and ``dialect`` has the quote and the escape. Raises ``ValueError`` if two delimiters fit
+    equally well."""
     start, delimiters = options.skip_lines or 0, options.delimiter or _DELIMITERS
     if lines and (declared := _SEP_LINE.fullmatch(lines[0])):
         start, delimiters = max(start, 1), options.delimiter or declared[1]
     sample = lines[start : start + SAMPLE_LINES]
     names = {folded(name) for name in expected}
-    candidates = [_candidate(_rows(sample, start, delimiter), delimiter, options, names) for delimiter in delimiters]
+    # With the wrong delimiter, text follows closing quotes.
+    dialects = [replace(dialect, delimiter=delimiter, after_quote="text") for delimiter in delimiters]
+    candidates = [_candidate(_rows(sample, start, tried), tried, options, names) for tried in dialects]
     best, *others = sorted(candidates, key=lambda candidate: candidate.score, reverse=True)
     matched, consistent, width = best.score
     # A pipe may stay open: do not wait for a whole sample if the first lines leave no doubt.
@@ -78,18 +86,27 @@ def detect_layout(lines: Sequence[str], options: CsvFormat, expected: Collection
     return best.layout if width else Layout(delimiters[0], start)
 
 
-def _rows(sample: Sequence[str], start: int, delimiter: str) -> list[_Row]:
+def _rows(sample: Sequence[str], start: int, dialect: Dialect) -> list[_Row]:
     """Return the rows that are not blank."""
-    reader = csv.reader(sample, delimiter=delimiter, skipinitialspace=delimiter != " ")
-    rows, line = [], start
-    for cells in reader:
-        rows.append(_Row(line, sample[line - start], cells))
-        line = start + reader.line_num
-    followed = pairwise([*rows, _Row(line, "", ["end"])])
+    splitter = Splitter(replace(dialect, skips_leading_spaces=dialect.delimiter != " "))
+    rows = [_Row(start + index, text, _split(text, splitter)[0]) for index, text in _row_texts(sample, splitter)]
+    followed = pairwise([*rows, _Row(start + len(sample), "", ["end"])])
     return [row._replace(before_blank=not following.filled) for row, following in followed if row.filled]
 
 
-def _candidate(rows: Sequence[_Row], delimiter: str, options: CsvFormat, names: Collection[str]) -> _Candidate:
+def _row_texts(sample: Sequence[str], splitter: Splitter) -> Iterator[tuple[int, str]]:
+    """Yield the index of each row's first line, and the row's text."""
+    first = 0
+    open_cell = ""
+    for end, line in enumerate(sample, 1):
+        open_cell = splitter.open_cell(line, open_cell)
+        if not open_cell or end == len(sample):
+            yield first, "".join(sample[first:end])
+            first = end
+
+
+def _candidate(rows: Sequence[_Row], dialect: Dialect, options: CsvFormat, names: Collection[str]) -> _Candidate:
+    delimiter = dialect.delimiter
     if not rows:
         return _Candidate((0, False, 0), Layout(delimiter, 0))
     if options.columns is not None:
@@ -105,8 +122,24 @@ def _candidate(rows: Sequence[_Row], delimiter: str, options: CsvFormat, names: 
     consistent = width > 1 and 2 * sum(len(row.cells) == width for row in body) > len(body)
     if index and not consistent and not matches[index]:
         index, header, width = 0, rows[0], len(rows[0].cells)
-    pads_cells = width > 1 and header.text.count(f"{delimiter} ") >= width - 1
+    pads_cells = width > 1 and _is_padded(header, dialect)
     return _Candidate((matches[index], consistent, width), Layout(delimiter, header.line, index > 0, pads_cells))
+
+
+def _is_padded(header: _Row, dialect: Dialect) -> bool:
+    """Return True if a space follows every delimiter. A delimiter inside quotes does not count."""
+    cells, quoted = _split(header.text, Splitter(replace(dialect, ignores_other_lines=True)))
+    return len(cells) > 1 and all(
+        cells[index].startswith(" ") and index not in quoted for index in range(1, len(cells))
+    )
+
+
+def _split(text: str, splitter: Splitter) -> tuple[list[str], Sequence[int]]:
+    """Split a row, which the end of the sample may have cut inside a cell."""
+    for ending in ("", splitter.dialect.quote or ""):
+        with suppress(ValueError):
+            return splitter.split(text + ending)
+    return [text], ()
 
 
 def _count_titles(rows: Sequence[_Row]) -> int:

@@ -1,6 +1,6 @@
 """Rows as one line of separated fields, quoted as Apache Commons CSV 1.4 does it for ksqlDB. An empty field is NULL.
 
-Python's ``csv`` module quotes by other rules, and limits a field to 128 KiB for the whole process.
+Python's ``csv`` module quotes by other rules. Like Commons CSV, the reader takes the first line that is not empty.
 """
 
 import re
@@ -8,6 +8,7 @@ from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
+from ottla.formats.csv.splitter import Dialect, Splitter
 from ottla.formats.java.numbers import double_text
 from ottla.formats.types.model import Kind
 from ottla.formats.values.decimals import decimal_text
@@ -25,14 +26,19 @@ _TEXTS: Final[Mapping[Kind, Callable[[Any], str]]] = {
 
 def delimited_reader(layout: Layout, needed: Sequence[int]) -> Read:
     """Return the function that reads the columns with these indexes."""
-    split, count = _splitter(layout.format.delimiter), len(layout.columns)
+    split = Splitter(Dialect(delimiter=layout.format.delimiter, after_quote="spaces", ignores_other_lines=True)).split
+    count = len(layout.columns)
     steps = [
         (index, _boolean if layout.columns[index].type.kind == "boolean" else column_coercer(layout.columns[index]))
         for index in needed
     ]
 
     def read(data: bytes) -> Row:
-        fields = split(str(data, "utf-8"))
+        text = str(data, "utf-8")
+        try:
+            fields, _ = split(text)
+        except ValueError as error:
+            raise ValueError(f"the fields cannot be read: {error}") from None
         if len(fields) != count:
             raise ValueError(f"{len(fields)} fields where {count} are expected")
         return [coerce(fields[index]) if fields[index] else None for index, coerce in steps]
@@ -65,23 +71,3 @@ def delimited_writer(layout: Layout) -> Write:
 
 def _boolean(text: str) -> bool:
     return text.strip().lower() == "true"
-
-
-def _splitter(delimiter: str) -> Callable[[str], list[str]]:
-    """Return the function that gives the fields of the first line that is not empty."""
-    mark = re.escape(delimiter)
-    field = re.compile(rf'(?:"((?:[^"]++|"")*+)"[^\S\r\n{mark}]*|(?!")([^\r\n{mark}]*))(?:({mark})|[\r\n]|\Z)')
-
-    def split(text: str) -> list[str]:
-        if '"' not in text and "\n" not in text and "\r" not in text:
-            return text.split(delimiter)
-        text, position = text.lstrip("\r\n"), 0
-        fields = []
-        while found := field.match(text, position):
-            fields.append(found[2] if found[1] is None else found[1].replace('""', '"'))
-            if found[3] is None:
-                return fields
-            position = found.end()
-        raise ValueError(f"field {len(fields) + 1} has no closing quote, or text after it")
-
-    return split

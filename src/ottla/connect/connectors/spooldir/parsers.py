@@ -143,17 +143,17 @@ class CsvParser(Parser):
         self._has_header: bool = config["csv.first.row.as.header"]
         schema = parse_schema(config["value.schema"])
         self._fields = () if schema is None else tuple(field.name for field in schema.fields)
-        self._quote = _character(config["csv.quote.char"])
+        quote = _character(config["csv.quote.char"])
         escape = None if config["csv.rfc.4180.parser.enabled"] else _character(config["csv.escape.char"])
-        self._escape = None if escape == self._quote else escape
+        if escape == quote:
+            escape = None  # A doubled quote is a quote in any case.
         options = CsvFormat(
             delimiter=_character(config["csv.separator.char"]),
             columns=None if self._has_header else self._fields,
             skip_lines=config["csv.skip.lines"],
         )
         expected = [*self._fields, *config["schema.generation.key.fields"]]
-        self._rows = RowReader(name, options, expected, CALLER, quote=self._quote, escape=self._escape)
-        self._delimiter = ","
+        self._rows = RowReader(name, options, expected, CALLER, quote=quote, escape=escape)
         self._columns: list[str] = []
         self._convert: Callable[[Cells], Content] | None = None
 
@@ -179,7 +179,7 @@ class CsvParser(Parser):
         if first.fault is not None and (self._has_header or not self._fields):
             raise ValueError(first.fault)
         assert self._rows.layout is not None
-        self._delimiter = self._rows.layout.delimiter
+        delimiter = self._rows.layout.delimiter
         if self._has_header:
             self._columns = [cell.strip() for cell in first.cells]
         else:
@@ -187,7 +187,7 @@ class CsvParser(Parser):
         unused = [name for name in self._columns if name and self._fields and not matching_name(name, self._fields)]
         if unused:
             CALLER.note(f"{self._name}: value.schema has no field for the columns {', '.join(unused)[:200]}")
-        structs = Structs(self._config, self._delimiter, exact_names=self._config["csv.case.sensitive.field.names"])
+        structs = Structs(self._config, delimiter, exact_names=self._config["csv.case.sensitive.field.names"])
         return structs.converter(self._columns)
 
     def _repeats_header(self, cells: list[str]) -> bool:
@@ -208,17 +208,11 @@ class CsvParser(Parser):
         nulls = self._config["csv.null.field.indicator"]
         if nulls == "NEITHER" or all(cells):
             return cells
+        quoted = set(row.quoted)
         return [
-            None if not cell and nulls in ("BOTH", "EMPTY_QUOTES" if is_quoted else "EMPTY_SEPARATORS") else cell
-            for cell, is_quoted in zip(cells, self._quoted(row.text), strict=False)
+            None if not cell and nulls in ("BOTH", "EMPTY_QUOTES" if index in quoted else "EMPTY_SEPARATORS") else cell
+            for index, cell in enumerate(cells)
         ]
-
-    def _quoted(self, text: str) -> Iterator[bool]:
-        """Yield whether each cell of a valid row is quoted, which ``csv`` tells only from Python 3.13 on."""
-        quote, escape, delimiter = (re.escape(mark or "\0") for mark in (self._quote, self._escape, self._delimiter))
-        quoted = f"{quote}(?:{escape}.|[^{quote}]|{quote}{quote})*+{quote}"
-        cell = f"(?: *({quoted})|(?:{escape}.|[^{delimiter}])*+){delimiter}"
-        return (bool(match[1]) for match in re.finditer(cell, text.rstrip("\r\n") + self._delimiter, re.DOTALL))
 
 
 def _character(code: int | None) -> str | None:

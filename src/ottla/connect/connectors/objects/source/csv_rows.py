@@ -1,10 +1,15 @@
-"""CSV as RFC 4180 defines it, as structs of strings. Python's ``csv`` cannot tell an empty cell from ``""``."""
+"""CSV as RFC 4180 defines it, as structs of strings.
 
-import re
-from collections.abc import Iterator
-from itertools import islice
+Source offsets count the rows of ``records``, the invalid ones too, so where a row ends must never change: at an LF
+outside quotes. A CR in the middle of a line is text.
+"""
+
+from collections import deque
+from collections.abc import Iterator, Sequence
+from itertools import chain, islice
 
 from ottla.connect.api import DataType, Values, struct_of
+from ottla.formats.csv.splitter import Dialect, Splitter
 
 
 class CsvRows:
@@ -12,14 +17,10 @@ class CsvRows:
 
     def __init__(self, config: Values) -> None:
         self._config = config
-        self._quote = chr(config["csv.quote.char"])
-        separator, quote = re.escape(chr(config["csv.separator.char"] or ord("\t"))), re.escape(self._quote)
-        inside = f"(?:[^{quote}]++|{quote}{quote})*+"
-        cell = f"(?:{quote}({inside}){quote}|(?!{quote})([^{separator}]*+))"
-        self._cell = re.compile(rf"{cell}(?:({separator})|\Z)")
-        self._ends_in_quotes = re.compile(
-            rf"(?:(?:{quote}{inside}{quote}|(?!{quote})[^{separator}]*+){separator})*+{quote}{inside}\Z".encode()
-        ).match
+        self._quote: int = config["csv.quote.char"]
+        self._splitter = Splitter(
+            Dialect(delimiter=chr(separator_code(config)), quote=chr(self._quote), line_ends="\n")
+        )
         default = "NEITHER" if config["mode"] == "GENERIC" else "EMPTY_SEPARATORS"
         nulls = config["csv.null.field.indicator"] or default
         self._empty = None if nulls in ("EMPTY_SEPARATORS", "BOTH") else ""
@@ -28,15 +29,15 @@ class CsvRows:
 
     def records(self, lines: Iterator[tuple[int, bytes]], bytes_max: int) -> Iterator[tuple[int, bytes]]:
         """Yield the text of each row but the header, after its first line number. Raises ``ValueError``."""
-        lines = islice(lines, self._config["csv.skip.lines"], None)
-        for number, first in lines:
-            text, is_open = bytearray(first), self._ends_in_quotes(first)
-            while is_open and (following := next(lines, None)):
-                text += b"\n" + following[1]
-                if len(text) > bytes_max:
-                    raise ValueError(f"a quote in line {number} is not closed within {bytes_max} bytes")
-                is_open = self._ends_in_quotes(self._quote.encode() + following[1])
-            data = bytes(text.removesuffix(b"\r"))
+        last_skipped = deque(islice(lines, self._config["csv.skip.lines"]), maxlen=1)
+        rows = self._rows(lines, bytes_max)
+        head = list(islice(rows, 1))
+        # An object whose lines end with CR is one row, which would pass for a header without any data.
+        if any(self._has_bare_cr(data) for _, data in head or last_skipped):
+            head += islice(rows, 1)
+            if len(head) < 2:
+                raise ValueError("its lines end with CR, but must end with LF or CR LF")
+        for number, data in chain(head, rows):
             if self._schema is None and self._config["csv.first.row.as.header"]:
                 if data:
                     self._name_columns([name or "" for name in self._cells(data)])
@@ -58,16 +59,41 @@ class CsvRows:
         self._schema = struct_of((name, DataType("string", optional=True)) for name in names)
         return self._schema
 
-    def _cells(self, data: bytes) -> list[str | None]:
-        text, position = data.decode(self._config["csv.file.charset"]), 0
-        cells: list[str | None] = []
-        while match := self._cell.match(text, position):
-            quoted, plain, separator = match.groups()
-            if quoted is None:
-                cells.append(plain or self._empty)
-            else:
-                cells.append(quoted.replace(self._quote * 2, self._quote) or self._empty_quotes)
-            if separator is None:
-                return cells
-            position = match.end()
-        raise ValueError(f"cell {len(cells) + 1} has a quote that is not closed, or text after its closing quote")
+    def _rows(self, lines: Iterator[tuple[int, bytes]], bytes_max: int) -> Iterator[tuple[int, bytes]]:
+        """Join the lines of each row. They are scanned as Latin-1, so that a row with invalid bytes has an end too."""
+        for number, first in lines:
+            open_cell = self._quote in first and self._splitter.open_cell(first.decode("latin-1"))
+            if not open_cell:
+                yield number, first.removesuffix(b"\r")
+                continue
+            text = bytearray(first)
+            while open_cell and (following := next(lines, None)):
+                _, line = following
+                text += b"\n" + line
+                if len(text) > bytes_max:
+                    raise ValueError(f"a quote in line {number} is not closed within {bytes_max} bytes")
+                open_cell = self._splitter.open_cell(line.decode("latin-1"), open_cell)
+            yield number, bytes(text.removesuffix(b"\r"))
+
+    def _has_bare_cr(self, data: bytes) -> bool:
+        """Return True if a row has a CR outside quotes, other than at its end."""
+        text = data.decode("latin-1").rstrip("\r")
+        try:
+            cells, quoted_indexes = self._splitter.split(text)
+        except ValueError:
+            return "\r" in text and "\n" not in text
+        quoted = set(quoted_indexes)
+        return any("\r" in cell for index, cell in enumerate(cells) if index not in quoted)
+
+    def _cells(self, data: bytes) -> Sequence[str | None]:
+        # Python's csv module ends lines with CR CR LF on Windows, if its file is opened as text.
+        cells, quoted_indexes = self._splitter.split(data.decode(self._config["csv.file.charset"]).rstrip("\r"))
+        if all(cells):
+            return cells
+        quoted = set(quoted_indexes)
+        return [cell or (self._empty_quotes if index in quoted else self._empty) for index, cell in enumerate(cells)]
+
+
+def separator_code(config: Values) -> int:
+    """Return the code of the separator, for which 0 means a tab."""
+    return int(config["csv.separator.char"]) or ord("\t")

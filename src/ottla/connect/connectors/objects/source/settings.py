@@ -7,6 +7,8 @@ from typing import Final
 from ottla.connect.api import ConfigError, Definition, Setting, Type, Values
 from ottla.connect.connectors.objects.providers import Provider
 from ottla.connect.connectors.objects.settings import SHARED
+from ottla.connect.connectors.objects.source.csv_rows import separator_code
+from ottla.formats.csv.splitter import LINE_ENDS
 from ottla.formats.java.regex import Regex
 from ottla.settings.setting import group, ignored, rejected
 
@@ -109,3 +111,7 @@ def source_errors(config: Values) -> Iterator[ConfigError]:
         yield ConfigError("topic.regex.list", "the mode GENERIC needs at least one topic:regex")
     if config["mode"] != "GENERIC" and config["topic.regex.list"]:
         yield ConfigError("topic.regex.list", "it needs mode=GENERIC")
+    if chr(separator_code(config)) in LINE_ENDS + chr(config["csv.quote.char"]):
+        yield ConfigError("csv.separator.char", "it must differ from csv.quote.char and from line breaks")
+    if chr(config["csv.quote.char"]) in LINE_ENDS:
+        yield ConfigError("csv.quote.char", "a line break is not allowed")
