@@ -127,6 +127,9 @@ class LogWriter:
                 self._log.partitions[partition].append(Entry(self._transaction, *record))
                 self._written[partition] = None
 
+    async def write_tombstone(self, *_: object) -> None:
+        return
+
     async def write_changes(self, *_: object) -> dict[TopicPartition, int]:
         return {}
 

@@ -19,13 +19,14 @@ from msgspec.structs import replace
 from ottla.client import Admin, Consumer, ErrorCode, KafkaError, OffsetAndMetadata, TopicPartition
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
+from ottla.streams.event_time.replay_guard import ReplayGuard
 from ottla.streams.runtime import checkpoints
 from ottla.streams.runtime.checkpoints import ChangelogLostError, Checkpoint
 from ottla.streams.runtime.intake import Intake
 from ottla.streams.runtime.settings import Program, Settings
 from ottla.streams.runtime.writer import Writer
 from ottla.streams.stores import ChangelogRecord, Store
-from ottla.streams.task import Task
+from ottla.streams.task import Task, wall_clock_ms
 
 log = get_logger(__name__)
 
@@ -62,6 +63,7 @@ class Committer:
         self._consumer = consumer
         self._restored = restored
         self._repartitions = app.topology.repartition_topics()
+        self._replay_guard = ReplayGuard(settings.topic_config)
         self._committed: dict[TopicPartition, int] = {}
         self._marks: WeakKeyDictionary[Task, dict[str, int]] = WeakKeyDictionary()
         """As they were committed last."""
@@ -82,8 +84,10 @@ class Committer:
         if not self._writer.open and not positions and not any(store.buffered_bytes for store in stores.values()):
             return
         ends = {place: store.backend.offset for place, store in stores.items()}
-        for place, end in (await self._write_changes(changes, stores)).items():
-            if (first := end - len(changes[place])) < ends[place]:
+        guards = self._guards(changes, stores)
+        for place, end in (await self._write_changes(changes, guards, stores)).items():
+            count = len(changes[place]) + (1 if place in guards else 0)
+            if (first := end - count) < ends[place]:
                 reason = f"it ends at offset {first}, but was written up to offset {ends[place]}"
                 await self._record_loss(place, intakes)
                 raise ChangelogLostError(self._app.name, place, reason)
@@ -113,8 +117,21 @@ class Committer:
             if place.topic in self._repartitions:
                 self.purgeable[place] = committed.offset
 
-    async def _write_changes(
+    def _guards(
         self, changes: Mapping[TopicPartition, list[ChangelogRecord]], stores: Mapping[TopicPartition, Store]
+    ) -> dict[TopicPartition, ChangelogRecord]:
+        now_ms = wall_clock_ms()
+        return {
+            place: record
+            for place, found in changes.items()
+            if (record := self._replay_guard.record_for(place, stores[place].spec, found, now_ms)) is not None
+        }
+
+    async def _write_changes(
+        self,
+        changes: Mapping[TopicPartition, list[ChangelogRecord]],
+        guards: Mapping[TopicPartition, ChangelogRecord],
+        stores: Mapping[TopicPartition, Store],
     ) -> dict[TopicPartition, int]:
         """Write to changelogs, and return their end offsets. Raises ``ChangelogLostError`` if one was deleted: the
         producer would wait for it until its delivery timeout."""
@@ -136,6 +153,8 @@ class Committer:
         try:
             async with asyncio.timeout(None) as deadline:
                 supervisor.spawn(watch(), "watch changelogs")
+                for changelog, record in guards.items():
+                    await self._writer.write_tombstone(changelog, record)
                 return await self._writer.write_changes(changes, headers)
         except TimeoutError:
             if deleted:

@@ -95,6 +95,10 @@ class Writer:
         last_offsets = {place: receipt.result().offset for place, receipt in receipts.items()}
         return {place: offset + 1 for place, offset in last_offsets.items() if offset >= 0}
 
+    async def write_tombstone(self, changelog: TopicPartition, record: ChangelogRecord) -> None:
+        """Write a record that is no change of a store, ahead of the next changes. Raises ``KafkaError``."""
+        await self._send_changes(await self.begin(), changelog, [record], ())
+
     async def flush(self) -> None:
         """Wait until all that was written is acknowledged. Raises ``KafkaError``."""
         await (await self.begin()).flush()

@@ -56,6 +56,10 @@ class SegmentedLayout(Struct, frozen=True, kw_only=True):
         prefix, suffix = self.affixes(time, tail)
         return prefix + escape(key) + suffix
 
+    def changelog_key(self, key: bytes, time: int) -> bytes:
+        """Return the changelog key of an entry whose tail is zero."""
+        return key + pack_time(time) + bytes(self.tail_bytes)
+
     def affixes(self, time: int, tail: bytes) -> tuple[bytes, bytes]:
         """Return what precedes and what follows the escaped key in a local key."""
         return pack_time(time // self.segment_ms) + _ENTRY, _KEY_END + pack_time(time) + tail
