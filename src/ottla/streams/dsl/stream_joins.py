@@ -67,6 +67,7 @@ def add_table_lookup(
     build = partial(StreamTableJoin, joiner, table.view, left=kind is JoinKind.LEFT, on=on)
     node = stream.node if window.grace is None else add_grace_buffer(stream, table.view, window.grace, window.name)
     join = node.then(kind.value, build, reads=table.view.stores)
+    join.is_table_lookup = True
     join.reads_global = (table.store,) if isinstance(table, GlobalTable) else ()
     return join
 

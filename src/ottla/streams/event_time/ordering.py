@@ -27,6 +27,8 @@ class Ordering:
         """The topics whose records can close windows, here or behind a repartition topic."""
         self.writers: dict[str, SubTopology] = {}
         """The sub-topology that writes each ordered topic."""
+        self._parts = parts
+        self._repartitions = set(writers)
         pending = [part for part in parts if any(map(_depends_on_order, walk(part.sources)))]
         while pending:
             reader = pending.pop()
@@ -42,6 +44,26 @@ class Ordering:
             inputs=frozenset(topic for topic in part.topics if topic in self.writers),
             outputs=frozenset(topic for topic, writer in self.writers.items() if writer.number == part.number),
         )
+
+    def warnings(self) -> list[str]:
+        """Return a message for each topic on a cycle whose order of arrival can change a window or a join."""
+        messages = []
+        for part in self._parts:
+            looked_up = {store.name for node in walk(part.sources) if node.is_table_lookup for store in node.reads}
+            for source in part.sources:
+                (topic, *_) = source.topics
+                if topic not in self._repartitions or topic in self.writers:
+                    continue
+                nodes = list(walk([source]))
+                joins = any(node.is_table_lookup and node.reads for node in nodes)
+                feeds_join = any(store.name in looked_up for node in nodes for store in node.writes)
+                if joins or feeds_join or topic in self.windowed_topics:
+                    messages.append(
+                        f"topic {topic} is on a cycle, so it is read in the order of arrival: windows and joins behind "
+                        "it can give other results for a backlog than for live traffic. Write the intermediate result "
+                        "to a topic, and read that"
+                    )
+        return messages
 
     def upstream_of(self, part: SubTopology) -> list[SubTopology]:
         """Return the sub-topologies whose records reach this one through ordered topics, each before its readers."""
