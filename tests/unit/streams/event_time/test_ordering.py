@@ -1,0 +1,122 @@
+"""Which repartition topics are ordered, and how far their writers are.
+Covers: streams/event_time/ordering, streams/runtime/watermarks/upstream, streams/local."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from math import inf
+
+import pytest
+
+from ottla.client import OffsetAndMetadata, TopicPartition
+from ottla.streams import App, TestDriver, Tumbling
+from ottla.streams.event_time.ordering import Ordering
+from ottla.streams.event_time.reorder import NO_TIME
+from ottla.streams.runtime import checkpoints
+from ottla.streams.runtime.watermarks import upstream
+from ottla.streams.runtime.watermarks.upstream import Lookup, Upstream
+
+ZONES = "shop-zones-repartition"
+
+
+def hourly_counts() -> App:
+    app = App("shop", "127.0.0.1:1")
+    zones = app.stream("trips", key=str, value=str).group_by(str, key=str, name="zones")
+    zones.window(Tumbling(10)).count(name="counts").to_stream().map_pairs(
+        lambda window, count: (f"{window.key} {window.start}", count), key=str, value=int
+    ).to("counts")
+    return app
+
+
+class Writers:
+    """The three tasks before the repartition topic of ``hourly_counts``."""
+
+    def __init__(self) -> None:
+        parts = hourly_counts().topology.split()
+        self.upstream = Upstream(parts[1], Ordering(parts), {"trips": 3, ZONES: 3})
+        self.ends: dict[TopicPartition, int] = defaultdict(int)
+        self._committed: dict[TopicPartition, OffsetAndMetadata] = {}
+        self._lookups = 0
+
+    def set(self, number: int, *, end: int, committed: int, time: int) -> None:
+        partition = TopicPartition("trips", number)
+        self.ends[partition] = end
+        self._committed[partition] = OffsetAndMetadata(committed, checkpoints.encode({}, {f"{ZONES}:order": time}))
+
+    def promised(self) -> list[tuple[float, int]]:
+        """Look up the offsets. Return each promised time, with the number of the lookup whose records it is for."""
+        self._lookups += 1
+        known_until = {TopicPartition(ZONES, 0): self._lookups}
+        lookup = Lookup(known_until=known_until, committed=dict(self._committed), ends=self.ends.copy())
+        return [(progress.time, *progress.known_until.values()) for progress in self.upstream.observe(lookup)]
+
+
+def test_the_slowest_partition_with_a_backlog_holds_the_watermark() -> None:
+    writers = Writers()
+    writers.set(0, end=9, committed=9, time=10)
+    writers.set(1, end=9, committed=5, time=700)
+    writers.ends[TopicPartition("trips", 2)] = 1  # Its task has never run.
+    assert writers.promised() == [(NO_TIME, 1)]
+    assert writers.upstream.held_back_by == ("trips", 2)
+    writers.set(2, end=1, committed=1, time=20)
+    assert writers.promised() == [(700, 2)]
+    assert writers.upstream.held_back_by == ("trips", 1)
+    writers.set(1, end=9, committed=9, time=900)
+    assert writers.promised() == [(inf, 3)]
+    assert writers.upstream.held_back_by is None
+
+
+def test_a_partition_that_keeps_up_with_steady_traffic_holds_back_only_newer_records() -> None:
+    writers = Writers()
+    writers.set(0, end=5, committed=0, time=10)
+    assert writers.promised() == [(10, 1)]
+    writers.set(0, end=10, committed=5, time=11)
+    assert writers.promised() == [(inf, 1), (11, 2)]
+
+
+def test_fast_writers_wait_when_too_many_records_do() -> None:
+    writers = Writers()
+    for number, time in enumerate((10, 500, 900)):
+        writers.set(number, end=9, committed=5, time=time)
+    writers.promised()
+    assert writers.upstream.too_fast == set()
+    writers.ends[TopicPartition(ZONES, 1)] = 2 * upstream.WAITING_RECORDS_MAX
+    writers.promised()
+    assert (writers.upstream.slowest, writers.upstream.too_fast) == ({(0, 0)}, {(0, 1), (0, 2)})
+
+
+def test_a_count_is_ordered_only_if_a_later_operation_needs_that() -> None:
+    app = App("shop", "127.0.0.1:1")
+    counts = app.stream("trips", value=str).group_by(str, key=str, name="zones").count(name="counts")
+    assert list(Ordering(app.topology.split()).writers) == []
+    counts.to_stream().group_by(str, key=str, name="sizes").window(Tumbling(10)).count(name="changes")
+    assert sorted(Ordering(app.topology.split()).writers) == ["shop-sizes-repartition", ZONES]
+
+
+@pytest.mark.parametrize("is_looked_up", [False, True])
+def test_a_foreign_key_join_is_not_ordered_and_says_so_where_that_matters(is_looked_up: bool) -> None:
+    app = App("shop", "127.0.0.1:1")
+    orders, customers = (app.table(name, key=str, value=str, name=name) for name in ("orders", "customers"))
+    joined = orders.join(customers, max, foreign_key=str, name="joined")
+    if is_looked_up:
+        app.stream("payments", key=str, value=str).join(joined, max).to("out")
+    ordering = Ordering(app.topology.split())
+    assert ordering.writers == {}
+    named = [warning.split()[1] for warning in ordering.warnings()]
+    assert named == (["shop-joined-subscription-response-topic"] if is_looked_up else [])
+
+
+def test_a_table_that_is_joined_before_and_after_a_repartition_is_reported() -> None:
+    app = App("shop", "127.0.0.1:1")
+    people = app.table("people", key=str, value=str, name="people")
+    app.stream("sales", key=str, value=str).join(people, max).repartition(name="sellers").join(people, max).to("out")
+    (warning,) = Ordering(app.topology.split()).warnings()
+    assert warning.startswith("topic shop-sellers-repartition is on a cycle")
+
+
+def test_the_driver_processes_a_batch_on_several_partitions_as_workers_do() -> None:
+    driver = TestDriver(hourly_counts(), partitions=4)
+    with driver.batch():
+        for time in range(100):
+            driver.send("trips", "north", key=f"car{time % 7}", timestamp_ms=time)
+    assert dict(driver.read("counts", key=str, value=int)) == {f"north {start}": 10 for start in range(0, 100, 10)}
