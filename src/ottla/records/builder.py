@@ -49,7 +49,9 @@ class BatchBuilder:
         "_body",
         "_delta",
         "_head",
+        "_headers",
         "_max_timestamp",
+        "_packed_headers",
         "base_offset",
         "base_sequence",
         "codec",
@@ -95,6 +97,8 @@ class BatchBuilder:
         self._head = b""
         """The records of the first ``extend``. They are often the whole batch, and are not copied here."""
         self._body = bytearray()
+        self._headers: Iterable[Header] = ()
+        self._packed_headers = b""
         self._delta = -1
         self._base_timestamp = delete_horizon
         self._max_timestamp = NO_TIMESTAMP
@@ -141,7 +145,14 @@ class BatchBuilder:
         record = b"\0" + _varint[timestamp - base_timestamp] + _varint[delta]
         record += b"\x01" if key is None else _varint[len(key)] + key
         record += b"\x01" if value is None else _varint[len(value)] + value
-        record += _pack_headers(headers) if headers else b"\0"
+        if not headers:
+            record += b"\0"
+        else:
+            # Neighbouring records often share one tuple, which is encoded once.
+            if headers is not self._headers or type(headers) is not tuple:
+                self._headers = headers
+                self._packed_headers = _pack_headers(headers)
+            record += self._packed_headers
         body = self._body
         body += _varint[len(record)]
         body += record

@@ -6,7 +6,7 @@ when they are used. A batch with a single record gets columns only when those ar
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from struct import Struct as Packer
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Protocol, overload, runtime_checkable
@@ -289,8 +289,7 @@ class RecordBatch(Sequence[ConsumerRecord]):
             return [()] * len(self.offsets)
         if self._headers is None:
             body = self._body = bytes(self._body)
-            indexes = range(len(self.offsets))
-            self._headers = [read_header_fields(body, where[index]) if index in where else () for index in indexes]
+            self._headers = _header_column(body, where, len(self.offsets))
         return list(self._headers)
 
     @property
@@ -512,6 +511,20 @@ def _is_abort(data: memoryview, position: int, header: BatchHeader) -> bool:
         and _CONTROL_KEY.unpack_from(record.key)[1] == _ABORT
         for record in records_of(header, body)
     )
+
+
+def _header_column(body: bytes, where: Mapping[int, tuple[int, int]], count: int) -> list[tuple[Header, ...]]:
+    """Return the headers of records. ``where`` has the start and the end of those that have any, by index."""
+    column: list[tuple[Header, ...]] = [()] * count
+    previous = b""
+    headers: tuple[Header, ...] = ()
+    for index, (start, end) in where.items():
+        # Neighbouring records often have the same headers, which are parsed once.
+        if (encoded := body[start:end]) != previous:
+            previous = encoded
+            headers = read_header_fields(body, (start, end))
+        column[index] = headers
+    return column
 
 
 def _from(fields: Fields, first: int) -> Fields:

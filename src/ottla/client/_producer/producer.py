@@ -25,6 +25,7 @@ from ottla.client._producer.partitioner import (
     partition_function,
 )
 from ottla.client._producer.record import (
+    ColumnMetadata,
     Headers,
     ProducerInterceptor,
     ProducerRecord,
@@ -32,6 +33,7 @@ from ottla.client._producer.record import (
     as_record,
     ends_of,
     header_pairs,
+    with_header_sizes,
 )
 from ottla.client._producer.record_fields import header_fault, timestamp_of
 from ottla.client._producer.routing import Route, Router
@@ -319,7 +321,9 @@ class Producer:
                 continue
             keys, values = columns_of(turn, kinds, *self._serializers.of(topic))
             timestamp = time_ns() // 1_000_000 if timestamp_ms is None else timestamp_of(timestamp_ms)
-            await self._add_columns(topic, keys, values, partition, ([timestamp] * len(turn), (), delivery))
+            await self._add_columns(
+                topic, keys, values, partition, ColumnMetadata([timestamp] * len(turn), (), None, delivery)
+            )
             await asyncio.sleep(0)
         return delivery
 
@@ -332,24 +336,31 @@ class Producer:
         *,
         partition: int | None = None,
         headers: Headers = (),
+        record_headers: Sequence[Headers] | None = None,
         delivery: Delivery | None = None,
     ) -> Delivery:
         """Queue records given as columns of equal length; ``keys`` is None if no record has one.
 
-        As ``send_many``, but each record has a timestamp of its own, and all have the same ``headers``.
+        As ``send_many``, but each record has a timestamp of its own, and either all have the same ``headers``, or
+        ``record_headers`` is a column with those of each.
         """
         if not len(values) == len(timestamps_ms) == len(values if keys is None else keys):
             raise ValueError("the columns of keys, values and timestamps differ in length")
+        if record_headers is not None and (headers or len(record_headers) != len(values)):
+            raise ValueError("record_headers must have the length of values, and cannot be combined with headers")
         if self._by_record:
-            rows = zip(values, repeat(None) if keys is None else keys, timestamps_ms, strict=False)
-            records = (ProducerRecord(topic, value, key, partition, headers, time) for value, key, time in rows)
+            all_headers = repeat(headers) if record_headers is None else record_headers
+            rows = zip(values, repeat(None) if keys is None else keys, all_headers, timestamps_ms, strict=False)
+            records = (ProducerRecord(topic, value, key, partition, own, time) for value, key, own, time in rows)
             return await self.send_many(topic, records, delivery=delivery)
         delivery = delivery or Delivery()
         await self._bind_serializers(topic)
         for start in range(0, len(values), RECORDS_A_TURN):
             turn = slice(start, start + RECORDS_A_TURN)
             columns = serialized(None if keys is None else keys[turn], values[turn], *self._serializers.of(topic))
-            await self._add_columns(topic, *columns, partition, (timestamps_ms[turn], header_pairs(headers), delivery))
+            own = None if record_headers is None else list(map(header_pairs, record_headers[turn]))
+            metadata = ColumnMetadata(timestamps_ms[turn], header_pairs(headers), own, delivery)
+            await self._add_columns(topic, *columns, partition, metadata)
             await asyncio.sleep(0)
         return delivery
 
@@ -548,7 +559,7 @@ class Producer:
         keys: Sequence[bytes | None] | None,
         values: Sequence[bytes | None],
         partition: int | None,
-        common: tuple[Sequence[int], Sequence[Header], Delivery],
+        metadata: ColumnMetadata,
     ) -> None:
         """Add records with keys to the partitions of their keys, and records without a key in runs."""
         route = await self._ready(topic)
@@ -561,10 +572,10 @@ class Producer:
             for number in dict.fromkeys(chosen):
                 mine = [index for index, target in enumerate(chosen) if target == number]
                 part_keys = None if keys is None else [keys[index] for index in mine]
-                part = [common[0][index] for index in mine], *common[1:]
+                part = metadata.chosen(mine)
                 await self._add_run(topic, part_keys, [values[index] for index in mine], number, part)
             return
-        await self._add_run(topic, keys, values, partition, common)
+        await self._add_run(topic, keys, values, partition, metadata)
 
     async def _add_run(
         self,
@@ -572,14 +583,16 @@ class Producer:
         keys: Sequence[bytes | None] | None,
         values: Sequence[bytes | None],
         partition: int | None,
-        common: tuple[Sequence[int], Sequence[Header], Delivery],
+        metadata: ColumnMetadata,
     ) -> None:
         """Add records that go to one partition, or to the sticky partition. Bulk loading spends its time in this
         loop.
         """
-        timestamps, headers, delivery = common
+        timestamps, headers, own_headers, delivery = metadata
         accumulator = self._accumulator
         ends = ends_of(keys, values, headers)
+        if own_headers is not None:
+            ends = with_header_sizes(ends, own_headers)
         position, count = 0, len(values)
         while position < count:
             route = await self._ready(topic)
@@ -605,6 +618,8 @@ class Producer:
             batch.count_in(delivery, records - taken, records)
             if headers:
                 batch.headers |= dict.fromkeys(range(records - taken, records), headers)
+            elif own_headers is not None:
+                batch.headers.update(zip(range(records - taken, records), own_headers[position:stop], strict=True))
             if stop < count:
                 batch.full = True
                 assert self._sender is not None

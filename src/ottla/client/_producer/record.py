@@ -3,11 +3,12 @@
 from collections.abc import Mapping, Sequence
 from itertools import accumulate, repeat
 from operator import add
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from msgspec import Struct
 
 from ottla.client._producer.accumulator import RecordMetadata
+from ottla.client._producer.batch import Delivery
 from ottla.client._producer.record_fields import header_fault
 from ottla.records.builder import record_size_max
 from ottla.records.reader import Header
@@ -66,14 +67,43 @@ def as_record(topic: str, record: Any, partition: int | None) -> ProducerRecord:
     return ProducerRecord(topic, value, key, partition)
 
 
+class ColumnMetadata(NamedTuple):
+    """What records that are sent as columns have besides their keys and values."""
+
+    timestamps: Sequence[int]
+    headers: Sequence[Header]
+    """Of all records."""
+    own_headers: Sequence[Sequence[Header]] | None
+    """Of each record, if they differ."""
+    delivery: Delivery
+
+    def chosen(self, indexes: Sequence[int]) -> "ColumnMetadata":
+        timestamps, headers, own, delivery = self
+        own = None if own is None else [own[index] for index in indexes]
+        return ColumnMetadata([timestamps[index] for index in indexes], headers, own, delivery)
+
+
+def with_header_sizes(ends: Sequence[int], own_headers: Sequence[Sequence[Header]]) -> list[int]:
+    """Return the result of ``ends_of`` for records that also have these headers."""
+    # Neighbouring records often share one object, which is measured once.
+    distinct = dict(zip(map(id, own_headers), own_headers, strict=True))
+    bare = _overhead(())
+    sizes = {identity: _overhead(headers) - bare for identity, headers in distinct.items()}
+    return list(map(add, ends, accumulate(map(sizes.__getitem__, map(id, own_headers)))))
+
+
+def _overhead(headers: Sequence[Header]) -> int:
+    try:
+        return record_size_max(None, None, headers)
+    except (AttributeError, TypeError, ValueError):
+        raise header_fault(headers) from None
+
+
 def ends_of(
     keys: Sequence[bytes | None] | None, values: Sequence[bytes | None], headers: Sequence[Header]
 ) -> Sequence[int]:
     """Return the running total of the records' sizes: ``ends[n]`` is an upper bound for the first n + 1 records."""
-    try:
-        overhead = record_size_max(None, None, headers)
-    except (AttributeError, TypeError, ValueError):
-        raise header_fault(headers) from None
+    overhead = _overhead(headers)
     try:
         sizes = list(map(len, values))  # type: ignore[arg-type]  # a null is what the exception is for
         if keys is not None:

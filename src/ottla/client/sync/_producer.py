@@ -191,15 +191,24 @@ class Producer:
         *,
         partition: int | None = None,
         headers: Headers = (),
+        record_headers: Sequence[Headers] | None = None,
         delivery: Delivery | None = None,
     ) -> Delivery:
         """Queue records given as columns of equal length; ``keys`` is None if no record has one.
 
-        As ``send_many``, but each record has a timestamp of its own, and all have the same ``headers``.
+        As ``send_many``, but each record has a timestamp of its own, and either all have the same ``headers``, or
+        ``record_headers`` is a column with those of each.
         """
         return self._portal.run(
             self._client.send_columns(
-                topic, keys, values, timestamps_ms, partition=partition, headers=headers, delivery=delivery
+                topic,
+                keys,
+                values,
+                timestamps_ms,
+                partition=partition,
+                headers=headers,
+                record_headers=record_headers,
+                delivery=delivery,
             )
         )
 

@@ -47,10 +47,19 @@ def unstamp(records: Input) -> tuple[list[int], list[Headers] | None]:
     if records.headers is None:
         return records.timestamps, None
     times, headers = list(records.timestamps), list(records.headers)
-    for index, own in enumerate(records.headers):
-        if own and own[-1][0] == HEADER:
-            times[index] = max(times[index], int.from_bytes(own[-1][1] or b"", signed=True))
-            headers[index] = own[:-1]
+    previous: Headers = ()
+    own: Headers = ()
+    time = 0
+    for index, stamped in enumerate(records.headers):
+        if not stamped or stamped[-1][0] != HEADER:
+            continue
+        if stamped is not previous:  # Neighbouring records mostly share their headers.
+            previous = stamped
+            time = int.from_bytes(stamped[-1][1] or b"", signed=True)
+            own = stamped[:-1]
+        if time > times[index]:  # noqa: PLR1730 - max() is slower
+            times[index] = time
+        headers[index] = own
     return times, headers
 
 

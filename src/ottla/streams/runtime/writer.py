@@ -5,7 +5,6 @@ With exactly-once all three are parts of one transaction.
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import repeat
 from operator import itemgetter
 from random import Random
 from typing import Any
@@ -18,7 +17,6 @@ from ottla.client import (
     KafkaError,
     OffsetAndMetadata,
     Producer,
-    ProducerRecord,
     Receipt,
     TopicPartition,
 )
@@ -160,14 +158,16 @@ class Writer:
         return [self._partitioner(output.topic, key, count) for key in output.partition_keys]
 
     async def _send(self, producer: Producer, output: Output, partition: int | None) -> None:
-        topic, delivery = output.topic, self._delivery
-        if output.headers is None or not any(output.headers):
-            await producer.send_columns(
-                topic, output.keys, output.values, output.timestamps, partition=partition, delivery=delivery
-            )
-        else:
-            columns = output.values, output.keys, repeat(partition), output.headers, output.timestamps
-            await producer.send_many(topic, map(ProducerRecord, repeat(topic), *columns), delivery=delivery)
+        headers = output.headers if output.headers is not None and any(output.headers) else None
+        await producer.send_columns(
+            output.topic,
+            output.keys,
+            output.values,
+            output.timestamps,
+            partition=partition,
+            record_headers=headers,
+            delivery=self._delivery,
+        )
 
     async def _send_changes(
         self, producer: Producer, place: TopicPartition, changes: list[ChangelogRecord], headers: Headers

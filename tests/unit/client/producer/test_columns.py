@@ -2,6 +2,7 @@
 Covers: client/_producer/producer (``send_columns``)."""
 
 import asyncio
+from random import Random
 from typing import Any
 
 import pytest
@@ -48,6 +49,33 @@ def test_columns_without_keys_go_to_the_partition_asked_for(kafka: KafkaBroker) 
             await producer.send_columns(topic, None, [b"a", b"b"], [1, 2], partition=2)
             await producer.flush()
         assert await read(kafka.bootstrap_servers, topic, 2) == [(2, 1, None, b"a"), (2, 2, None, b"b")]
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("options", [{}, {"batch_size": 300}])
+def test_each_record_keeps_its_own_headers(kafka: KafkaBroker, options: dict[str, int]) -> None:
+    topic, random = kafka.topic(partitions=3), Random(7)
+    choices = [(), (), (("a", b"1"),), (("a", b"2"), ("b", None)), (("large", b"x" * 5_000),)]
+    headers = [own for _ in range(600) for own in [random.choice(choices)] * random.choice((1, 1, 12))]
+    keys = [b"%d" % number for number in range(len(headers))]
+
+    async def main() -> None:
+        async with Producer(kafka.bootstrap_servers, **options) as producer:
+            await (await producer.send_columns(topic, keys, keys, [5] * len(keys), record_headers=headers))
+            with pytest.raises(TypeError, match="header"):
+                await producer.send_columns(topic, None, [b"v"], [5], record_headers=[[("a", "text")]])
+            with pytest.raises(ValueError, match="record_headers"):
+                await producer.send_columns(topic, None, [b"v"], [5], record_headers=[])
+        found = {}
+        async with Consumer(kafka.bootstrap_servers, topics=[topic], auto_offset_reset="earliest") as consumer:
+            while len(found) < len(keys):
+                for batch in await consumer.poll(1.0):
+                    assert batch.headers == [tuple(record.headers) for record in batch.records]
+                    assert batch.tail(1).headers == batch.headers[1:]
+                    assert batch.before(batch.offsets[-1]).headers == batch.headers[:-1]
+                    found |= dict(zip(batch.keys, batch.headers, strict=True))
+        assert found == dict(zip(keys, headers, strict=True))
 
     asyncio.run(main())
 
