@@ -130,10 +130,10 @@ class Task:
         else:
             self._queues[records.topic].add(records)
 
-    def accept(self, promise: Promise) -> None:
-        """Let the watermark advance. All records to which the promise refers must have been added."""
+    def accept(self, promises: Sequence[Promise]) -> None:
+        """Let the watermark advance. All records to which the promises refer must have been added."""
         self.is_held_back = False
-        self.watermark.accept(promise)
+        self.watermark.promises = promises
 
     def queued(self, topic: str) -> int:
         """Return how many records of a topic wait."""

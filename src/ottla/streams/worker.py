@@ -260,7 +260,9 @@ class Worker(RebalanceListener):
         for warning in self._tasks.ordering.warnings():
             log.warning(warning, app=app.name)
         self._partitioners = PartitionerCheck(app.topology, partition_counts)
-        self._observer = Observer(app, self._settings, self._tasks, partition_counts, self._poller.wake)
+        self._observer = Observer(
+            app, self._settings, self._tasks, partition_counts, health=self._health, wake=self._poller.wake
+        )
         return True
 
     async def _run(self, supervisor: Supervisor) -> None:

@@ -19,6 +19,7 @@ from ottla.streams.event_time.ordering import Ordering
 from ottla.streams.runtime import checkpoints
 from ottla.streams.runtime.committer import Committer
 from ottla.streams.runtime.copartitioning import internal_partitions
+from ottla.streams.runtime.health import Health
 from ottla.streams.runtime.intake import Intake
 from ottla.streams.runtime.placement import TaskId
 from ottla.streams.runtime.settings import settings_of
@@ -46,7 +47,7 @@ class Instance:
         self._writer = LogWriter(log, transactional=app.exactly_once)
         self._committer = Committer(app, settings, self._writer, self._consumer, defaultdict(lambda: _EXTENT))
         tasks = SimpleNamespace(running=self.running, ordering=self._ordering)
-        self._observer = Observer(app, settings, tasks, log.counts, lambda: None)
+        self._observer = Observer(app, settings, tasks, log.counts, health=Health(), wake=lambda: None)
         self._lookup: Coroutine[None, None, None] | None = None
 
     def start(self, task_id: TaskId) -> None:

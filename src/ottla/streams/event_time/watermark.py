@@ -4,7 +4,7 @@ The task processes nothing at or above its watermark, from any input. So a strea
 are still on their way through a repartition topic, and a table waits for the older records of a repartitioned stream.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from math import inf
 from typing import Final
 
@@ -37,25 +37,18 @@ class Watermark:
         """False for a task that needs no promises, such as one whose only input has a single writer."""
         self.time: int | None = None
         """The event time that the task has been allowed to reach."""
+        self.promises: Sequence[Promise] = ()
         self._queues = queues
-        self._latest: Promise | None = None
-        self._complete: Promise | None = None
-        """The latest promise at which no upstream task had a backlog."""
 
     def add(self, records: Input) -> None:
         self.buffers[records.topic].add(records, self._queues[records.topic].size)
-
-    def accept(self, promise: Promise) -> None:
-        self._latest = promise
-        if promise.time == inf:
-            self._complete = promise
 
     def release(self) -> Head | None:
         """Fill the empty queues of ordered inputs. If one stays empty, return the rank at which the task must stop.
 
         The heads of the other queues must be deserialized.
         """
-        promises = [promise for promise in (self._latest, self._complete) if promise is not None]
+        promises = self.promises
         if not self.waits:
             promises = [Promise(time=inf, known_until=dict.fromkeys(self._queues, inf))]
         time = max(map(self._time_of, promises), default=NO_TIME)

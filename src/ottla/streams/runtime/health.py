@@ -15,12 +15,16 @@ class Health:
     def __init__(self) -> None:
         self.last_error: RetriableError | None = None
         self.is_retrying = False
+        self.lookup_failure: str | None = None
+        """Why the offsets of upstream tasks cannot be looked up, so that watermarks stand still."""
         self._commit_began: float | None = None
 
     @property
     def retry_cause(self) -> str | None:
         """The error from which the worker has not recovered yet, or None."""
-        return self.last_error.message if self.is_retrying and self.last_error is not None else None
+        if self.is_retrying and self.last_error is not None:
+            return self.last_error.message
+        return self.lookup_failure
 
     @property
     def commit_seconds(self) -> float:

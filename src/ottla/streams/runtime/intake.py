@@ -106,8 +106,11 @@ class Intake:
             if any(self._consumer.position(place) < progress.fetch_until.get(place, 0) for place in ordered):
                 return
             self._progress.popleft()
-            known_until = {place.topic: progress.known_until.get(place, 0) for place in self.inputs}
-            self.task.accept(Promise(time=progress.time, known_until=known_until))
+            promises = [
+                Promise(time=time, known_until={place.topic: ends.get(place, 0) for place in self.inputs})
+                for time, ends in progress.known_until.items()
+            ]
+            self.task.accept(promises)
 
     def is_caught_up(self) -> bool:
         """Return True if the task has processed all records of its inputs, as of the last fetch."""

@@ -47,8 +47,10 @@ class Writers:
         """Look up the offsets. Return each promised time, with the number of the lookup whose records it is for."""
         self._lookups += 1
         known_until = {TopicPartition(ZONES, 0): self._lookups}
-        lookup = Lookup(known_until=known_until, committed=dict(self._committed), ends=self.ends.copy())
-        return [(progress.time, *progress.known_until.values()) for progress in self.upstream.observe(lookup)]
+        lookup = Lookup(
+            began_at=self._lookups, known_until=known_until, committed=dict(self._committed), ends=self.ends.copy()
+        )
+        return [(time, *ends.values()) for time, ends in self.upstream.observe(lookup).known_until.items()]
 
 
 def test_the_slowest_partition_with_a_backlog_holds_the_watermark() -> None:
@@ -71,7 +73,21 @@ def test_a_partition_that_keeps_up_with_steady_traffic_holds_back_only_newer_rec
     writers.set(0, end=5, committed=0, time=10)
     assert writers.promised() == [(10, 1)]
     writers.set(0, end=10, committed=5, time=11)
-    assert writers.promised() == [(inf, 1), (11, 2)]
+    assert writers.promised() == [(11, 2), (inf, 1)]
+
+
+@pytest.mark.parametrize("lookups_per_commit", [1, 3, 50])
+def test_a_silent_writer_under_steady_traffic_neither_holds_back_nor_pauses_a_backlog(lookups_per_commit: int) -> None:
+    writers = Writers()
+    writers.ends[TopicPartition(ZONES, 1)] = 2 * upstream.WAITING_RECORDS_MAX
+    for lookup in range(1, 1000):
+        writers.set(0, end=10**9, committed=lookup, time=lookup)
+        writers.set(1, end=lookup + 1, committed=lookup - lookup % lookups_per_commit, time=NO_TIME)
+        known_until = dict(writers.promised())
+        if lookup > 4 * lookups_per_commit:
+            assert lookup - known_until[lookup] <= 4 * lookups_per_commit
+            assert (writers.upstream.held_back_by, writers.upstream.too_fast) == (("trips", 0), set())
+    assert len(writers.upstream._rounds) < 20
 
 
 def test_fast_writers_wait_when_too_many_records_do() -> None:

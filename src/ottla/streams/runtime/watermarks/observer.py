@@ -8,7 +8,8 @@ from typing import Final, TypeVar
 
 from ottla.client import Admin, KafkaError, TopicPartition
 from ottla.runtime.logging import get_logger
-from ottla.services.errors import is_retriable
+from ottla.services.errors import describe, is_retriable
+from ottla.streams.runtime.health import Health
 from ottla.streams.runtime.intake import CONFIRMATION_SECONDS, NO_IDLING, Intake
 from ottla.streams.runtime.placement import TaskId
 from ottla.streams.runtime.settings import Program, Settings
@@ -34,18 +35,21 @@ class Observer:
         settings: Settings,
         tasks: AssignedTasks,
         counts: Mapping[str, int],
+        *,
+        health: Health,
         wake: Callable[[], None],
     ) -> None:
         self._app = app
         self._settings = settings
         self._tasks = tasks
+        self._health = health
         self._wake = wake
         self._parts = [part for part in app.topology.split() if tasks.ordering.of(part).inputs]
         self._counts = dict(counts)
         self._upstreams = self._follow_upstreams()
         self._requested = asyncio.Event()
         self._looked_up_at = -inf
-        self._last: Lookup | None = None
+        self._last_offsets: object = None
         self._changed_at = -inf
         """When a lookup has last found other offsets than the one before it."""
 
@@ -77,12 +81,16 @@ class Observer:
                     while await self._requested.wait():
                         self._requested.clear()
                         await self._look_up(admin)
+                        self._health.lookup_failure = None
                         await asyncio.sleep(self._spacing_seconds())
             except (OSError, KafkaError) as error:
                 if not is_retriable(error):
                     raise
                 log.warning("watermarks wait for the offsets of upstream tasks", app=self._app.name, error=error)
+                self._health.record(error)
+                self._health.lookup_failure = describe(error)
                 await asyncio.sleep(REGULAR_SECONDS)
+                self._requested.set()
 
     def _spacing_seconds(self) -> float:
         """Return a tenth of the commit interval, or of the time for which the upstream tasks have not committed."""
@@ -122,11 +130,12 @@ class Observer:
             return
         known_until = {partition: end for _, intake in readers for partition, end in intake.known_ends().items()}
         partitions = {partition for upstream in upstreams for partition in upstream.partitions()}
-        committed = _results(await admin.group_offsets(self._app.name, partitions))
-        lookup = Lookup(known_until=known_until, committed=committed, ends=await self._end_offsets(admin, partitions))
         self._looked_up_at = time.monotonic()
-        if lookup != self._last:
-            self._last = lookup
+        committed = _results(await admin.group_offsets(self._app.name, partitions))
+        ends = await self._end_offsets(admin, partitions)
+        lookup = Lookup(began_at=self._looked_up_at, known_until=known_until, committed=committed, ends=ends)
+        if (committed, ends) != self._last_offsets:
+            self._last_offsets = committed, ends
             self._changed_at = self._looked_up_at
         if not upstreams.issubset(self._upstreams.values()):
             return  # A topic has gained partitions meanwhile.
@@ -139,14 +148,12 @@ class Observer:
             intake.is_too_fast = not is_needed and any(task_id in upstream.too_fast for upstream in upstreams)
         self._wake()
 
-    def _report(self, intake: Intake, upstream: Upstream, reports: list[Progress]) -> None:
+    def _report(self, intake: Intake, upstream: Upstream, progress: Progress) -> None:
         intake.held_back_by = upstream.held_back_by
-        for progress in reports:
-            intake.report(progress)
-            if progress.time == inf:
-                # The next such report may take a commit of the upstream tasks.
-                seconds = CONFIRMATION_SECONDS + self._app.commit_interval_ms / 1000
-                intake.upstream_idle_until = self._looked_up_at + seconds
+        intake.report(progress)
+        # A task that keeps up passes a round with its next commit, and that round may be as old again.
+        seconds = CONFIRMATION_SECONDS + 2 * self._app.commit_interval_ms / 1000
+        intake.upstream_idle_until = progress.caught_up_at + seconds
 
     async def _end_offsets(self, admin: Admin, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
         """Return the high watermarks of ordered topics, and of the others the end of what their readers can see."""

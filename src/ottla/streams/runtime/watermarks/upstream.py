@@ -1,13 +1,13 @@
 """Turns the committed offsets and the end offsets of upstream partitions into promises for the tasks that read them.
 
-An upstream task is *behind* while it has not committed the input that existed at the start of a round. Under steady
-traffic some task is behind at every lookup, and may even lag in event time for ever. So besides the round of each
-lookup, one earlier round is followed until all tasks have passed it.
+Each lookup begins a round. An upstream task is *behind* it until it has committed the input that existed then. Under
+steady traffic a task is behind the newest round at every lookup, although it keeps up, and it may lag in event time for
+ever. So earlier rounds are followed too. Each allows the lowest order time of the writers that are still behind it.
 
 The same lookups keep the writers together. When too many of their records wait, only the slowest ones go on.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from math import inf
 from typing import Final
 
@@ -29,6 +29,7 @@ WAITING_RECORDS_PER_WRITER: Final = 100_000
 class Lookup(Struct, frozen=True, kw_only=True):
     """Offsets that were read in the order of these fields."""
 
+    began_at: float
     known_until: Mapping[TopicPartition, int]
     """Of the inputs of the local tasks: the records below existed before the others were read."""
     committed: Mapping[TopicPartition, OffsetAndMetadata]
@@ -41,14 +42,18 @@ class Lookup(Struct, frozen=True, kw_only=True):
 
 
 class Progress(Struct, frozen=True, kw_only=True):
-    """The ``Promise`` for all tasks of a sub-topology. It holds for one that has fetched up to ``fetch_until``."""
+    """The promises for all tasks of a sub-topology. They hold for one that has fetched up to ``fetch_until``."""
 
-    time: float
-    known_until: Mapping[TopicPartition, int]
+    known_until: Mapping[float, Mapping[TopicPartition, int]]
+    """For the time of each ``Promise``, the records that it knows of."""
     fetch_until: Mapping[TopicPartition, int]
+    caught_up_at: float
+    """When the newest round began that no task is behind."""
 
 
 class _Round(Struct):
+    number: int
+    began_at: float
     known_until: Mapping[TopicPartition, int]
     targets: dict[TopicPartition, int] = {}
     """The offset that the task of each partition must commit. That of an ordered topic is set when its writers have."""
@@ -69,7 +74,8 @@ class Upstream:
         self._stages = ordering.upstream_of(part)
         self._counts = counts
         self._inputs = sorted(ordering.of(part).inputs)
-        self._round: _Round | None = None
+        self._rounds: list[_Round] = []
+        """Oldest first. Only the first can be one that no task is behind."""
 
     @property
     def is_trivial(self) -> bool:
@@ -84,28 +90,47 @@ class Upstream:
         topics = {topic for stage in self._stages for topic in stage.topics}.union(self._inputs)
         return {partition for topic in topics for partition in self._partitions_of(topic)}
 
-    def observe(self, lookup: Lookup) -> list[Progress]:
+    def observe(self, lookup: Lookup) -> Progress:
         """Return what follows from a lookup."""
+        self._begin_round(lookup)
+        known_until: dict[float, Mapping[TopicPartition, int]] = {}
+        order_times = self._order_times(lookup)
+        oldest_behind: dict[TaskId, TopicPartition] = {}
+        caught_up_at = -inf
+        for index in reversed(range(len(self._rounds))):
+            current = self._rounds[index]
+            behind = self._behind(current, lookup)
+            times = {task: time for task, time in order_times.items() if task in behind}
+            # Of the rounds that allow the same time, the newest knows the most records.
+            known_until.setdefault(min(times.values(), default=inf), current.known_until)
+            if not times:
+                caught_up_at = current.began_at
+                del self._rounds[:index]
+                break
+            oldest_behind = {task: behind[task] for task in times}
+        self._rank_writers(oldest_behind, order_times, lookup)
         fetch_until = {
             partition: lookup.ends[partition] for topic in self._inputs for partition in self._partitions_of(topic)
         }
-        current = _Round(lookup.known_until)
-        behind = self._behind(current, lookup)
-        times = self._order_times(behind, lookup)
-        time = min(times.values(), default=inf)
-        self.slowest = {task for task in times if times[task] == time}
+        return Progress(known_until=known_until, fetch_until=fetch_until, caught_up_at=caught_up_at)
+
+    def _begin_round(self, lookup: Lookup) -> None:
+        """Add a round. Of the earlier ones keep the two oldest, and about one for each doubling of their age."""
+        number = self._rounds[-1].number + 1 if self._rounds else 0
+        self._rounds[2:] = [
+            earlier for earlier in self._rounds[2:] if earlier.number % _power_of_two(number - earlier.number) == 0
+        ]
+        self._rounds.append(_Round(number, lookup.began_at, lookup.known_until))
+
+    def _rank_writers(
+        self, behind: Mapping[TaskId, TopicPartition], order_times: Mapping[TaskId, float], lookup: Lookup
+    ) -> None:
+        """Find the slowest of the writers that are behind the oldest round: unlike the others, they have a backlog."""
+        time = min((order_times[task] for task in behind), default=inf)
+        self.slowest = {task for task in behind if order_times[task] == time}
         self.held_back_by = min((behind[task] for task in self.slowest), default=None)
-        self.too_fast = times.keys() - self.slowest if self._is_congested(lookup) else set()
-        progress = [Progress(time=time, known_until=lookup.known_until, fetch_until=fetch_until)]
-        earlier = self._round
-        if self.held_back_by is None:
-            self._round = None
-        elif earlier is None:
-            self._round = current
-        elif not self._behind(earlier, lookup):
-            self._round = current
-            progress.insert(0, Progress(time=inf, known_until=earlier.known_until, fetch_until=fetch_until))
-        return progress
+        is_congested = self._is_congested(lookup)
+        self.too_fast = {task for task in order_times if is_congested and order_times[task] > time}
 
     def _behind(self, current: _Round, lookup: Lookup) -> dict[TaskId, TopicPartition]:
         """Return the tasks that are behind a round, each with a partition whose backlog is the reason."""
@@ -124,13 +149,12 @@ class Upstream:
                         behind.setdefault(task, partition)
         return behind
 
-    def _order_times(self, behind: Collection[TaskId], lookup: Lookup) -> dict[TaskId, float]:
-        """Return for each writer that is behind the lowest order time that it may still write."""
+    def _order_times(self, lookup: Lookup) -> dict[TaskId, float]:
+        """Return for each writer the lowest order time that it may still write."""
         times: dict[TaskId, float] = {}
         for topic in self._inputs:
             for task in self._tasks_of(self._writers[topic]):
-                if task in behind:
-                    times[task] = min(times.get(task, inf), self._order_time(topic, task, lookup))
+                times[task] = min(times.get(task, inf), self._order_time(topic, task, lookup))
         return times
 
     def _is_congested(self, lookup: Lookup) -> bool:
@@ -151,3 +175,8 @@ class Upstream:
 
     def _partitions_of(self, topic: str) -> list[TopicPartition]:
         return [TopicPartition(topic, number) for number in range(self._counts[topic])]
+
+
+def _power_of_two(limit: int) -> int:
+    """Return the highest power of two that does not exceed a positive number."""
+    return 1 << (limit.bit_length() - 1)
