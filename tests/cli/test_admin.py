@@ -9,6 +9,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from ottla.client import OffsetAndMetadata, TopicPartition
+from ottla.client.sync import Admin
+from ottla.streams.event_time.reorder import Cursor
+from ottla.streams.runtime import checkpoints
+
 if TYPE_CHECKING:
     from harness.command import Ottla
 
@@ -145,6 +150,20 @@ def test_groups(ottla: Ottla, unique: Callable[[str], str]) -> None:
     assert b"pass --yes" in ottla("group", "delete", other, code=2).stderr
     ottla("group", "delete", group, other, "--yes")
     assert not {group, other} & {row["group"] for row in ottla.json("group", "list")}
+
+
+def test_clearing_the_metadata_of_offsets_keeps_the_cursor_of_a_repartition_topic(
+    ottla: Ottla, unique: Callable[[str], str]
+) -> None:
+    partition, group = TopicPartition(ottla.topic(), 0), unique("group")
+    cursor = Cursor(70, 5, 9).as_marks(partition.topic)
+    extent = checkpoints.Checkpoint(topic_id=bytes(16), start_offset=0, end_offset=7)
+    metadata = checkpoints.encode({"changelog": extent}, {"stream-time": 70, **cursor}, 1)
+    with Admin(ottla.bootstrap) as admin:
+        assert admin.alter_group_offsets(group, {partition: OffsetAndMetadata(0, metadata)}) == {partition: None}
+        ottla("group", "seek", group, "--to-group", group, "--yes")
+        kept = admin.group_offsets(group)[partition].metadata
+    assert (checkpoints.decode_marks([kept]), checkpoints.decode(kept, "changelog")) == (cursor, None)
 
 
 def test_transactions(ottla: Ottla, unique: Callable[[str], str]) -> None:

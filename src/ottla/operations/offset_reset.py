@@ -1,6 +1,6 @@
 """Moving the offsets of a group: the plan, and its execution."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Self
 
 import msgspec
@@ -92,9 +92,19 @@ async def plan(admin: "Admin", name: str, goal: ResetTarget, chosen: Chosen, war
     return [seek_row(name, partition, before.get(partition), after[partition]) for partition in sorted(after)]
 
 
-async def carry_out(admin: "Admin", name: str, rows: Sequence[SeekRow]) -> None:
-    """Commit the planned offsets."""
-    offsets = {TopicPartition(row.topic, row.partition): row.after for row in rows if row.after is not None}
+async def carry_out(
+    admin: "Admin", name: str, rows: Sequence[SeekRow], kept_metadata: Callable[[str], str] | None = None
+) -> None:
+    """Commit the planned offsets. Those that do not move keep the part of their metadata that a function selects."""
+    from ottla.client import OffsetAndMetadata
+
+    offsets = {
+        TopicPartition(row.topic, row.partition): OffsetAndMetadata(row.after) for row in rows if row.after is not None
+    }
+    if kept_metadata is not None:
+        for partition, old in (await admin.group_offsets(name, offsets)).items():
+            if isinstance(old, OffsetAndMetadata) and old.offset == offsets[partition].offset:
+                offsets[partition] = OffsetAndMetadata(old.offset, kept_metadata(old.metadata))
     raise_first(await admin.alter_group_offsets(name, offsets))
 
 

@@ -62,20 +62,16 @@ def describe_failure(cause: Exception) -> str:
     return reason
 
 
-def dead_letter(topic: str, error: RecordError, origin: Input | None, batch: Batch, index: int) -> Output:
+def dead_letter(topic: str, error: RecordError, records: Input | Batch, index: int) -> Output:
     """Return the input record that has failed, unchanged but for headers that say why.
 
-    A record that no single input record accounts for is written as JSON instead.
+    A deserialized record, which no single input record accounts for, is written as JSON instead.
     """
-    headers: Headers
-    # An operator may have held the record back beyond its input.
-    if origin is None or origin.topic != error.topic or error.offset not in origin.offsets:
-        key, value = _as_json(batch.keys[index]), _as_json(batch.values[index])
-        timestamp, headers = batch.timestamps[index], batch.headers[index] if batch.headers else ()
-    else:
-        index = origin.offsets.index(error.offset)
-        key, value = origin.keys[index], origin.values[index]
-        timestamp, headers = origin.timestamps[index], origin.headers[index] if origin.headers else ()
+    key, value = records.keys[index], records.values[index]
+    if isinstance(records, Batch):
+        key, value = _as_json(key), _as_json(value)
+    timestamp = records.timestamps[index]
+    headers: Headers = records.headers[index] if records.headers else ()
     cause = error.__cause__
     details = {
         "exception": type(cause).__qualname__,

@@ -44,6 +44,8 @@ class InputQueue:
         self.size = 0
         self.size_bytes = 0
         """Of whole inputs: the first one is held until its last record is taken."""
+        self.redated: set[tuple[int, int]] = set()
+        """The offsets and the new timestamps of the first input's records from the future."""
         self._source = source
         self._rank = int(not source.is_table and any(node.reads for node in walk([source])))
         self._inputs: deque[tuple[Input, int]] = deque()
@@ -176,10 +178,11 @@ class InputQueue:
                 undated = [index for index, timestamp in enumerate(extracted) if timestamp is None]
             for index in undated:
                 timestamps[index] = records.timestamps[index]
+        invalid: list[int] = []
         if self._future is not None:
-            timestamps, invalid = self._future.check_input(self.topic, timestamps, records.timestamps, note)
-            undated += invalid
-        date_by_successors(timestamps, undated)
+            timestamps, invalid = self._future.check_input(self.topic, timestamps, records.timestamps)
+        date_by_successors(timestamps, undated + invalid)
+        self.redated = {(records.offsets[index], timestamps[index]) for index in invalid}
         return timestamps
 
 

@@ -97,6 +97,9 @@ class Task:
         """Whether the records that wait have reached the watermark, and nothing has changed since."""
         self._origin: Input | None = None
         """The input of the records that are being processed."""
+        self._indexed: Input | None = None
+        self._index_of: dict[int, int] = {}
+        """By offset, for the last input from which a record was diverted."""
         self._context = Context(
             partition,
             stores,
@@ -108,6 +111,7 @@ class Task:
             skips_errors=failed is not refuse,
         )
         self._context.global_stores = global_stores or {}
+        self._context.future = future
         self._context.stream_time = self.marks.get(STREAM_TIME, -1)
         self.dropped: Final = self._context.dropped
         """How many records were dropped, by reason."""
@@ -250,6 +254,7 @@ class Task:
     def _process_next(self, queue: InputQueue, rival: Head | None, count_max: int) -> int:
         """Process the next records of a queue. Return how many."""
         self._origin, self._context.topic = queue.first, queue.topic
+        self._context.redated = queue.redated
         batch, error, position = queue.take(rival, count_max)
         if error is not None:
             self._fail(batch, 0, error)
@@ -316,8 +321,16 @@ class Task:
         return ("", -1) if batch.offsets is None else (self._context.topic, batch.offsets[index])
 
     def _divert(self, topic: str, error: RecordError, batch: Batch, index: int) -> None:
-        origin = self._origin if error.topic else None
-        self._context.outputs.append(dead_letter(topic, error, origin, batch, index))
+        """Write the input record that a record comes from, or if that is gone, the record itself."""
+        origin = self._origin
+        if origin is not None and origin.topic == error.topic:
+            if self._indexed is not origin:
+                self._indexed = origin
+                self._index_of = dict(zip(origin.offsets, range(len(origin.offsets)), strict=True))
+            if (found := self._index_of.get(error.offset)) is not None:
+                self._context.outputs.append(dead_letter(topic, error, origin, found))
+                return
+        self._context.outputs.append(dead_letter(topic, error, batch, index))
 
     def _escalate(self, error: Exception, position: str) -> NoReturn:
         """Raise an error that no record has caused."""

@@ -25,8 +25,8 @@ class FutureTimestampError(ValueError):
 class FutureTimestamps:
     """Finds the timestamps of one task that are more than ``ahead_ms`` in the future.
 
-    Records of ``windowed_topics`` are dropped, because any other timestamp would put them into a wrong window.
-    All other records are kept, and get another timestamp.
+    Such a record gets another timestamp. If it reaches a window, or one of the repartition topics among the
+    ``windowed_topics``, it is dropped there, because that timestamp would put it into a wrong window.
     """
 
     def __init__(self, ahead_ms: int, clock: Callable[[], int], windowed_topics: Collection[str]) -> None:
@@ -35,26 +35,22 @@ class FutureTimestamps:
         self._next_warning_ms = 0
         self._ahead_ms = ahead_ms
         self._clock = clock
-        self._windowed_topics = windowed_topics
+        self.windowed_topics = windowed_topics
+        self._limit = -1
+        """No timestamp up to this is too far ahead."""
 
-    def check_input(
-        self, topic: str, timestamps: list[int], own: list[int], reject: Callable[[int, Exception], None]
-    ) -> tuple[list[int], list[int]]:
+    def check_input(self, topic: str, timestamps: list[int], own: list[int]) -> tuple[list[int], list[int]]:
         """Return the corrected event times of records, and the indexes of those that had none that is valid.
 
-        ``own`` are their timestamps in the topic. ``reject`` gets the index and the error of each that is dropped.
+        ``own`` are their timestamps in the topic.
         """
-        now_ms = self._clock()
-        if not (indexes := self._find(topic, timestamps, now_ms)):
+        if not (indexes := self.find(topic, timestamps)):
             return timestamps, indexes
-        corrected = list(timestamps)
+        corrected, now_ms = list(timestamps), self._clock()
         for index in indexes:
             corrected[index] = min(own[index], now_ms)
-            if topic in self._windowed_topics:
-                reason = f"the timestamp {timestamps[index]} is more than {SETTING}={self._ahead_ms} in the future"
-                reject(index, FutureTimestampError(reason))
-            else:
-                self.replaced += 1
+        if topic not in self.windowed_topics:  # Otherwise they are counted where they are dropped.
+            self.replaced += len(indexes)
         return corrected, indexes
 
     def check_output(self, output: Output) -> Output:
@@ -62,18 +58,25 @@ class FutureTimestamps:
 
         Brokers refuse those at every retry (``message.timestamp.after.max.ms``).
         """
-        now_ms = self._clock()
-        if not (indexes := self._find(output.topic, output.timestamps, now_ms)):
+        if not (indexes := self.find(output.topic, output.timestamps)):
             return output
-        corrected = list(output.timestamps)
+        corrected, now_ms = list(output.timestamps), self._clock()
         for index in indexes:
             corrected[index] = now_ms
         self.replaced += len(indexes)
         return replace(output, timestamps=corrected)
 
-    def _find(self, topic: str, timestamps: list[int], now_ms: int) -> list[int]:
-        limit = now_ms + self._ahead_ms
-        if max(timestamps) <= limit:
+    def error(self) -> FutureTimestampError:
+        return FutureTimestampError(f"the timestamp is more than {SETTING}={self._ahead_ms} in the future")
+
+    def find(self, topic: str, timestamps: list[int]) -> list[int]:
+        """Return the indexes of the timestamps that are too far ahead."""
+        highest = max(timestamps, default=-1)
+        if highest <= self._limit:
+            return []
+        now_ms = self._clock()
+        limit = self._limit = now_ms + self._ahead_ms
+        if highest <= limit:
             return []
         if now_ms >= self._next_warning_ms:
             self._next_warning_ms = now_ms + WARNING_INTERVAL_MS
@@ -81,7 +84,7 @@ class FutureTimestamps:
                 f"records are more than {SETTING} in the future; they are dropped before windows, and elsewhere get "
                 "another timestamp",
                 topic=topic,
-                timestamp=max(timestamps),
+                timestamp=highest,
             )
         return [index for index, timestamp in enumerate(timestamps) if timestamp > limit]
 

@@ -5,7 +5,7 @@ flow between them without a topic, or if they use the same store.
 """
 
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, Final, Literal
 
 from msgspec import Struct
@@ -203,6 +203,11 @@ def walk(nodes: Iterable[Node]) -> Iterator[Node]:
     for node in reversed(list(nodes)):
         visit(node)
     return reversed(order)
+
+
+def leads_to_windows(node: Node, windowed_topics: Collection[str]) -> bool:
+    """Return True if a node has windows, or writes a repartition topic whose records reach any."""
+    return node.has_windows or (isinstance(node, Sink) and node.repartition and node.topic in windowed_topics)
 
 
 def merged(nodes: Iterable[Node]) -> Node:

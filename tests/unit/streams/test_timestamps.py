@@ -93,6 +93,23 @@ def test_a_record_from_the_future_is_dropped_before_the_repartition_of_a_window(
     assert results(task.process(), "shop-keys-repartition") == [(b"limit", NOW + AHEAD)]
 
 
+def test_only_the_branch_with_a_window_loses_a_record_from_the_future() -> None:
+    app = new_app()
+    stream = app.stream("in", key=str, value=str, timestamp=int)
+    stream.to("archive")
+    postponed = stream.map_record(lambda record: Record(record.key, record.value, 2 * NOW), value=str)
+    for name, records in [("as-read", stream), ("postponed", postponed)]:
+        records.rekeyed = False
+        counts = records.group_by_key().window(Tumbling(10)).count(name=name)
+        counts.to_stream().map(str, value=str).to(name)
+    task = task_of(app)
+    task.add(input_of("in", [("a", str(time), NOW) for time in (NOW, NOW, NOW + AHEAD + 1, NOW)]))
+    outputs = task.process()
+    assert len(results(outputs, "archive")) == 4
+    assert (results(outputs, "as-read"), results(outputs, "postponed")) == ([(b"3", NOW)], [])
+    assert task.dropped == {"future timestamp": 5}
+
+
 def test_without_windows_a_record_from_the_future_is_kept_with_a_time_that_brokers_accept() -> None:
     app = new_app()
     stream = app.stream("in", key=str, value=str, timestamp=int)

@@ -200,7 +200,13 @@ def seek(
         say("nothing was changed" + ("" if changed else ": all offsets are already at the target"))
         return
     confirm(f"Reset {count_text(len(changed), 'offset')} of {name}?", (), yes=yes)
-    run_client(with_admin(connection, lambda admin: offset_reset.carry_out(admin, name, changed)))
+    kept_metadata = None
+    if to_group == name:
+        from ottla.streams.runtime.checkpoints import only_cursors
+
+        # For a repartition topic of a streams application, a part of the position is in the metadata.
+        kept_metadata = only_cursors
+    run_client(with_admin(connection, lambda admin: offset_reset.carry_out(admin, name, changed, kept_metadata)))
     say(f"reset {count_text(len(changed), 'offset')} of {name}")
 
 

@@ -170,6 +170,7 @@ class _Builder:
             # With windows, partitions whose times differ would displace each other's panes.
             shared = Partials() if topic is not None and windows is None else None
             node = stream.node.then("aggregate", partial(PartialAggregate, states, windows, shared=shared))
+            node.has_windows = windows is not None
             stream = Stream(self._topology, node, key, INTERNAL)
         grouped = (stream if topic is None else stream.repartition(name=topic.name)).group_by_key()
         if windows is None:

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from ottla.streams.topology import Node, Sink, SubTopology, walk
+from ottla.streams.topology import Node, Sink, SubTopology, leads_to_windows, walk
 
 
 class TaskOrdering(Struct, frozen=True, kw_only=True):
@@ -28,7 +28,6 @@ class Ordering:
         self.writers: dict[str, SubTopology] = {}
         """The sub-topology that writes each ordered topic."""
         self._parts = parts
-        self._repartitions = set(writers)
         pending = [part for part in parts if any(map(_depends_on_order, walk(part.sources)))]
         while pending:
             reader = pending.pop()
@@ -46,24 +45,33 @@ class Ordering:
         )
 
     def warnings(self) -> list[str]:
-        """Return a message for each topic on a cycle whose order of arrival can change a window or a join."""
+        """Return a message for each topic that the application writes, and reads unordered into a window or a join."""
+        sinks = {node.topic: node for part in self._parts for node in walk(part.sources) if isinstance(node, Sink)}
         messages = []
         for part in self._parts:
-            looked_up = {store.name for node in walk(part.sources) if node.is_table_lookup for store in node.reads}
-            for source in part.sources:
-                (topic, *_) = source.topics
-                if topic not in self._repartitions or topic in self.writers:
+            for topic in self._timed_inputs(part):
+                if topic in self.writers or (sink := sinks.get(topic)) is None:
                     continue
-                nodes = list(walk([source]))
-                joins = any(node.is_table_lookup and node.reads for node in nodes)
-                feeds_join = any(store.name in looked_up for node in nodes for store in node.writes)
-                if joins or feeds_join or topic in self.windowed_topics:
-                    messages.append(
-                        f"topic {topic} is on a cycle, so it is read in the order of arrival: windows and joins behind "
-                        "it can give other results for a backlog than for live traffic. Write the intermediate result "
-                        "to a topic, and read that"
-                    )
+                if sink.repartition:
+                    cause = "is on a cycle"
+                else:
+                    cause = "is written by this application with to() instead of repartition()"
+                messages.append(
+                    f"topic {topic} {cause}, so it is read in the order of arrival: windows and joins behind it can "
+                    "give other results for a backlog than for live traffic"
+                )
         return messages
+
+    def _timed_inputs(self, part: SubTopology) -> list[str]:
+        """Return the topics whose records reach a window, or either side of a stream-table join."""
+        looked_up = {store.name for node in walk(part.sources) if node.is_table_lookup for store in node.reads}
+        topics = []
+        for source in part.sources:
+            nodes = list(walk([source]))
+            joins = any(node.is_table_lookup and node.reads for node in nodes)
+            feeds_join = any(store.name in looked_up for node in nodes for store in node.writes)
+            topics += [topic for topic in source.topics if joins or feeds_join or topic in self.windowed_topics]
+        return topics
 
     def upstream_of(self, part: SubTopology) -> list[SubTopology]:
         """Return the sub-topologies whose records reach this one through ordered topics, each before its readers."""
@@ -84,7 +92,7 @@ def _windowed_topics(parts: Sequence[SubTopology]) -> frozenset[str]:
     found: set[str] = set()
     for _ in streams:  # Each pass finds the topics that are one more repartition away.
         for source in streams:
-            if any(node.has_windows or (isinstance(node, Sink) and node.topic in found) for node in walk([source])):
+            if any(leads_to_windows(node, found) for node in walk([source])):
                 found.update(source.topics)
     return frozenset(found)
 

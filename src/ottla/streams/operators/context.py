@@ -6,7 +6,7 @@ continues with the next.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Hashable, Mapping, Sequence
 from types import CoroutineType
 from typing import Any, Protocol
 
@@ -14,6 +14,7 @@ from ottla.formats.serdes import Serde
 from ottla.streams.batch import Batch, Output
 from ottla.streams.errors import TopologyError, serialization_error
 from ottla.streams.stores import Store
+from ottla.streams.timestamps import FutureTimestamps
 
 Forward = Callable[[Batch], None]
 """Passes records to the children of a node. Never call it inside a ``try`` that handles a record's errors."""
@@ -98,6 +99,9 @@ class Context:
         """The topic of the records that are being processed."""
         self.stream_time = -1
         """The task's highest timestamp so far. Only maintained if an operator ``observes_stream_time``."""
+        self.future: FutureTimestamps | None = None
+        self.redated: Collection[tuple[int, int]] = ()
+        """The offsets and the new timestamps of those of them that were too far in the future."""
         self.outputs: list[Output] = []
         self.dropped: Counter[str] = Counter()
         """How many records were dropped, by reason: "null key", "null value", "late", "future timestamp",

@@ -110,6 +110,7 @@ def add_increments(topology: Topology, records: Node, key: Serde, same_windows: 
         return PartialCount(key, context.stores[store.name], same_windows, context, forward)
 
     node = records.then("count", build)
+    node.has_windows = same_windows is not None
     return node
 
 

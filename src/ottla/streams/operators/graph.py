@@ -14,7 +14,8 @@ from msgspec import Struct
 
 from ottla.streams.batch import Batch
 from ottla.streams.operators.context import Context, Forward, Operator
-from ottla.streams.topology import DynamicSink, Node, Sink, SubTopology, walk
+from ottla.streams.timestamps import FutureTimestamps
+from ottla.streams.topology import DynamicSink, Node, Sink, SubTopology, leads_to_windows, walk
 
 _ANY_TOPIC: Final = ("topic",)
 
@@ -98,6 +99,8 @@ def build_graph(topology: SubTopology, context: Context) -> Graph:
         if node.build is not None:
             operators.append(node.build(context, entry))
             entry = operators[-1].process
+        if context.future is not None and leads_to_windows(node, context.future.windowed_topics):
+            entry = _without_future_records(entry, context, context.future)
         entries[node] = _one_at_a_time(entry) if own.conflicts(downstream) else entry
     inputs = {topic: entries[source] for source in topology.sources for topic in source.topics}
     gated = {topic: gates[end] for source, end in ends.items() if end in gates for topic in source.topics}
@@ -126,6 +129,23 @@ def _fan_out(children: Sequence[Forward]) -> Forward:
         if batch.keys:
             for child in children:
                 child(batch)
+
+    return forward
+
+
+def _without_future_records(process: Forward, context: Context, future: FutureTimestamps) -> Forward:
+    def forward(batch: Batch) -> None:
+        indexes = future.find(context.topic, batch.timestamps)
+        if context.redated and batch.offsets is not None:
+            records = enumerate(zip(batch.offsets, batch.timestamps, strict=True))
+            indexes = sorted(indexes + [index for index, record in records if record in context.redated])
+        if not indexes:
+            process(batch)
+            return
+        for index in indexes:
+            context.fail(batch, index, future.error())
+        if len(indexes) < len(batch):
+            process(batch.without(indexes))
 
     return forward
 

@@ -93,6 +93,11 @@ def decode_task_marks(metadata: Mapping[str, str]) -> dict[str, int]:
     return marks
 
 
+def only_cursors(metadata: str) -> str:
+    """Return the part of an offset's metadata without which processed records would be processed again."""
+    return encode({}, {name: mark for name, mark in _parse(metadata).marks.items() if is_cursor_mark(name)})
+
+
 def decode(metadata: str, topic: str) -> Checkpoint | None:
     """Return the checkpoint of a changelog from an offset's metadata, or None if that has none."""
     for name_crc, topic_id, start_offset, end_offset, lost in _parse(metadata).entries:

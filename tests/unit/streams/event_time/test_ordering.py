@@ -130,6 +130,14 @@ def test_a_table_that_is_joined_before_and_after_a_repartition_is_reported() -> 
     assert warning.startswith("topic shop-sellers-repartition is on a cycle")
 
 
+def test_a_topic_of_its_own_before_a_window_is_reported() -> None:
+    app = App("shop", "127.0.0.1:1")
+    app.stream("trips", value=str).select_key(str, key=str).to("by-zone")
+    app.stream("by-zone", key=str, value=str).group_by_key().window(Tumbling(10)).count(name="counts")
+    (warning,) = Ordering(app.topology.split()).warnings()
+    assert warning.startswith("topic by-zone is written by this application with to() instead of repartition()")
+
+
 def test_the_driver_processes_a_batch_on_several_partitions_as_workers_do() -> None:
     driver = TestDriver(hourly_counts(), partitions=4)
     with driver.batch():
