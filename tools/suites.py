@@ -84,6 +84,8 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/platform/test_sql_rest.py": ("connect",),
     "tests/platform/test_start.py": PLATFORM,
     "tests/platform/test_streams*.py": ("streams",),
+    "tests/platform/test_streams_event_time.py": ("cli",),
+    "tests/platform/test_streams_event_time_kills.py": ("sql",),
     "tests/platform/test_tour.py": PLATFORM,
     "tests/platform/test_worker_pool.py": ("connect", "sql"),
     "tests/scenarios/*": PLATFORM,

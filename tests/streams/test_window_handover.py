@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from harness.clusters import Cluster
+from harness.event_time.brokers import read_all, recent_hour_ms, wait_drained, write_zones
 from harness.streams import create, read_values, run, running
 from harness.streams_oracle import java_application
-from harness.streams_oracle.functions import add, initial, join
+from harness.streams_oracle.functions import add, group, initial, join
 from ottla.client import Producer
 from ottla.streams import App, Table, Tumbling
+from ottla.streams.event_time.stamps import HEADER
 
 pytestmark = [pytest.mark.interop, pytest.mark.usefixtures("java_topologies"), pytest.mark.timeout(200)]
 
@@ -117,5 +119,53 @@ def test_java_and_ottla_take_turns_in_a_join(cluster: Cluster, unique: Callable[
             expected += [value.encode() for value in results]
             async with taking_turn(turn, app, "stream_stream_join", parameters, tmp_path):
                 assert await read_values(bootstrap, f"{name}-output", len(expected)) == expected
+
+    run(main(), 180)
+
+
+def test_each_continues_with_the_disordered_records_that_the_other_has_repartitioned(
+    cluster: Cluster, unique: Callable[[str], str], tmp_path: Path
+) -> None:
+    name, bootstrap, origin = unique("handover"), cluster.bootstrap, recent_hour_ms()
+    source, repartition, output = f"{name}-input", f"{name}-groups-repartition", f"{name}-output"
+    app = App(name, bootstrap, exactly_once=True)
+    grouped = app.stream(source, key=str, value=str).group_by(group, key=str, name="groups")
+    totals = grouped.window(Tumbling(10, retention=RETENTION_MS)).aggregate(initial, add, value=str, name="result")
+    totals.to_stream(emit="final").to(output)
+
+    async def write(*times: int) -> None:
+        await write_zones(bootstrap, source, 0, [(f"g:{time_ms}", origin + time_ms) for time_ms in times])
+
+    @asynccontextmanager
+    async def blocked_readers() -> AsyncIterator[None]:
+        """An open transaction keeps the records that follow it in the repartition topic."""
+        with suppress(InterruptedError):
+            async with Producer(bootstrap, transactional_id=name) as producer, producer.transaction():
+                for partition in range(2):
+                    await producer.send(repartition, b"aborted", key=b"g", partition=partition)
+                await producer.flush()
+                yield
+                raise InterruptedError
+
+    async def leave_over(blocking: AsyncExitStack, *times: int) -> None:
+        await blocking.enter_async_context(blocked_readers())
+        await write(*times)
+        await wait_drained(bootstrap, name, [source])
+
+    async def main() -> None:
+        await create(bootstrap, {source: 2, output: 1})
+        # Kafka Streams writes no order times, so Ottla sorts what it has left over by timestamp.
+        expected = [b"0+g:5+g:3", b"0+g:12+g:18+g:14", b"0+g:21+g:24+g:28"]
+        await write(5, 3, 12)
+        async with AsyncExitStack() as blocking, running(app):
+            assert await read_values(bootstrap, output, 1) == expected[:1]
+            await leave_over(blocking, 18, 14, 21)
+        assert [key for key, _ in (await read_all(bootstrap, repartition))[-2].headers] == [HEADER]
+        async with AsyncExitStack() as blocking:
+            with java_application("tumbling", name, bootstrap, tmp_path, regroup=True, emit="close", **WINDOWS):
+                assert await read_values(bootstrap, output, 2) == expected[:2]
+                await leave_over(blocking, 28, 24, 31)
+        async with running(app):
+            assert await read_values(bootstrap, output, len(expected)) == expected
 
     run(main(), 180)

@@ -11,7 +11,7 @@ from random import Random
 from typing import Any
 
 from harness.event_time import batch
-from harness.event_time.inputs import Event, Topic, closing_events, generate
+from harness.event_time.inputs import START_MS, Event, Topic, closing_events, generate
 from harness.sql_log import CommandLog
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query
@@ -36,9 +36,10 @@ class Case:
 class Generator:
     """Draws one case. ``records`` is about the size of its input."""
 
-    def __init__(self, seed: int, name: str, records: int) -> None:
+    def __init__(self, seed: int, name: str, records: int, start_ms: int = START_MS) -> None:
         self._random = random = Random(seed)
         self._name = name
+        self._start_ms = start_ms
         self._records = random.randint(records // 4, records)
         self._output = f"{name}-out"
         self._grace = random.choice((0, 0, 7, 60))
@@ -61,7 +62,7 @@ class Generator:
             "session": Session(size, grace=grace),
         }[kind]
         topic = self._topic("a", is_keyed=False)
-        events = generate(self._random, [topic], grace, self._records)
+        events = generate(self._random, [topic], grace, self._records, self._start_ms)
         first_partitions = self._random.choice((None, 1, 3, 5))
         emit = self._random.choice(("update", "coalesced"))
 
@@ -79,7 +80,7 @@ class Generator:
         """Add up the final counts of each owner in longer windows."""
         size, grace = self._size, self._grace
         topic = self._topic("a", is_keyed=False)
-        events = generate(self._random, [topic], grace, self._records)
+        events = generate(self._random, [topic], grace, self._records, self._start_ms)
 
         def build(app: App) -> None:
             by_owner = self._stream(app, topic).group_by_key(name="owners").window(Tumbling(size, grace=grace))
@@ -93,7 +94,7 @@ class Generator:
     def stream_join(self) -> Case:
         kind = self._random.choice(("inner", "left", "outer"))
         topics = self._joined_topics()
-        events = generate(self._random, topics, self._grace, self._records)
+        events = generate(self._random, topics, self._grace, self._records, self._start_ms)
         events += closing_events(topics, events)
 
         def build(app: App) -> None:
@@ -107,7 +108,7 @@ class Generator:
     def table_join(self) -> Case:
         kind = self._random.choice(("inner", "left"))
         topics = self._joined_topics(tombstones=0.2)
-        events = generate(self._random, topics, 0, self._records)
+        events = generate(self._random, topics, 0, self._records, self._start_ms)
 
         def build(app: App) -> None:
             stream = self._partitioned(app, topics[0])
@@ -121,7 +122,7 @@ class Generator:
         """Count the records that have a row, by the row's zone."""
         size = self._size
         topics = self._joined_topics(tombstones=0.1)
-        events = generate(self._random, topics, 0, self._records)
+        events = generate(self._random, topics, 0, self._records, self._start_ms)
 
         def build(app: App) -> None:
             table = self._partitioned(app, topics[1]).to_table(name="rows")
@@ -137,7 +138,7 @@ class Generator:
         """Report each owner that has been silent for a while."""
         length = self._size
         topic = self._topic("a", is_keyed=False)
-        events = generate(self._random, [topic], 0, self._records)
+        events = generate(self._random, [topic], 0, self._records, self._start_ms)
         closing = closing_events([topic], events)
 
         class Silence(Processor):
@@ -164,7 +165,7 @@ class Generator:
             "session": f"{size} MILLISECONDS",
         }[kind]
         topic = self._topic("a", is_keyed=False)
-        events = generate(self._random, [topic], self._grace, self._records)
+        events = generate(self._random, [topic], self._grace, self._records, self._start_ms)
         text = f"""{self._create("STREAM", "a", topic)}
             CREATE TABLE result {self._sink()} AS SELECT zone, AS_VALUE(zone) AS a, WINDOWSTART AS b, COUNT(*) AS n
             FROM a WINDOW {kind} ({extent}, GRACE PERIOD {self._grace} MILLISECONDS) GROUP BY zone;"""
@@ -174,7 +175,7 @@ class Generator:
     def sql_stream_join(self) -> Case:
         kind = self._random.choice(("inner", "left", "outer"))
         topics = self._joined_topics()
-        events = generate(self._random, topics, self._grace, self._records)
+        events = generate(self._random, topics, self._grace, self._records, self._start_ms)
         events += closing_events(topics, events)
         left, right = (f"{alias}.{'k' if topic.is_keyed else 'who'}" for alias, topic in zip("lr", topics, strict=True))
         key = "ROWKEY" if kind == "outer" else left
@@ -188,7 +189,7 @@ class Generator:
     def sql_table_join(self) -> Case:
         kind = self._random.choice(("inner", "left"))
         topics = [self._topic("a", is_keyed=False), self._topic("b", is_keyed=True, tombstones=0.2)]
-        events = generate(self._random, topics, 0, self._records)
+        events = generate(self._random, topics, 0, self._records, self._start_ms)
         text = f"""{self._create("STREAM", "l", topics[0])} {self._create("TABLE", "r", topics[1])}
             CREATE STREAM result {self._sink()} AS SELECT l.who, l.id AS a, r.id AS b
             FROM l {kind} JOIN r ON l.who = r.k;"""

@@ -43,13 +43,13 @@ class Topic:
     tombstones: float = 0.0
 
 
-def generate(random: Random, topics: Sequence[Topic], grace_ms: int, records: int) -> list[Event]:
+def generate(random: Random, topics: Sequence[Topic], grace_ms: int, records: int, start_ms: int) -> list[Event]:
     """Return events in the order in which they are written. Times are distinct if there is no grace period."""
     weights = {topic.name: _skewed_weights(random, topic.partitions) for topic in topics}
     owners = OWNERS[: random.randint(2, len(OWNERS))]
     shares = [random.choice((1, 1, 5)) for _ in topics]
     events = []
-    now = START_MS
+    now = start_ms
     for number in range(records):
         now += random.choice((1, 1, 2, 5, 40))
         (topic,) = random.choices(topics, shares)
