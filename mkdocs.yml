@@ -55,6 +55,7 @@ nav:
       - sql/rest.md
       - sql/functions.md
       - sql/extensions.md
+      - sql/event-time.md
       - sql/differences.md
       - sql/formats.md
       - sql/user-defined-functions.md

@@ -18,6 +18,7 @@ from ottla.formats.framing import Part
 from ottla.formats.registry_client import RegistryClient
 from ottla.formats.serdes import Serde
 from ottla.formats.types.model import DataType
+from ottla.sql.execution.processing_log import dropped_text
 from ottla.sql.execution.transient_run import TransientRun
 from ottla.sql.formats.layout import registered_layouts
 from ottla.sql.formats.samples import Sample, Sampled
@@ -37,6 +38,8 @@ from ottla.sql.plan.relation import Column, Relation
 from ottla.sql.planner.queries import Options, plan_query
 from ottla.sql.properties import checked_properties
 from ottla.streams.batch import Headers, Input, Output
+from ottla.streams.errors import RecordError
+from ottla.streams.failures import Dropped
 from ottla.streams.local import LocalRun
 from ottla.streams.task import Task
 from ottla.streams.topology import Topology
@@ -148,7 +151,7 @@ class Session:
         self._columns = plan.columns
         environment = Environment(schemas=self._schemas, on_error=self.errors.append)
         changes, offsets = [], Counter[str]()
-        with closing(TransientRun(plan, environment, lambda error: self.errors.append(str(error)))) as run:
+        with closing(TransientRun(plan, environment, self._note_error, on_dropped=self._note_keyless)) as run:
             for output in self._history:
                 if source := next((source for source in plan.sources if source.topic == output.topic), None):
                     self._fetch(source, output.keys, output.values, output.headers)
@@ -160,6 +163,13 @@ class Session:
                     changes += run.take()
             changes += [change for page in run.finish() for change in page]
         self.rows += [{"deleted": _plain(row)} if deleted else _plain(row) for row, deleted in changes[: select.limit]]
+
+    def _note_error(self, error: RecordError) -> None:
+        self.errors.append(str(error))
+
+    def _note_keyless(self, dropped: Dropped) -> None:
+        if dropped.reason == "null key":
+            self.errors += [dropped_text(dropped)] * dropped.count
 
     async def _sample(self, topic: str) -> Sample:
         sample: dict[Part, list[Sampled]] = {"key": [], "value": []}
@@ -176,7 +186,7 @@ class Session:
         """Start a query, with the state of the one that it replaces."""
         topology = Topology("case")
         built = build_query(query, topology, Environment(schemas=self._schemas, on_error=self.errors.append))
-        run = LocalRun(topology, 1, self._deliver, failed=lambda error: self.errors.append(str(error)))
+        run = LocalRun(topology, 1, self._deliver, failed=self._note_error, on_dropped=self._note_keyless)
         if query.id in self._running:
             for part, task in zip(topology.split(), self._running[query.id].run.tasks, strict=True):
                 run.start_task(part, 0, dict(task.stores), task.marks)

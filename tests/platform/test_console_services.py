@@ -185,6 +185,28 @@ def test_sql_is_completed_run_live_and_shown_in_the_lineage(tab: ConsolePage, bo
     assert tab.page.locator(".lineage").evaluate(OVERLAPPED_LABELS) == []
 
 
+def test_skipped_records_and_watermarks_of_queries_are_shown(tab: ConsolePage, bootstrap: str) -> None:
+    fill_topic(bootstrap, "taps", ['{"gate": "north"}', '{"gate": null}'])
+    tab.open("sql")
+    editor = tab.page.get_by_role("textbox", name="SQL")
+    counts = "SELECT gate, COUNT(*) FROM taps WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY gate EMIT CHANGES;"
+    editor.fill(
+        f"CREATE STREAM taps (gate STRING) WITH (KAFKA_TOPIC='taps', VALUE_FORMAT='JSON');"
+        f"CREATE TABLE gates AS {counts} {counts}"
+    )
+    editor.press("Control+Enter")
+    expect(tab.page.get_by_role("status").last).to_contain_text(
+        "the result is incomplete: 1 record was skipped (null key: 1)"
+    )
+    tab.click("Stop")
+    tab.page.get_by_text("Running queries").click()
+    query = tab.page.locator("tr", has_text="CTAS_GATES")
+    expect(query).to_contain_text("Skipped 1 record (null key: 1), the last at taps-0, offset 1")
+    query.get_by_text("Tasks").click()
+    expect(query).to_contain_text("Held back by")
+    expect(query).to_contain_text("1_0")
+
+
 def test_a_topic_is_searched_by_a_sql_condition(tab: ConsolePage, bootstrap: str) -> None:
     fill_topic(bootstrap, "fares", [f'{{"fare": {number}}}' for number in range(10_050)])
     tab.open("topics/fares")

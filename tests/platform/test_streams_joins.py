@@ -98,7 +98,7 @@ def test_an_outer_join_of_a_backlog_emits_its_last_unmatched_records_when_idle(c
 def test_a_table_with_librdkafkas_partitions_causes_a_warning(
     cluster: Cluster, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    app = App(name, cluster.bootstrap)
+    app = App(name, cluster.bootstrap, config={"max.timestamp.ahead.ms": 0})
     app.stream(f"{name}-orders").left_join(app.table(f"{name}-users", name="users"), lambda *_: 1).to(f"{name}-out")
 
     async def main() -> None:
@@ -107,8 +107,14 @@ def test_a_table_with_librdkafkas_partitions_causes_a_warning(
             for key in (b"%d" % number for number in range(30)):
                 await producer.send(f"{name}-users", b"user", key=key, partition=crc32(key) % 2)
                 await producer.send(f"{name}-orders", b"order", key=key)
-        async with running(app):
-            await read_values(cluster.bootstrap, f"{name}-out", 30)
+            await producer.send(
+                f"{name}-orders", b"order", key=b"0", timestamp_ms=time.time_ns() // 1_000_000 + 600_000
+            )
+        async with app.running() as instance:
+            await read_values(cluster.bootstrap, f"{name}-out", 31)
+            mismatch, replaced = (await instance.status()).warnings
+        assert mismatch.startswith(f"topic {name}-users has its keys in other partitions")
+        assert replaced.startswith("1 timestamp was replaced")
 
     run(main())
     (warning,) = [message for message in caplog.messages if "partitioner=murmur2_random" in message]

@@ -205,6 +205,11 @@ def collection_limits(properties: Properties) -> dict[str, int]:
     return {name: min(int(properties[key]), 2**31 - 1) for name, key in LIMIT_SETTINGS.items() if key in properties}
 
 
+def timestamp_ahead_ms(properties: Properties) -> int:
+    """Return how far event time may be ahead of the wall clock."""
+    return int(properties.get(TIMESTAMP_AHEAD.name) or str(TIMESTAMP_AHEAD.default))
+
+
 def coalesces(properties: Properties) -> bool:
     """Return False if the record cache is switched off, so that each update of a table is emitted."""
     return properties.get(CACHE.name) != "0"

@@ -81,7 +81,10 @@ class Instance:
     async def status(self) -> Status:
         """Return the tasks of this process with their progress, and its last retriable error."""
         tasks = await self._task_statuses()
-        return Status(not_ready=self.not_ready, last_error=self._worker.inspector.health.last_error, tasks=tasks)
+        inspector = self._worker.inspector
+        return Status(
+            not_ready=self.not_ready, last_error=inspector.health.last_error, tasks=tasks, warnings=inspector.warnings()
+        )
 
     def stop(self) -> None:
         """Ask the application to commit and stop."""

@@ -89,6 +89,12 @@ class FutureTimestamps:
         return [index for index, timestamp in enumerate(timestamps) if timestamp > limit]
 
 
+def replacement_warning(count: int) -> str:
+    """Return the warning of a status about timestamps that were replaced."""
+    subject = "1 timestamp was" if count == 1 else f"{count} timestamps were"
+    return f"{subject} replaced for being more than {SETTING} in the future: correct the producer, or raise the setting"
+
+
 def date_by_successors(timestamps: list[int], undated: Iterable[int]) -> None:
     """Lower the timestamps at these indexes to those of the next records, which were written after them."""
     for index in sorted(undated, reverse=True):

@@ -259,7 +259,7 @@ class Worker(RebalanceListener):
             partition_counts = await create_topics(app.topology, admin, self._settings, side_outputs)
         for warning in self._tasks.ordering.warnings():
             log.warning(warning, app=app.name)
-        self._partitioners = PartitionerCheck(app.topology, partition_counts)
+        self._partitioners = PartitionerCheck(app.topology, partition_counts, self._health.mismatches.append)
         self._observer = Observer(
             app, self._settings, self._tasks, partition_counts, health=self._health, wake=self._poller.wake
         )

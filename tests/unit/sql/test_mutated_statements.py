@@ -136,7 +136,7 @@ def outputs(session: Session, batch_size: int) -> list[Record]:
         ]
         for start in range(0, len(records), batch_size):
             session.send(name, *records[start : start + batch_size])
-    skipped = [error for error in session.errors if ", offset " in error]
+    skipped = [error for error in session.errors if ", offset " in error and "has no key" not in error]
     assert not [error for error in skipped if not NULL_MAP_KEY.search(error)]
     decoded = list(map(session.decoded, session.outputs))
     session.outputs.clear()

@@ -1,6 +1,6 @@
 """Speaks to an SQL server, Ottla's or ksqlDB's: statements to `/ksql`, queries to `/query-stream`."""
 
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import closing, contextmanager
 from typing import Any, Final
 
@@ -60,20 +60,31 @@ class SqlClient:
             return msgspec.json.decode(response.read().body)  # type: ignore[no-any-return]
 
     def query(
-        self, text: str, properties: Settings, variables: Settings, *, tombstones: bool = False
+        self,
+        text: str,
+        properties: Settings,
+        variables: Settings,
+        *,
+        tombstones: bool = False,
+        warn: Callable[[str], None] | None = None,
     ) -> Generator[Any]:
         """Yield the header of a query, then its rows as they come. The query ends when the generator is closed.
 
-        A DECIMAL is a ``msgspec.Raw`` with all its digits.
+        A DECIMAL is a ``msgspec.Raw`` with all its digits. ``warn`` gets each warning about the result.
         """
         body = {"sql": text, "properties": properties, "sessionVariables": variables}
-        with closing(self._lines("/query-stream", body, WITH_TOMBSTONES if tombstones else None)) as lines:
+        path = "/query-stream" if warn is None else "/query-stream?warnings=true"
+        with closing(self._lines(path, body, WITH_TOMBSTONES if tombstones else None)) as lines:
             header = msgspec.json.decode(next(lines, b"null"))
             if header is None:
                 raise StatementError("the server terminated the query before its first row")
             yield header
             decoders = [_EXACT if "DECIMAL" in name else _PLAIN for name in header["columnTypes"]]
             for line in lines:
+                if warn is not None and line.startswith(b'{"warnings"'):
+                    for warning in msgspec.json.decode(line)["warnings"]:
+                        warn(warning["message"])
+                    continue
                 sent = msgspec.json.decode(line, type=list[msgspec.Raw] | dict[str, list[msgspec.Raw]])
                 kind, cells = (Tombstone, sent["tombstone"]) if isinstance(sent, dict) else (list, sent)
                 yield kind(decoder.decode(cell) for decoder, cell in zip(decoders, cells, strict=True))

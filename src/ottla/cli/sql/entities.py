@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from ottla.cli.output.printing import print_data, print_json, print_pairs, print_table, put
+from ottla.cli.output.printing import moment, print_data, print_json, print_pairs, print_table, put
 from ottla.cli.sql.results import Table, cell_text, table_width
 
 Entity = dict[str, Any]
@@ -108,6 +108,24 @@ def _queries(queries: Sequence[Entity], output: str) -> None:
             _line(f"{query['id']}: {cell_text(query.get('failure'))}")
         elif query.get("failure"):
             _line(f"{query['id']}: last error: {query['failure']}")
+        for line in _losses(query):
+            _line(f"{query['id']}: {line}")
+
+
+def _losses(query: Entity) -> list[str]:
+    """Return a line for the records that a query has skipped, and one for each warning."""
+    lines = [f"warning: {warning['message']}" for warning in query.get("warnings") or ()]
+    if by_reason := query.get("skippedByReason"):
+        reasons = ", ".join(f"{reason}: {count}" for reason, count in sorted(by_reason.items()))
+        lines.insert(0, f"skipped records ({reasons}), the last at {query['lastSkipped']}")
+    return lines
+
+
+def _tasks(tasks: Sequence[Entity], output: str) -> None:
+    rows = [
+        [task["taskId"], task.get("state"), moment(task.get("watermark")), task.get("heldBackBy")] for task in tasks
+    ]
+    _table(["TASK", "STATE", "WATERMARK", "HELD BACK BY"], rows, output)
 
 
 def _topics(topics: Sequence[Entity], *, extended: bool) -> None:
@@ -151,6 +169,11 @@ def _query(query: Entity, output: str) -> None:
         )
         for error in query.get("queryErrors", []):
             _line(f"error: {error['errorMessage']}")
+        for line in _losses(query):
+            _line(line)
+        put("\n")
+    if query.get("tasksMetadata"):
+        _tasks(query["tasksMetadata"], output)
         put("\n")
     _columns(query["fields"], output)
     put("\n")

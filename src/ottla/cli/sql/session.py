@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from ottla.cli.output.printing import put
+from ottla.cli.output.printing import put, say
 from ottla.cli.sql.client import SqlClient, StatementError
 from ottla.cli.sql.entities import show_entities
 from ottla.cli.sql.results import cell_text, show_rows
@@ -85,8 +85,16 @@ class Session:
     def _query(self, statement: str, words: list[str]) -> None:
         is_push = any(pair in (("EMIT", "CHANGES"), ("EMIT", "FINAL")) for pair in pairwise(words))
         tombstones = is_push and self._output in ("table", "wide")
-        with closing(self._client.query(statement, self.properties, self.variables, tombstones=tombstones)) as answer:
-            show_rows(answer, self._output, live=is_push, endless=is_push and "LIMIT" not in words[-2:])
+        # The rows of a pull query are shown in chunks. Its warnings belong below the last one.
+        held: list[str] = []
+        warn = _warn if is_push else held.append
+        answer = self._client.query(statement, self.properties, self.variables, tombstones=tombstones, warn=warn)
+        try:
+            with closing(answer):
+                show_rows(answer, self._output, live=is_push, endless=is_push and "LIMIT" not in words[-2:])
+        finally:
+            for message in held:
+                _warn(message)
 
     def _print(self, statement: str) -> None:
         if self._output not in ("table", "wide"):
@@ -104,3 +112,7 @@ class Session:
             self.run_script(read_script(name, self._encoding))
         finally:
             self._running.pop()
+
+
+def _warn(message: str) -> None:
+    say(f"warning: {cell_text(message)}")

@@ -26,6 +26,11 @@ class Statement(Input, frozen=True, kw_only=True):
     properties: dict[str, Any] = {}
 
 
+class QueryStatement(Statement, frozen=True, kw_only=True):
+    warnings: bool = False
+    """Whether the warnings about the result are sent among its rows."""
+
+
 async def registry(request: Request, backends: Backends) -> Any:
     content = await request.body()
     target, value = _target(request, REGISTRY_ROOTS), decode(content, dict[str, Any]) if content else None
@@ -47,7 +52,9 @@ async def statement(request: Request, backends: Backends) -> Any:
 
 async def query(message: bytes, backends: Backends) -> AsyncGenerator[Any, None]:
     """Yield the columns, then the rows. The SQL server accepts only queries here, so read-only mode allows it."""
-    async with backends.sql.stream("/query-stream", decode(message, Statement), DELIMITED) as lines:
+    wanted = decode(message, QueryStatement)
+    path = "/query-stream?warnings=true" if wanted.warnings else "/query-stream"
+    async with backends.sql.stream(path, Statement(sql=wanted.sql, properties=wanted.properties), DELIMITED) as lines:
         async for line in lines:
             if line.startswith(b"{") and "message" in (fields := msgspec.json.decode(line)):
                 raise HttpError(400, str(fields["message"]))

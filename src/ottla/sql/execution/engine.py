@@ -51,7 +51,15 @@ from ottla.sql.parser.statements import parse
 from ottla.sql.plan.commands import Change, Query
 from ottla.sql.planner.pull_queries import PullPlan, is_lookup, plan_pull_query
 from ottla.sql.planner.queries import Options, plan_query
-from ottla.sql.properties import OFFSET_RESET, STANDBY_READS, TABLE_SCANS, Properties, coalesces, collection_limits
+from ottla.sql.properties import (
+    OFFSET_RESET,
+    STANDBY_READS,
+    TABLE_SCANS,
+    Properties,
+    coalesces,
+    collection_limits,
+    timestamp_ahead_ms,
+)
 from ottla.sql.server_settings import SERVICE_ID
 from ottla.streams.topology import Topology
 
@@ -275,9 +283,14 @@ class Engine:
         if options.bounded and table is not None and properties.get(TABLE_SCANS) == "false":
             raise SqlError(f"this query scans the table {table.name}, but {TABLE_SCANS} is false")
         build(plan, Topology("check"), Environment())
-        return RemotePushQuery(
-            self._pool, PushSpecification(config=self._config, query_id=query_id, plan=plan, start=start)
+        specification = PushSpecification(
+            config=self._config,
+            query_id=query_id,
+            plan=plan,
+            start=start,
+            timestamp_ahead_ms=timestamp_ahead_ms(properties),
         )
+        return RemotePushQuery(self._pool, specification)
 
     def _needs_store(self, name: str) -> bool:
         """Return True for a table. ksqlDB has no Debezium tables, so one without a store is read from its topic."""

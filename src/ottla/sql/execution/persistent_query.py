@@ -158,7 +158,9 @@ class RunningQuery:
             await register_schemas(query.sink, self._cluster)
         self._inputs, self._settled, self._restored_at = sorted(app.topology.readers()), False, 0.0
         self._worker = Worker(app, pacing=self._pacing())
-        self._worker.listener = self._listener = QueryListener(self._worker.inspector, schemas, query.plan.sources)
+        self._worker.listener = self._listener = QueryListener(
+            self._worker.inspector, schemas, query.plan.sources, self.log
+        )
         if built.materialization is not None:
             router = Router(app.topology, self._worker.inspector, self._cluster.peers)
             self.table = TableReader(router, built.materialization)
@@ -186,6 +188,7 @@ class RunningQuery:
             config=config,
         )
         app.on_skipped = self.log.record_skipped
+        app.on_dropped = self.log.records_dropped
         return app
 
     async def _replication_factor(self) -> int:

@@ -1,4 +1,4 @@
-"""The processing log: a topic with an entry for each record that a query skips, and for each expression that fails.
+"""The processing log: a topic with entries for the skipped records, failed expressions and warnings of queries.
 
 Entries have the fields of ksqlDB's. They are written outside the query's transactions and at a limited rate, and never
 hold a query up. Their counts are exact.
@@ -6,18 +6,24 @@ hold a query up. Their counts are exact.
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
+from msgspec import Struct
 
 from ottla.client import ErrorCode, KafkaError, NewTopic, Producer
 from ottla.runtime.logging import get_logger
 from ottla.services.errors import causes
 from ottla.sql.execution.cluster import Cluster
+from ottla.sql.plan.relation import Relation
 from ottla.sql.server_settings import ProcessingLogSettings
 from ottla.streams.errors import RecordError
+from ottla.streams.failures import Dropped
 from ottla.streams.queues import DeserializationError
+from ottla.streams.runtime.partitioner_check import PartitionerMismatch
+from ottla.streams.timestamps import replacement_warning
 
 log = get_logger(__name__)
 
@@ -27,6 +33,9 @@ MESSAGE_CHARACTERS_MAX: Final = 2_000
 SERVER_LOG_ENTRIES: Final = 10
 """The first entries also go to the server's log; of those that follow, each thousandth."""
 DELIVERY_MS: Final = 5_000
+UNREADABLE: Final = "unreadable"
+FAILED: Final = "failed"
+"""With the reasons of ``streams.failures.LOSSES``, these are all for which a query skips a record."""
 
 _MESSAGE_TYPES: Final = {"deserializationError": 0, "recordProcessingError": 1}
 _COLUMNS: Final = """logger STRING, level STRING, time BIGINT, message STRUCT<type INT,
@@ -36,6 +45,54 @@ _COLUMNS: Final = """logger STRING, level STRING, time BIGINT, message STRUCT<ty
   productionError STRUCT<errorMessage STRING>,
   serializationError STRUCT<target STRING, errorMessage STRING, record STRING, cause ARRAY<STRING>, `topic` STRING>,
   kafkaStreamsThreadError STRUCT<errorMessage STRING, threadName STRING, cause ARRAY<STRING>>>"""
+
+
+class Losses(Struct, frozen=True, kw_only=True):
+    """Of one query, since it has started on this server."""
+
+    by_reason: dict[str, int] = {}
+    """How many records were skipped."""
+    last: str | None = None
+    """The position of the last one, and why it was skipped."""
+    last_error: str | None = None
+    """The same for the last one that was unreadable or has failed."""
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def count(self) -> int:
+        return sum(self.by_reason.values())
+
+    @property
+    def error_count(self) -> int:
+        return self.by_reason.get(UNREADABLE, 0) + self.by_reason.get(FAILED, 0)
+
+    def summary(self) -> str:
+        """Return the skipped records as a phrase. There must be some."""
+        reasons = ", ".join(f"{reason}: {count}" for reason, count in sorted(self.by_reason.items()))
+        if self.count == 1:
+            return f"1 record was skipped ({reasons}) at {self.last}"
+        return f"{self.count} records were skipped ({reasons}), the last at {self.last}"
+
+
+def dropped_text(dropped: Dropped) -> str:
+    """Return the position of dropped records, and the reason in SQL's terms."""
+    if dropped.reason == "null key":
+        return f"{dropped}, or its join key or GROUP BY value is NULL"
+    return str(dropped)
+
+
+def mismatch_text(mismatch: PartitionerMismatch, relation: Relation) -> str:
+    """Return the warning about an input of a join. A query that copies it writes each key to its right partition."""
+    cause = (
+        "the default partitioner of librdkafka and confluent-kafka (CRC32), not with partitioner=murmur2_random"
+        if mismatch.fits_crc32
+        else "a custom partitioner, or has gained partitions"
+    )
+    copy = f"CREATE {relation.kind} `{relation.name}_BY_KEY` AS SELECT * FROM `{relation.name}`;"  # noqa: S608 - advice
+    return (
+        f"the join misses matches: topic {mismatch.topic} of {relation.name} was written with {cause}. "
+        f"Copy it, and join the copy once it has caught up: {copy}"
+    )
 
 
 def create_statement(settings: ProcessingLogSettings, *, exists: bool) -> str:
@@ -50,8 +107,11 @@ class ProcessingLog:
     """The entries of one query. ``run`` writes them."""
 
     def __init__(self, query_id: str, cluster: Cluster, clock: Callable[[], float] = time.time) -> None:
-        self.skipped = 0
-        self.skipped_last: str | None = None
+        self._skipped: Counter[str] = Counter()
+        self._last: str | None = None
+        self._last_error: str | None = None
+        self._warnings: dict[str, str] = {}
+        """By subject."""
         self._query_id = query_id
         self._cluster = cluster
         self._clock = clock
@@ -60,15 +120,41 @@ class ProcessingLog:
         self._pending: list[bytes] = []
         self._has_pending = asyncio.Event()
 
+    @property
+    def losses(self) -> Losses:
+        return Losses(
+            by_reason=dict(self._skipped),
+            last=self._last,
+            last_error=self._last_error,
+            warnings=tuple(self._warnings.values()),
+        )
+
     def record_skipped(self, error: RecordError) -> None:
-        self.skipped += 1
-        self.skipped_last = str(error)[:MESSAGE_CHARACTERS_MAX]
+        self._last = self._last_error = message = str(error)[:MESSAGE_CHARACTERS_MAX]
         chain = [str(cause)[:MESSAGE_CHARACTERS_MAX] for cause in causes(error)][1:]
         if isinstance(error.__cause__, DeserializationError):
+            self._skipped[UNREADABLE] += 1
             target = "key" if chain[0].startswith("the key") else "value"
-            self._add("deserializationError", self.skipped_last, cause=chain, target=target, topic=error.topic)
+            self._add("deserializationError", message, cause=chain, target=target, topic=error.topic)
         else:
-            self._add("recordProcessingError", self.skipped_last, cause=chain)
+            self._skipped[FAILED] += 1
+            self._add("recordProcessingError", message, cause=chain)
+
+    def records_dropped(self, dropped: Dropped) -> None:
+        self._skipped[dropped.reason] += dropped.count
+        self._last = dropped_text(dropped)
+        self._add("recordProcessingError", self._last, cause=[dropped.reason])
+
+    def warn(self, subject: str, message: str) -> None:
+        """Set the warning about a subject. Only the first one gets an entry, which the rate limit does not apply to."""
+        if subject not in self._warnings:
+            self._write("WARN", "recordProcessingError", message, {"cause": []})
+        self._warnings[subject] = message
+
+    def timestamps_replaced(self, count: int) -> None:
+        """Note how many timestamps from the future were replaced so far."""
+        if count:
+            self.warn("replaced timestamps", replacement_warning(count))
 
     def expression_failed(self, reason: str) -> None:
         self._add("recordProcessingError", reason[:MESSAGE_CHARACTERS_MAX], cause=[])
@@ -105,14 +191,17 @@ class ProcessingLog:
             self._second, self._entries_of_second = int(now), 0
         self._entries_of_second += 1
         if self._entries_of_second <= ENTRIES_PER_SECOND:
-            entry = {
-                "logger": f"processing.{self._query_id}",
-                "level": "ERROR",
-                "time": int(now * 1000),
-                "message": {"type": _MESSAGE_TYPES[kind], kind: {"errorMessage": message, **details}},
-            }
-            self._pending.append(msgspec.json.encode(entry))
-            self._has_pending.set()
+            self._write("ERROR", kind, message, details)
+
+    def _write(self, level: str, kind: str, message: str, details: dict[str, Any]) -> None:
+        entry = {
+            "logger": f"processing.{self._query_id}",
+            "level": level,
+            "time": int(self._clock() * 1000),
+            "message": {"type": _MESSAGE_TYPES[kind], kind: {"errorMessage": message, **details}},
+        }
+        self._pending.append(msgspec.json.encode(entry))
+        self._has_pending.set()
 
     async def _create_topic(self, topic: str) -> None:
         if topic not in await self._cluster.topics():

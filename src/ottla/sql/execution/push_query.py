@@ -38,13 +38,18 @@ Start = Literal["earliest", "latest", "snapshot"]
 class PushQuery:
     """One push query. ``open`` it, read ``changes``, ``close`` it."""
 
-    def __init__(self, plan: Plan, start: Start, cluster: Cluster, log: ProcessingLog) -> None:
+    def __init__(self, plan: Plan, start: Start, cluster: Cluster, log: ProcessingLog, timestamp_ahead_ms: int) -> None:
         self._sources = plan.sources
         self._start = start
         self._cluster = cluster
         self._run = TransientRun(
-            plan, Environment(schemas=cluster.schemas, on_error=log.expression_failed), log.record_skipped
+            plan,
+            Environment(schemas=cluster.schemas, on_error=log.expression_failed),
+            log.record_skipped,
+            on_dropped=log.records_dropped,
+            timestamp_ahead_ms=timestamp_ahead_ms,
         )
+        self._log = log
         self._stack = AsyncExitStack()
         self._stack.callback(self._run.close)
         self._consumer: Consumer
@@ -98,8 +103,9 @@ class PushQuery:
         """Poll once, and process what can be. With ``bounds``, later records are left out."""
         consumer, wanted = self._consumer, self._behind() if bounds else self._ends
         for partition in self._ends:
-            has_room = partition in wanted and self._run.queued_bytes(partition) < QUEUED_BYTES_MAX
-            (consumer.resume if has_room else consumer.pause)(partition)
+            # Tombstones wait for the record behind them, which must be fetched however many they are.
+            has_room = self._run.queued_bytes(partition) < QUEUED_BYTES_MAX or not self._run.has_next(partition)
+            (consumer.resume if has_room and partition in wanted else consumer.pause)(partition)
         for batch in filter(len, await consumer.poll(POLL_SECONDS)):
             await self._fetch_schemas(batch)
             partition, records = TopicPartition(batch.topic, batch.partition), input_of(batch)
@@ -108,8 +114,13 @@ class PushQuery:
             )
         lagging = self._behind() | {partition for partition in self._ends if not bounds and consumer.lag(partition) > 0}
         while self._run.process(STEP_RECORDS, lagging):
-            yield self._run.take()
-        yield self._run.take()
+            yield self._take()
+        yield self._take()
+
+    def _take(self) -> list[Change]:
+        changes = self._run.take()
+        self._log.timestamps_replaced(self._run.future.replaced)
+        return changes
 
     async def _fetch_schemas(self, batch: RecordBatch) -> None:
         """Fetch the schemas of a batch. Raises ``SqlError`` for a permanent error, and for an outage that lasts."""

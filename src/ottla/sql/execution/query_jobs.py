@@ -17,7 +17,7 @@ from ottla.services.pool.context import JobContext
 from ottla.sql.errors import StateMissing
 from ottla.sql.execution.cluster import cluster_of
 from ottla.sql.execution.persistent_query import RunningQuery
-from ottla.sql.execution.processing_log import ProcessingLog
+from ottla.sql.execution.processing_log import Losses, ProcessingLog
 from ottla.sql.execution.pull_query import pull
 from ottla.sql.execution.push_query import PushQuery, Start
 from ottla.sql.execution.query_listener import QueryListener
@@ -46,6 +46,7 @@ class PushSpecification(Struct, frozen=True, kw_only=True):
     query_id: str
     plan: Plan
     start: Start
+    timestamp_ahead_ms: int
 
 
 class StatusRequest(Struct, frozen=True, tag=True):
@@ -85,16 +86,8 @@ class QueryStatus(Struct, frozen=True, kw_only=True):
 
     state: str = "RUNNING"
     failure: str | None = None
-    skipped: int = 0
-    skipped_last: str | None = None
+    losses: Losses = Losses()
     has_started: bool = False
-
-
-class Skipped(Struct, frozen=True):
-    """An event of a push query: how many records it has skipped so far, and the reason for the last one."""
-
-    count: int = 0
-    last: str | None = None
 
 
 async def run_persistent_query(context: JobContext) -> None:
@@ -115,12 +108,10 @@ async def run_persistent_query(context: JobContext) -> None:
             if running.table is None:
                 raise StateMissing(f"query {given.query.id} is not running")
             return await running.table.router.answer(request.forwarded)
-        log = running.log
         return QueryStatus(
             state=running.state,
             failure=running.failure,
-            skipped=log.skipped,
-            skipped_last=log.skipped_last,
+            losses=running.log.losses,
             has_started=running.has_started,
         )
 
@@ -135,21 +126,21 @@ async def run_persistent_query(context: JobContext) -> None:
 
 
 async def run_push_query(context: JobContext) -> None:
-    """Run a push query. An event is ``Skipped`` or a pickled list of changes; the first says that it is open."""
+    """Run a push query. An event is its ``Losses`` or a pickled list of changes; the first says that it is open."""
     given = context.specification(PushSpecification)
     cluster = cluster_of(given.config)
     log = ProcessingLog(given.query_id, cluster)
     with context.cancel_on_stop():
         async with cluster.admin, _writing(log):
-            query = PushQuery(given.plan, given.start, cluster, log)
+            query = PushQuery(given.plan, given.start, cluster, log, given.timestamp_ahead_ms)
             try:
                 await query.open()
                 await context.emit(pickle.dumps([]))
-                reported = 0
+                reported = Losses()
                 async for changes in query.changes():
-                    if log.skipped > reported:
-                        reported = log.skipped
-                        await context.emit(Skipped(reported, log.skipped_last))
+                    if (losses := log.losses) != reported:
+                        reported = losses
+                        await context.emit(losses)
                     for start in range(0, len(changes) or 1, EVENT_ROWS_MAX):
                         await context.emit(pickle.dumps(changes[start : start + EVENT_ROWS_MAX]))
             finally:

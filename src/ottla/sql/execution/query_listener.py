@@ -1,4 +1,4 @@
-"""What a persistent query adds to its streams worker: it fetches schemas, and leases the state to the server."""
+"""What a persistent query adds to its streams worker: it fetches schemas, leases its state, and logs warnings."""
 
 import time
 from collections.abc import Sequence
@@ -10,6 +10,7 @@ from ottla.client import RecordBatch, TopicPartition
 from ottla.services.errors import describe
 from ottla.sql.execution.cluster import fetch_schemas
 from ottla.sql.execution.leases import Lease
+from ottla.sql.execution.processing_log import ProcessingLog, mismatch_text
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.plan.relation import Relation
 from ottla.streams.embedding import WorkerListener
@@ -25,7 +26,8 @@ class QueryListener(WorkerListener):
 
     _pulled_at: ClassVar[float] = -inf
 
-    def __init__(self, inspector: Inspector, schemas: Schemas, sources: Sequence[Relation]) -> None:
+    def __init__(self, inspector: Inspector, schemas: Schemas, sources: Sequence[Relation], log: ProcessingLog) -> None:
+        self._log = log
         self.lease = Lease(inspector)
         self._inspector = inspector
         self._schemas = schemas
@@ -62,6 +64,11 @@ class QueryListener(WorkerListener):
 
     def on_turn(self) -> None:
         self.lease.renew()
+        self._log.timestamps_replaced(self._inspector.replaced_timestamps())
+        for mismatch in self._inspector.health.mismatches:
+            for source in self._sources:
+                if source.topic == mismatch.topic:
+                    self._log.warn(f"partitioner of {source.topic}", mismatch_text(mismatch, source))
 
     def on_state_outdated(self) -> None:
         self.lease.revoke()

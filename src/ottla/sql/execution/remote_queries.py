@@ -18,6 +18,7 @@ from ottla.services.pool.pool import WorkerPool
 from ottla.sql.errors import SqlError, StateMissing
 from ottla.sql.execution.key_lookups import KeyLookups
 from ottla.sql.execution.persistent_query import SETTLED_SECONDS
+from ottla.sql.execution.processing_log import Losses
 from ottla.sql.execution.pull_query import PAUSE_SECONDS, WAIT_SECONDS
 from ottla.sql.execution.query_jobs import (
     PERSISTENT_QUERY,
@@ -28,7 +29,6 @@ from ottla.sql.execution.query_jobs import (
     PushSpecification,
     QueryStatus,
     ScanRequest,
-    Skipped,
     StatusRequest,
     TasksRequest,
     unpickled,
@@ -144,11 +144,12 @@ class RemotePullQuery:
         self.plan = plan
         self.columns = plan.columns
         self._stale = stale
-        self._table = table
+        self.table = table
+        """The query that computes the table."""
 
     async def rows(self) -> list[Sequence[Any]]:
         """Return the rows. Raises ``SqlError`` or ``StateMissing``."""
-        return await self._table.pull(self.plan, stale=self._stale)
+        return await self.table.pull(self.plan, stale=self._stale)
 
 
 class RemotePushQuery:
@@ -157,12 +158,12 @@ class RemotePushQuery:
     def __init__(self, pool: WorkerPool, specification: PushSpecification) -> None:
         self.plan = specification.plan
         self.columns = specification.plan.columns
-        self.skipped = Skipped()
+        self.losses = Losses()
         """As of the changes that were read last."""
-        self._events: asyncio.Queue[bytes | Skipped | Exception | None] = asyncio.Queue(1)
+        self._events: asyncio.Queue[bytes | Losses | Exception | None] = asyncio.Queue(1)
         """The job waits while this is full, and so reads no faster than the client."""
         self._job = Job(pool, "a push query", PUSH_QUERY, specification)
-        self._job.serve(bytes | Skipped, self._events.put)
+        self._job.serve(bytes | Losses, self._events.put)
         self._supervisor = Supervisor()
 
     async def open(self) -> None:
@@ -194,8 +195,8 @@ class RemotePushQuery:
             await self._events.put(None)
 
     async def _next_changes(self) -> list[Change] | None:
-        while isinstance(event := await self._events.get(), Skipped):
-            self.skipped = event
+        while isinstance(event := await self._events.get(), Losses):
+            self.losses = event
         if isinstance(event, Exception):
             with _as_sql_errors():
                 raise event

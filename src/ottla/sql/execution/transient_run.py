@@ -17,11 +17,15 @@ from ottla.sql.plan import steps
 from ottla.sql.plan.relation import WINDOWEND, WINDOWSTART
 from ottla.streams.batch import Batch, Input, Output
 from ottla.streams.directories import TemporaryState
+from ottla.streams.durations import TIMESTAMP_MAX
 from ottla.streams.errors import RecordError
+from ottla.streams.event_time.ordering import Ordering
+from ottla.streams.failures import Dropped
 from ottla.streams.local import LocalRun
 from ottla.streams.queues import InputQueue
 from ottla.streams.stores import Store
-from ottla.streams.task import Task
+from ottla.streams.task import Task, wall_clock_ms
+from ottla.streams.timestamps import FutureTimestamps
 from ottla.streams.topology import Topology
 
 BUFFER_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -34,7 +38,16 @@ Change = tuple[Sequence[Any], bool]
 class TransientRun:
     """``add`` records, ``process`` them, ``take`` the results, and ``close`` it in the end."""
 
-    def __init__(self, plan: steps.Plan, environment: Environment, on_skipped: Callable[[RecordError], None]) -> None:
+    def __init__(
+        self,
+        plan: steps.Plan,
+        environment: Environment,
+        on_skipped: Callable[[RecordError], None],
+        *,
+        on_dropped: Callable[[Dropped], None] | None = None,
+        timestamp_ahead_ms: int = TIMESTAMP_MAX,
+        clock: Callable[[], int] = wall_clock_ms,
+    ) -> None:
         self._plan = plan
         self._changes: list[Change] = []
         topology = Topology("push")
@@ -42,10 +55,14 @@ class TransientRun:
         built.rows.map_batch(self._collect)
         self._endings = built.endings
         self.is_ordered = any(map(_depends_on_time, steps.walk(plan.root)))
-        self._run = LocalRun(topology, 1, _refuse, failed=on_skipped)
+        parts = topology.split()
+        self.future = FutureTimestamps(timestamp_ahead_ms, clock, Ordering(parts).windowed_topics)
+        self._run = LocalRun(
+            topology, 1, _refuse, failed=on_skipped, on_dropped=on_dropped, future=self.future, clock=clock
+        )
         self._stores: list[Store] = []
         self._closing = ExitStack()
-        for part in topology.split():
+        for part in parts:
             stores = {spec.name: Store(spec, TemporaryState().open(spec.name, 0)) for spec in part.stores}
             for store in stores.values():
                 self._closing.callback(store.backend.close)
@@ -56,11 +73,15 @@ class TransientRun:
 
     def add(self, partition: TopicPartition, records: Input) -> None:
         if partition not in self._queues:
-            self._queues[partition] = InputQueue(partition.topic, self._run.sources[partition.topic])
+            self._queues[partition] = InputQueue(partition.topic, self._run.sources[partition.topic], self.future)
         self._queues[partition].add(records)
 
     def queued_bytes(self, partition: TopicPartition) -> int:
         return self._queues[partition].size_bytes if partition in self._queues else 0
+
+    def has_next(self, partition: TopicPartition) -> bool:
+        """Return True if a record of a partition waits whose place among the others is known."""
+        return partition in self._queues and self._queues[partition].has_final_head
 
     def process(self, records_max: int, lagging: Collection[TopicPartition]) -> bool:
         """Process some records. Return True if more can be processed now.
@@ -68,7 +89,7 @@ class TransientRun:
         ``lagging`` are the partitions with records that are not added yet, which may be the oldest.
         """
         queues, awaited = self._queues, lagging if self.is_ordered else ()
-        if not all(partition in queues and queues[partition].size for partition in awaited):
+        if not all(map(self.has_next, awaited)):
             return False
         heads = sorted((*queue.head(), partition) for partition, queue in queues.items() if queue.size)
         while heads and records_max > 0:
@@ -80,10 +101,10 @@ class TransientRun:
             )
             self._run.run(step, [self._tasks[queue.topic]], in_batches=True)
             records_max -= before - queue.size
-            if queue.size:
-                insort(heads, (*queue.head(), partition))
-            elif partition in awaited:
+            if partition in awaited and not queue.has_final_head:
                 heads.clear()
+            elif queue.size:
+                insort(heads, (*queue.head(), partition))
         self._spill()
         return bool(heads)
 

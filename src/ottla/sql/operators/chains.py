@@ -79,7 +79,8 @@ def batch_function(chain: Chain, on_error: OnError) -> Callable[[Context, Batch]
                 append("None")
             source.line("continue")
         with ExitStack() as loops:
-            append(tuple_of(_emit_links(source, chain, loops, rejected="continue")))
+            keyless = "context.drop('null key', batch, [index]); continue"
+            append(tuple_of(_emit_links(source, chain, loops, rejected="continue", keyless=keyless)))
     keys, kept = "keys" if rekeys else "None", "kept" if chain.filters else "None"
     source.line(f"return {source.bind(_assemble)}(batch, {keys}, rows, {kept})")
     compiled: Callable[[Context, Batch], Batch] = source.compile("context", "batch")
@@ -87,17 +88,23 @@ def batch_function(chain: Chain, on_error: OnError) -> Callable[[Context, Batch]
 
 
 def row_of(chain: Chain, on_error: OnError) -> RowOf:
-    """Return the function that runs a chain for one row of a table. With a group, it returns the key and the row."""
+    """Return the function that runs a chain for one row of a table.
+
+    With a group, it returns the key and the row. The key is None if it has a NULL.
+    """
     source = FunctionSource(on_error)
     with ExitStack() as loops:
-        row = tuple_of(_emit_links(source, chain, loops, rejected="return None"))
+        row = tuple_of(_emit_links(source, chain, loops, rejected="return None", keyless="return None, ()"))
     source.line(f"return key, {row}" if chain.group else f"return {row}")
     compiled: RowOf = source.compile("key", "value")
     return compiled
 
 
-def _emit_links(source: FunctionSource, chain: Chain, loops: ExitStack, *, rejected: str) -> list[str]:
-    """Write the statements for one record. Return the variables of its row; ``key`` has its key."""
+def _emit_links(source: FunctionSource, chain: Chain, loops: ExitStack, *, rejected: str, keyless: str) -> list[str]:
+    """Write the statements for one record. Return the variables of its row; ``key`` has its key.
+
+    ``rejected`` is the statement for a row that a filter rejects, and ``keyless`` that for a NULL in its group.
+    """
     columns = chain.head(source)
     for link in chain.links:
         match link:
@@ -113,8 +120,7 @@ def _emit_links(source: FunctionSource, chain: Chain, loops: ExitStack, *, rejec
     if chain.group:
         group = emit(source, chain.group, columns)
         with source.block(f"if {' or '.join(f'{value} is None' for value in group)}:"):
-            source.line(f"{source.bind(source.on_error)}('a row was dropped: its GROUP BY value is NULL')")
-            source.line(rejected)
+            source.line(keyless)
         source.line(f"key = {tuple_of(group)}")
     return columns
 

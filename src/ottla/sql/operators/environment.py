@@ -14,4 +14,4 @@ def ignore(_: str) -> None:
 class Environment(Struct, frozen=True, kw_only=True):
     schemas: Schemas | None = None
     on_error: Callable[[str], None] = ignore
-    """Gets the reason of each expression that has failed for a row, and of each row that was dropped for one."""
+    """Gets the reason of each expression that has failed for a row."""

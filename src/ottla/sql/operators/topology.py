@@ -4,7 +4,7 @@ Stateless steps add no node: they join the chain that waits behind the last stat
 generated function when the next stateful step, or the result, needs its records.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -219,6 +219,9 @@ class _Builder:
         if step.foreign_key is not None:
             select = row_function([step.foreign_key], self._on_error)
             arguments["foreign_key"] = lambda row: None if (value := select(row))[0] is None else value
+            if kind is JoinKind.INNER:
+                foreign_key = row_function([step.foreign_key], ignore)
+                left.records.node.then("count null keys", transform(_count_null_keys, foreign_key))
         records = left.records if isinstance(left.records, Table) else self.stream(left, key)
         return _rows(getattr(records, kind.value)(right.records, joined, **arguments), width, step.key)
 
@@ -252,6 +255,14 @@ class _Builder:
 def _rows(records: Stream[Any, Any] | Table[Any, Any], width: int, key: steps.KeyLayout | None = None) -> _Flow:
     windowed = key is not None and key.window is not None
     return _Flow(records, Chain(head=unpacking(width), windowed=windowed), width, is_plain=True)
+
+
+def _count_null_keys(foreign_key: Callable[[Any], Sequence[Any]], context: Context, batch: Batch) -> Batch:
+    """Report the rows that an inner join leaves out because their foreign key is NULL."""
+    keyless = [index for index, row in enumerate(batch.values) if row is not None and foreign_key(row)[0] is None]
+    if keyless:
+        context.drop("null key", batch, keyless)
+    return batch
 
 
 def _table_changes(current: RowOf, previous: RowOf | None, deletes: bool, context: Context, batch: Batch) -> Batch:

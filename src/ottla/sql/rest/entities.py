@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ottla.formats.types.model import DataType
+from ottla.sql.execution.processing_log import Losses
 from ottla.sql.execution.query_jobs import QueryStatus
 from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.machine import Accepted, Metastore, Outcome
@@ -112,8 +113,17 @@ def persistent_query(query: Query, status: QueryStatus | None) -> Entity:
     }
     if status is not None:
         # ksqlDB does not have these fields.
-        entity |= {"failure": status.failure, "recordsSkipped": status.skipped, "lastSkipped": status.skipped_last}
+        entity |= {"failure": status.failure} | loss_fields(status.losses)
     return entity
+
+
+def loss_fields(losses: Losses) -> Entity:
+    return {
+        "recordsSkipped": losses.count,
+        "skippedByReason": losses.by_reason,
+        "lastSkipped": losses.last,
+        "warnings": [{"message": warning} for warning in losses.warnings],
+    }
 
 
 def _field(column: Column) -> Entity:

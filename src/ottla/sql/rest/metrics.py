@@ -20,6 +20,11 @@ async def _add_query(exposition: Exposition, query: RemotePersistentQuery) -> No
     query_id, status = query.specification.query.id, query.status
     statuses = exposition.gauge("ottla_sql_query_status", "Always 1; the label has the status of a persistent query.")
     statuses.add(1, labels(query=query_id, status=status.state.lower()))
-    skipped = exposition.counter("ottla_sql_query_skipped_records_total", "Records that a query could not process.")
-    skipped.add(status.skipped, labels(query=query_id))
+    skipped = exposition.counter("ottla_sql_query_skipped_records_total", "Records that a query has skipped.")
+    skipped.add(status.losses.count, labels(query=query_id))
+    dropped = exposition.counter("ottla_sql_query_dropped_records_total", "The skipped records of a query, by reason.")
+    for reason, count in status.losses.by_reason.items():
+        dropped.add(count, labels(query=query_id, reason=reason))
+    warnings = exposition.gauge("ottla_sql_query_warnings", "Warnings of a query in SHOW QUERIES.")
+    warnings.add(len(status.losses.warnings), labels(query=query_id))
     add_task_metrics(exposition, query.specification.application_id, tasks)

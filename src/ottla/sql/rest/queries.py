@@ -9,7 +9,8 @@ from uuid import uuid4
 
 import msgspec
 from msgspec import Struct
-from starlette.requests import Request
+from msgspec.structs import replace
+from starlette.requests import HTTPConnection, Request
 from starlette.responses import Response
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
@@ -42,6 +43,7 @@ from ottla.sql.rest.protocol import (
     wait_for_command,
 )
 from ottla.sql.rest.result_encoding import DELIMITED, FRAMES, STREAMED, Form, Header, RowsResponse, encode, form_of
+from ottla.sql.rest.result_warnings import ResultWarnings, inference_error, warnings_of
 from ottla.sql.rest.transient import TransientQueries, TransientQuery
 from ottla.streams.queries.router import MSGPACK
 from ottla.streams.queries.scans import Forwarded
@@ -81,11 +83,13 @@ class QueryRoutes:
     async def query(self, request: Request) -> Response:
         body: KsqlRequest = await read_json(request, KsqlRequest)
         await wait_for_command(body, self._engine)
-        return await _response(request, await self._start(body, form_of(request.headers, STREAMED), caller_of(request)))
+        return await _response(
+            request, await self._start(body, _as_asked(form_of(request.headers, STREAMED), request), caller_of(request))
+        )
 
     async def query_stream(self, request: Request) -> Response:
         body: QueryRequest = await read_json(request, QueryRequest)
-        result = await self._start(body, form_of(request.headers, DELIMITED), caller_of(request))
+        result = await self._start(body, _as_asked(form_of(request.headers, DELIMITED), request), caller_of(request))
         return await _response(request, result)
 
     async def websocket(self, socket: WebSocket) -> None:
@@ -95,7 +99,7 @@ class QueryRoutes:
             try:
                 body = _websocket_request(socket)
                 await wait_for_command(body, self._engine)
-                result = await self._start(body, FRAMES, caller_of(socket))
+                result = await self._start(body, _as_asked(FRAMES, socket), caller_of(socket))
             except (HttpError, ConnectionError) as error:
                 await _fail(socket, str(error), CLOSE_REJECTED)
                 return
@@ -159,7 +163,9 @@ class QueryRoutes:
             return await _pulled(query, query_id, form)
         header = form.header(query_id, query.columns, select.emit is not None)
         close = await self._open(TransientQuery(query_id, text, query.plan, properties, caller.key), query)
-        return Result(self._pushed(query, header, form, select.limit), form.media_type, close)
+        return Result(
+            self._pushed(query, header, form, select.limit, is_push=select.emit is not None), form.media_type, close
+        )
 
     async def _print(self, statement: Print, text: str, form: Form, caller: Caller) -> Result:
         await authorize_topic(caller, statement.topic, self._engine.cluster)
@@ -185,11 +191,12 @@ class QueryRoutes:
         return close
 
     async def _pushed(
-        self, query: RemotePushQuery, header: Header, form: Form, limit: int | None
+        self, query: RemotePushQuery, header: Header, form: Form, limit: int | None, *, is_push: bool
     ) -> AsyncIterator[bytes]:
         """Yield a push query's rows until its limit, or until it is terminated."""
         sent = 0
         message = "Query Completed"
+        warnings = ResultWarnings()
         try:
             yield form.head(header)
             async for changes in query.changes():
@@ -201,23 +208,31 @@ class QueryRoutes:
                         sent += 1
                 # An empty line keeps the connection alive.
                 yield b"".join([form.before + row + form.behind for row in rows]) or b"\n"
+                if is_push and (due := form.warnings(warnings.due(query.losses))):
+                    yield due
                 if sent == limit:
                     message = "Limit Reached"
                     break
                 if self._transient.find(header.query_id) is None:
                     break
-            if (reason := _incompleteness(query)) is not None:
+            reason = inference_error(query.plan, query.losses)
+            error_says_all = (
+                reason is not None and query.losses.error_count == query.losses.count and not query.losses.warnings
+            )
+            if not error_says_all and (due := form.warnings(warnings.due(query.losses, is_last=True))):
+                yield due
+            if reason is not None:
                 yield form.before + form.error(error_entity(RECORDS_SKIPPED, reason)) + form.behind
                 message = ""
         except Exception as error:
             log.warning("push query failed", query=header.query_id, exc_info=error)
             yield form.before + form.error(error_entity(SERVER_ERROR, f"the query failed: {error}")) + form.behind
             message = ""
-        yield form.final(message)
+        yield form.final(message, warnings_of(query.losses))
 
     async def _printed(self, printer: TopicPrinter, query_id: str, form: Form) -> AsyncIterator[bytes]:
         """Yield lines of text, whatever the client accepts; as frames they are JSON strings."""
-        encode_line, encode_error = (encode, form.error) if form is FRAMES else (str.encode, encode)
+        encode_line, encode_error = (encode, form.error) if form.head is FRAMES.head else (str.encode, encode)
         try:
             async for lines in printer.lines():
                 yield b"\n".join(map(encode_line, lines)) + b"\n"
@@ -231,25 +246,25 @@ def transient_id(name: str) -> str:
     return f"transient_{name}_{uuid4().int % 10**19}"
 
 
-def _incompleteness(query: RemotePushQuery) -> str | None:
-    """Return what a query with inferred columns has skipped. Declared streams skip silently, as in ksqlDB."""
-    count, last = query.skipped.count, query.skipped.last
-    if not count or not any(source.value_format.is_sampled for source in query.plan.sources):
-        return None
-    skipped = "1 record was skipped at" if count == 1 else f"{count} records were skipped, the last at"
-    return (
-        f"the result is incomplete: {skipped} {last}. "
-        "The columns were inferred from a sample; to choose them, use CREATE STREAM"
-    )
+def _as_asked(form: Form, connection: HTTPConnection) -> Form:
+    """Apply the parameter ``warnings``. It is in the URL because ksqlDB ignores it there."""
+    wanted = connection.query_params.get("warnings", "false")
+    if wanted not in ("true", "false"):
+        raise HttpError(400, f"the parameter warnings must be true or false, not {wanted!r}", BAD_REQUEST)
+    return replace(form, has_warnings=True) if wanted == "true" else form
 
 
 async def _pulled(query: RemotePullQuery, query_id: str, form: Form) -> Result:
     header = form.header(query_id, query.columns, False)
     present = header.present
     rows = [form.before + form.row(present(row)) + form.behind async for row in time_sliced(await query.rows())]
+    if form.has_warnings:  # Only then: it takes longer than a lookup.
+        await query.table.refresh()
+        subject = f"the result of {query.table.specification.query.id} is incomplete"
+        rows.append(form.warnings(warnings_of(query.table.status.losses, subject)))
 
     async def chunks() -> AsyncIterator[bytes]:
-        yield b"".join([form.head(header), *rows, form.final("")])
+        yield b"".join([form.head(header), *rows, form.final("", [])])
 
     return Result(chunks(), form.media_type, is_complete=True)
 

@@ -23,6 +23,7 @@ from ottla.sql.properties import Properties
 from ottla.sql.rest import entities
 from ottla.sql.rest.entities import Entity
 from ottla.sql.rest.transient import TransientQueries, TransientQuery
+from ottla.streams.queries.status import TaskStatus
 from ottla.streams.topology import Topology
 
 
@@ -44,7 +45,11 @@ class QueryDescriptions:
     async def describe_all(self, caller: Caller) -> Entity:
         statuses, catalog = await statuses_of(self._engine), await visible_catalog(caller, self._engine.catalog)
         queries = list(catalog.queries.values())
-        persistent = [self._running(query, statuses.get(query.id)) async for query in time_sliced(queries)]
+        tasks = await asyncio.gather(*map(self._tasks, queries))
+        persistent = [
+            self._running(query, statuses.get(query.id), own)
+            async for query, own in time_sliced(zip(queries, tasks, strict=True))
+        ]
         push = list(map(self._pushing, (await self._transient.of(caller)).push_queries()))
         return {"@type": "query_descriptions", "queryDescriptions": persistent + push}
 
@@ -59,7 +64,7 @@ class QueryDescriptions:
             description = self._pushing(transient)
         else:
             query = (await visible_catalog(caller, engine.catalog)).query(subject)
-            description = self._running(query, (await statuses_of(engine)).get(query.id))
+            description = self._running(query, (await statuses_of(engine)).get(query.id), await self._tasks(query))
         return {"@type": "queryDescription", "queryDescription": description}
 
     async def _select(self, select: Select, text: str, properties: Properties, caller: Caller) -> Entity:
@@ -83,10 +88,15 @@ class QueryDescriptions:
             "consumerGroupId": group,
         }
 
-    def _running(self, query: Query, status: QueryStatus | None) -> Entity:
+    async def _tasks(self, query: Query) -> list[TaskStatus]:
+        running = self._engine.queries.running.get(query.id)
+        return [] if running is None else await running.tasks()
+
+    def _running(self, query: Query, status: QueryStatus | None, tasks: Sequence[TaskStatus]) -> Entity:
         status = status or QueryStatus()
         errors = [{"timestamp": 0, "errorMessage": status.failure, "type": "UNKNOWN"}] if status.failure else []
-        return self._persistent(query) | self._state(status.state) | {"queryErrors": errors}
+        progress = {"queryErrors": errors, "tasksMetadata": list(map(_task_metadata, tasks))}
+        return self._persistent(query) | self._state(status.state) | progress | entities.loss_fields(status.losses)
 
     def _pushing(self, query: TransientQuery) -> Entity:
         assert query.plan is not None
@@ -129,6 +139,19 @@ def _description(query_id: str, text: str, columns: Sequence[Column], properties
         "tasksMetadata": [],
         "consumerGroupId": "",
         "state": None,
+    }
+
+
+def _task_metadata(task: TaskStatus) -> Entity:
+    """The first three fields are ksqlDB's, whose clients require them."""
+    return {
+        "taskId": task.id,
+        "topicOffsets": [],
+        "timeCurrentIdlingStarted": None,
+        "state": task.state,
+        "lag": task.lag,
+        "watermark": task.watermark,
+        "heldBackBy": task.held_back_by,
     }
 
 

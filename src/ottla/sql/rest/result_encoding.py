@@ -26,7 +26,7 @@ from ottla.sql.formats.layout import Layout
 from ottla.sql.formats.registered import declaration, unregistered_protobuf
 from ottla.sql.functions.java_text import date_text, text_of, time_text, timestamp_text
 from ottla.sql.plan.relation import Column, Format
-from ottla.sql.rest.entities import fields, schema_text
+from ottla.sql.rest.entities import Entity, fields, schema_text
 
 JSON: Final = "application/json"
 DELIMITED: Final = "application/vnd.ksqlapi.delimited.v1"
@@ -68,9 +68,16 @@ class Form(Struct, frozen=True):
     error: Callable[[dict[str, Any]], bytes]
     before: bytes
     behind: bytes
-    final: Callable[[str], bytes]
-    """Ends the response, with a message where the form has one."""
+    final: Callable[[str, list[Entity]], bytes]
+    """Ends the response, with a message and warnings where the form has a place for them."""
     header: Callable[[str, tuple[Column, ...], bool], Header] = json_header
+    has_warnings: bool = False
+    """Whether the client has asked for warnings among the rows. Others would take them for rows, or for errors."""
+
+    def warnings(self, warnings: list[Entity]) -> bytes:
+        if not (self.has_warnings and warnings):
+            return b""
+        return self.before + encode({"warnings": warnings}) + self.behind
 
 
 def accepted_type(headers: Mapping[str, str], offered: Collection[str]) -> str | None:
@@ -142,8 +149,9 @@ def _streamed_head(header: Header) -> bytes:
     return b"[" + encode({"header": {"queryId": header.query_id, "schema": schema, **proto}})
 
 
-def _streamed_end(message: str) -> bytes:
-    return (b",\n" + encode({"finalMessage": message}) if message else b"") + b"]\n"
+def _streamed_end(message: str, warnings: list[Entity]) -> bytes:
+    final = {"finalMessage": message, **({"warnings": warnings} if warnings else {})}
+    return (b",\n" + encode(final) if message else b"") + b"]\n"
 
 
 _STREAMED_ROWS: Final = Form(
@@ -157,12 +165,12 @@ _STREAMED_ROWS: Final = Form(
     _streamed_end,
 )
 _LINES: Final = Form(
-    DELIMITED, lambda header: _columns(header) + b"\n", encode, None, encode, b"", b"\n", lambda _: b""
+    DELIMITED, lambda header: _columns(header) + b"\n", encode, None, encode, b"", b"\n", lambda *_: b""
 )
 FORMS: Final = {
     DELIMITED: _LINES,
     CHANGES: replace(_LINES, media_type=CHANGES, tombstone=lambda values: encode({"tombstone": values})),
-    JSON: Form(JSON, lambda header: b"[" + _columns(header), encode, None, encode, b",\n", b"", lambda _: b"]\n"),
+    JSON: Form(JSON, lambda header: b"[" + _columns(header), encode, None, encode, b",\n", b"", lambda *_: b"]\n"),
     STREAMED: _STREAMED_ROWS,
     PROTOBUF: replace(
         _STREAMED_ROWS,

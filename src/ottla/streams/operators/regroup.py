@@ -31,10 +31,11 @@ def regroup(select: Callable[[Any, Any], tuple[Any, Any]], key_serde: Serde, con
         adds, subtracts = new_group is not None and new is not None, old_group is not None and old is not None
         if adds and subtracts and key_serde.serialize(new_group) == key_serde.serialize(old_group):
             return [(new_group, (new, old))]
-        return [(old_group, (None, old))] * subtracts + [(new_group, (new, None))] * adds
+        return [(old_group, (None, old))] * subtracts + [(new_group, (new, None))] * (new is not None)
 
     assert batch.old_values is not None
-    return flattened(*context.apply(moves, batch, batch.keys, batch.values, batch.old_values))
+    changes = flattened(*context.apply(moves, batch, batch.keys, batch.values, batch.old_values))
+    return context.drop_nulls(changes, changes.keys, "null key")
 
 
 def change_aggregator(aggregator: Aggregator, subtract: Callable[[Any, Any], Any]) -> Aggregator:

@@ -38,6 +38,8 @@ class StreamTableJoin(Operator):
 
     def process(self, batch: Batch) -> None:
         batch = self._context.drop_nulls(batch, batch.values, "null value")
+        if not self._left and self._on is None:
+            batch = self._context.drop_nulls(batch, batch.keys, "null key")
         self._forward(self._join_each(batch) if self._rows is None else self._join_stored(batch, self._rows))
 
     def _join_stored(self, batch: Batch, store: Store) -> Batch:

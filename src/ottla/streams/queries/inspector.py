@@ -26,6 +26,7 @@ from ottla.streams.runtime.settings import Settings
 from ottla.streams.runtime.standbys import Standbys
 from ottla.streams.runtime.tasks import AssignedTasks
 from ottla.streams.stores import Store
+from ottla.streams.timestamps import replacement_warning
 from ottla.streams.topology import SubTopology, Topology
 
 END_OFFSETS_SECONDS: Final = 1.0
@@ -98,6 +99,18 @@ class Inspector(Struct, kw_only=True):
         if (seconds := self.health.commit_seconds) > self._session_seconds():
             return f"a commit has waited for the cluster for {seconds:.0f} s"
         return self._session_fault()
+
+    def replaced_timestamps(self) -> int:
+        """Return how many timestamps from the future the running tasks have replaced."""
+        checks = [intake.task.future for intake in list(self.tasks.running.values())]
+        return sum(check.replaced for check in checks if check is not None)
+
+    def warnings(self) -> list[str]:
+        """Return why results may be wrong although no record was dropped."""
+        warnings = [str(mismatch) for mismatch in self.health.mismatches]
+        if replaced := self.replaced_timestamps():
+            warnings.append(replacement_warning(replaced))
+        return warnings
 
     async def task_statuses(self) -> list[TaskStatus]:
         """Return the active tasks and then the standby tasks. Call it on the worker's event loop."""

@@ -15,6 +15,9 @@ def instance_metrics(application: str, status: Status) -> str:
     if status.last_error is not None:
         failed_at = exposition.gauge("ottla_streams_last_error_timestamp_seconds", "Time of the last retriable error.")
         failed_at.add(status.last_error.timestamp / 1000, named)
+    exposition.gauge("ottla_streams_warnings", "Warnings in the status of the instance.").add(
+        len(status.warnings), named
+    )
     add_task_metrics(exposition, application, status.tasks)
     return exposition.text()
 
@@ -26,11 +29,21 @@ def add_task_metrics(exposition: Exposition, application: str, tasks: Iterable[T
     dropped = exposition.counter("ottla_streams_dropped_records_total", "Records that a task has dropped, by reason.")
     lags = exposition.gauge("ottla_streams_task_lag", "Offsets of an input topic that a task has not processed.")
     remaining = exposition.gauge("ottla_streams_restore_lag", "Offsets of its changelog that a store has not read.")
+    watermarks = exposition.gauge(
+        "ottla_streams_watermark_timestamp_seconds", "Event time up to which a task may process."
+    )
+    holders = exposition.gauge(
+        "ottla_streams_task_held_back", "Always 1; the label has the partition that holds the watermark back."
+    )
     for task in tasks:
         named = labels(application=application, task=task.id)
         states.add(1, f"{named},{labels(state=task.state)}")
         if task.state == "running":
             processed.add(task.processed, named)
+        if task.watermark is not None:
+            watermarks.add(task.watermark / 1000, named)
+        if task.held_back_by is not None:
+            holders.add(1, f"{named},{labels(by=task.held_back_by)}")
         for reason, count in task.dropped.items():
             dropped.add(count, f"{named},{labels(reason=reason)}")
         for topic, lag in task.lag.items():

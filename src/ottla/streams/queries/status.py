@@ -43,3 +43,5 @@ class Status(Struct, frozen=True, kw_only=True):
     not_ready: str | None
     last_error: RetriableError | None
     tasks: list[TaskStatus]
+    warnings: list[str] = []
+    """Why results may be wrong although no record was dropped."""

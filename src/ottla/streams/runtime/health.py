@@ -6,6 +6,7 @@ from contextlib import contextmanager
 
 from ottla.services.errors import describe
 from ottla.streams.queries.status import RetriableError
+from ottla.streams.runtime.partitioner_check import PartitionerMismatch
 from ottla.streams.task import wall_clock_ms
 
 
@@ -17,6 +18,8 @@ class Health:
         self.is_retrying = False
         self.lookup_failure: str | None = None
         """Why the offsets of upstream tasks cannot be looked up, so that watermarks stand still."""
+        self.mismatches: list[PartitionerMismatch] = []
+        """The inputs of joins that were written with another partitioner."""
         self._commit_began: float | None = None
 
     @property

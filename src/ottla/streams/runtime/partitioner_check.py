@@ -10,6 +10,8 @@ from itertools import islice, permutations
 from typing import Final
 from zlib import crc32
 
+from msgspec import Struct
+
 from ottla.client import murmur2
 from ottla.runtime.logging import get_logger
 from ottla.streams.batch import CompositeKeySerde
@@ -26,6 +28,27 @@ _CRC32: Final = 1
 
 Hashes = tuple[int, int]
 """Of one key: by the default partitioner of Java and Ottla, and by that of librdkafka."""
+
+
+class PartitionerMismatch(Struct, frozen=True, kw_only=True):
+    """A ``topic`` whose keys are not in the partitions where the ``other`` one has them."""
+
+    topic: str
+    other: str
+    fits_crc32: bool
+
+    def __str__(self) -> str:
+        if self.fits_crc32:
+            advice = (
+                "Its keys fit CRC32, the default partitioner of librdkafka and confluent-kafka: write it with "
+                "partitioner=murmur2_random"
+            )
+        else:
+            advice = "It was written with a custom partitioner, or has gained partitions: write it with murmur2"
+        return (
+            f"topic {self.topic} has its keys in other partitions than topic {self.other}, so their records do not "
+            f"meet. {advice}, or read it with stream(...).repartition(name=...)"
+        )
 
 
 class _Sample:
@@ -56,9 +79,12 @@ class _Sample:
 
 
 class PartitionerCheck:
-    """Logs one warning for each input whose keys are not where those of a co-partitioned input are."""
+    """Logs and reports one mismatch for each input whose keys are not where those of a co-partitioned input are."""
 
-    def __init__(self, topology: Topology, partition_counts: Mapping[str, int]) -> None:
+    def __init__(
+        self, topology: Topology, partition_counts: Mapping[str, int], report: Callable[[PartitionerMismatch], None]
+    ) -> None:
+        self._report = report
         self._pairs: dict[str, set[str]] = defaultdict(set)
         self._samples: dict[str, _Sample] = {}
         self._warned: set[str] = set()
@@ -99,14 +125,6 @@ class PartitionerCheck:
         if _MURMUR2 in partitioners or topic in self._warned:
             return
         self._warned.add(topic)
-        if _CRC32 in partitioners:
-            advice = (
-                "Its keys fit CRC32, the default partitioner of librdkafka and confluent-kafka: write it with "
-                "partitioner=murmur2_random"
-            )
-        else:
-            advice = "It was written with a custom partitioner, or has gained partitions: write it with murmur2"
-        log.warning(
-            f"topic {topic} has its keys in other partitions than topic {other}, so their records do not meet. "
-            f"{advice}, or read it with stream(...).repartition(name=...)"
-        )
+        mismatch = PartitionerMismatch(topic=topic, other=other, fits_crc32=_CRC32 in partitioners)
+        log.warning(str(mismatch))
+        self._report(mismatch)

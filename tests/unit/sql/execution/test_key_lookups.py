@@ -53,7 +53,7 @@ class Table:
         materialization = build_query(query, app.topology, Environment()).materialization
         assert materialization is not None
         self.worker = worker = Worker(app)
-        worker.listener = QueryListener(worker.inspector, Schemas(None), ())
+        worker.listener = QueryListener(worker.inspector, Schemas(None), (), Mock())
         self.consumer = Mock(seconds_since_heartbeat=Mock(return_value=0.0))
         worker.inspector.consumer, worker._writer, worker._committer = self.consumer, AsyncMock(), AsyncMock()
         partitions = {topic: 2 for part in app.topology.split() for topic in part.topics}

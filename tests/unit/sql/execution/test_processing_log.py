@@ -14,5 +14,5 @@ def test_entries_are_limited_in_each_second_and_counts_are_not() -> None:
         log.record_skipped(record_error("s", 0, offset, ValueError("x" * 100_000)))
     now = 1.0
     log.expression_failed("division by zero")
-    assert (log.skipped, len(log._pending)) == (3 * ENTRIES_PER_SECOND, ENTRIES_PER_SECOND + 1)
+    assert (log.losses.count, len(log._pending)) == (3 * ENTRIES_PER_SECOND, ENTRIES_PER_SECOND + 1)
     assert max(map(len, log._pending)) < 10_000

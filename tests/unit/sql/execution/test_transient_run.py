@@ -23,6 +23,7 @@ from ottla.streams.errors import RecordError
 LOG = CommandLog("""
 CREATE STREAM s (id INT KEY, v BIGINT) WITH (FORMAT='JSON', TIMESTAMP='v');
 CREATE TABLE t (id INT PRIMARY KEY, v INT) WITH (FORMAT='JSON');
+CREATE TABLE timed (id INT PRIMARY KEY, v BIGINT) WITH (FORMAT='JSON', TIMESTAMP='v');
 CREATE TABLE u (id INT PRIMARY KEY, v INT) WITH (FORMAT='JSON');
 """)
 
@@ -60,6 +61,15 @@ def test_a_join_merges_all_partitions_by_event_time_and_waits_for_one_that_lags(
         assert results(run, [TopicPartition("T", 0)]) == []
         add(run, "T", 0, (30, 1, 2))
         assert results(run) == [(5, None, 0), (20, 1, 1), (40, 2, 0)]
+
+
+def test_a_tombstone_of_a_lagging_partition_waits_for_the_record_that_dates_it() -> None:
+    with running("s.v, timed.v FROM s LEFT JOIN timed ON s.id = timed.id") as run:
+        add(run, "S", 0, (0, 1, 50))
+        add(run, "TIMED", 1, (9000, 1, 10), (9000, 1, None))
+        assert results(run, [TopicPartition("TIMED", 1)]) == []
+        add(run, "TIMED", 1, (9000, 1, 20))
+        assert results(run) == [(50, 20)]
 
 
 def test_a_tombstone_has_its_key_and_its_window() -> None:

@@ -19,7 +19,7 @@ import pytest
 from harness.sql_api import ask
 from harness.sql_engine import OfflineEngine
 from ottla.services.security.callers import UNRESTRICTED, Caller
-from ottla.sql.execution.query_jobs import Skipped
+from ottla.sql.execution.processing_log import Losses
 from ottla.sql.execution.remote_queries import RemotePullQuery
 from ottla.sql.parser.ast import Select
 from ottla.sql.parser.statements import parse
@@ -65,7 +65,7 @@ class Engine(OfflineEngine):
 
         return SimpleNamespace(
             plan=Mock(),
-            skipped=Skipped(),
+            losses=Losses(),
             columns=COLUMNS,
             open=AsyncMock(),
             close=AsyncMock(wraps=self.closed.set),

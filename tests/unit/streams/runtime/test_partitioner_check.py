@@ -30,7 +30,7 @@ def observe(written: dict[str, tuple[Partitioner, range]]) -> None:
     app.stream("orders").join(users, max).merge(app.stream("unjoined")).to("out")
     app.stream("clicks").repartition(name="clicks").join(users, max)
     app.table("items", name="items").join(app.table("brands", name="brands"), max, foreign_key=bytes, name="j")
-    check = PartitionerCheck(app.topology, defaultdict(lambda: PARTITIONS))
+    check = PartitionerCheck(app.topology, defaultdict(lambda: PARTITIONS), lambda _: None)
     for topic, (partitioner, numbers) in written.items():
         for key in (b"%d" % number for number in numbers):
             check.observe(topic, partitioner(key) % PARTITIONS, [None, b"", key])

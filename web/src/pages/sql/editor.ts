@@ -21,7 +21,7 @@ const dialect = SQLDialect.define({
     "in inner insert into is join key left like limit not on or order outer over partition pause period primary " +
     "queries replace resume retention right select session set show sink size source stream streams table tables " +
     "terminate then topic topics tumbling type union unset values when where window with within seconds minutes " +
-    "hours days",
+    "hours days idle",
   types: "array bigint boolean bytes date decimal double int integer map string struct time timestamp varchar",
   identifierQuotes: '`"',
 });

@@ -3,9 +3,10 @@ import { Loaded, State, TopicLink } from "../../components/layout";
 import { LocalList } from "../../components/table";
 import { usePolled } from "../../lib/api";
 import { href } from "../../lib/router";
+import { type Losses, LossNotices, Watermarks } from "./progress";
 import { execute } from "./statements";
 
-interface RunningQuery {
+interface RunningQuery extends Losses {
   id: string;
   queryType: string;
   queryString: string;
@@ -44,8 +45,17 @@ export const Queries = () => (
               row.queryType === "PERSISTENT" ? <a href={href(["lineage"], { focus: row.id })}>{row.id}</a> : row.id,
           },
           { title: "State", cell: (row) => <State value={row.state} /> },
+          { title: "Watermarks", cell: (row) => row.queryType === "PERSISTENT" && <Watermarks id={row.id} /> },
           { title: "Output", cell: (row) => row.sinkKafkaTopics.map((name) => <TopicLink name={name} />) },
-          { title: "Statement", cell: (row) => <code>{row.queryString}</code> },
+          {
+            title: "Statement",
+            cell: (row) => (
+              <>
+                <code>{row.queryString}</code>
+                <LossNotices {...row} />
+              </>
+            ),
+          },
           { title: "", cell: (row) => <Controls {...row} /> },
         ]}
       />

@@ -3,6 +3,7 @@ import { Card, Notice } from "../../components/layout";
 import { Table } from "../../components/table";
 import { count, counted } from "../../lib/format";
 import { stringify } from "../../lib/json";
+import { type Losses, LossNotices, type Task, Tasks } from "./progress";
 import { type Entity, type Relation, type Result, type Rows, ROWS_MAX } from "./statements";
 
 const cell = (value: unknown) =>
@@ -15,12 +16,15 @@ const cell = (value: unknown) =>
 export const ResultView = ({ result }: { result: Result }) =>
   "entity" in result ? <EntityView entity={result.entity} /> : <RowsView {...result} />;
 
-function RowsView({ columns, rows, total, isPush }: Rows) {
+function RowsView({ columns, rows, total, isPush, warnings }: Rows) {
   const note = [isPush && "newest first", total > ROWS_MAX && `the last ${count(ROWS_MAX)} are kept`]
     .filter(Boolean)
     .join("; ");
   return (
     <Card title={counted(total, "row")} aside={<span class="muted">{note}</span>}>
+      {warnings.map(({ message }) => (
+        <Notice tone="warning">{message}</Notice>
+      ))}
       <Table
         rows={isPush ? rows.toReversed() : rows}
         empty="No rows."
@@ -34,7 +38,7 @@ function EntityView({ entity: { "@type": _, statementText, warnings, ...fields }
   const { commandStatus, sourceDescription, queryDescription, message } = fields as {
     commandStatus?: { message: string };
     sourceDescription?: Relation;
-    queryDescription?: { executionPlan: string };
+    queryDescription?: Losses & { executionPlan: string; tasksMetadata?: Task[] };
     message?: string;
   };
   if (commandStatus) return <Notice tone="good">{commandStatus.message}</Notice>;
@@ -45,6 +49,8 @@ function EntityView({ entity: { "@type": _, statementText, warnings, ...fields }
     (values.length === 1 ? values[0] : undefined);
   return (
     <Card title={String(statementText ?? "Result").replace(/\s*;$/, "")}>
+      {queryDescription && <LossNotices {...queryDescription} />}
+      {queryDescription?.tasksMetadata?.length ? <Tasks tasks={queryDescription.tasksMetadata} /> : null}
       {Array.isArray(rows) ? (
         <Table<Entity>
           rows={rows}

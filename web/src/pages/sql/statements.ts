@@ -28,6 +28,12 @@ export interface Rows {
   rows: unknown[][];
   total: number;
   isPush: boolean;
+  /** Why the result is incomplete or doubtful, so far. */
+  warnings: Warning[];
+}
+
+export interface Warning {
+  message: string;
 }
 
 export type Result = Rows | { entity: Entity };
@@ -94,7 +100,13 @@ export async function runScript(
 }
 
 async function runQuery(sql: string, properties: object, signal: AbortSignal, report: (rows: Rows) => void) {
-  const result: Rows = { columns: [], rows: [], total: 0, isPush: /\bEMIT\s+(CHANGES|FINAL)\b/i.test(sql) };
+  const result: Rows = {
+    columns: [],
+    rows: [],
+    total: 0,
+    warnings: [],
+    isPush: /\bEMIT\s+(CHANGES|FINAL)\b/i.test(sql),
+  };
   let timer: number | undefined;
   function flush() {
     clearTimeout(timer);
@@ -102,12 +114,13 @@ async function runQuery(sql: string, properties: object, signal: AbortSignal, re
     result.rows = result.rows.slice(-ROWS_MAX);
     if (result.columns.length) report({ ...result, rows: [...result.rows] });
   }
-  await stream("sql/query", { sql, properties }, signal, (line) => {
-    const message = parseVerbatim<unknown[] | { columnNames: string[] }>(line);
+  await stream("sql/query", { sql, properties, warnings: true }, signal, (line) => {
+    const message = parseVerbatim<unknown[] | { columnNames: string[] } | { warnings: Warning[] }>(line);
     if (Array.isArray(message)) {
       result.rows.push(message);
       result.total++;
-    } else result.columns = message.columnNames;
+    } else if ("warnings" in message) result.warnings = message.warnings;
+    else result.columns = message.columnNames;
     timer ??= setTimeout(flush, RENDER_MS);
   }).finally(flush);
 }

@@ -1,0 +1,196 @@
+"""What SQL queries report about the records that they drop, on several partitions of a real cluster."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import time
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+from urllib.request import urlopen
+from zlib import crc32
+
+import pytest
+
+from harness import clusters
+from harness.processes import wait_until
+from harness.sql_server import Refused, Server
+from ottla.client.sync import Admin, Producer
+
+pytestmark = pytest.mark.timeout(240)
+
+PARTITIONS = 4
+MINUTE = 60_000
+START = 1_700_000_040_000
+"""The start of a minute."""
+EARLIEST = {"auto.offset.reset": "earliest"}
+WINDOW = "WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 1 MINUTE)"
+REASONS = {"failed": 1, "future timestamp": 1, "late": 1, "null key": 2, "unreadable": 1}
+"""Of the records of ``visits``."""
+
+
+@pytest.fixture(scope="module")
+def server(cluster: clusters.Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    running = Server(cluster.bootstrap, None, tmp_path_factory.mktemp("sql") / "stderr")
+    yield running
+    assert running.stop() == 0
+
+
+@pytest.fixture
+def name(server: Server, unique: Callable[[str], str]) -> Iterator[str]:
+    yield unique("l").replace("-", "_").upper()
+    server.run("TERMINATE ALL;")
+
+
+@pytest.fixture
+def visits(server: Server, name: str) -> str:
+    """A stream with one good record of the page "home", and those of ``REASONS``."""
+    declare(server, "STREAM", name, "page STRING, at BIGINT, ms INT", ", TIMESTAMP='at'")
+    values = [
+        {"page": "home", "at": START + 10 * MINUTE, "ms": 1},
+        {"page": "home", "at": START, "ms": 2},
+        {"page": None, "at": START + 10 * MINUTE, "ms": 3},
+        {"page": None, "at": START + 10 * MINUTE, "ms": 4},
+        {"page": None, "at": START, "ms": -1},  # WHERE rejects it.
+        None,
+        {"page": "home", "at": None, "ms": 5},
+        {"page": "home", "at": time.time_ns() // 1_000_000 + 600 * MINUTE, "ms": 6},
+        "no object",
+    ]
+    produce(server, name, [(None, value) for value in values], lambda _: 1)
+    return name
+
+
+def declare(server: Server, kind: str, name: str, columns: str, options: str = "") -> None:
+    with Admin(server.bootstrap) as admin:
+        admin.create_topic(name, partitions=PARTITIONS)
+    server.run(f"CREATE {kind} {name} ({columns}) WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON'{options});")
+
+
+def produce(
+    server: Server,
+    topic: str,
+    records: Iterable[tuple[str | None, Any]],
+    partitioner: Callable[[bytes], int] | None = None,
+) -> None:
+    with Producer(server.bootstrap) as producer:
+        for text, value in records:
+            key = None if text is None else text.encode()
+            partition = None if partitioner is None else partitioner(key or b"") % PARTITIONS
+            producer.send(topic, None if value is None else json.dumps(value).encode(), key=key, partition=partition)
+
+
+def shell(server: Server, statement: str) -> subprocess.CompletedProcess[str]:
+    command = [*clusters.ottla_command(), "sql", "--server", server.url, "-e", statement]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+
+
+def skipping(server: Server, sink: str, reasons: dict[str, int]) -> Any:
+    """Wait until the query of a sink has skipped these records. Return it."""
+    wait_until(lambda: server.query(sink)["recordsSkipped"] >= sum(reasons.values()), seconds=60, what="the counts")
+    query = server.query(sink)
+    assert query["skippedByReason"] == reasons
+    return query
+
+
+def logged(server: Server, query_id: str, count: int) -> list[list[Any]]:
+    return server.rows(
+        "SELECT level, message->recordProcessingError->errorMessage FROM ksql_processing_log "
+        f"WHERE logger = 'processing.{query_id}' EMIT CHANGES LIMIT {count};"
+    )
+
+
+def test_a_persistent_query_counts_and_logs_each_reason(server: Server, visits: str) -> None:
+    server.run(f"CREATE TABLE {visits}_T AS SELECT page, COUNT(*) FROM {visits} {WINDOW} WHERE ms > 0 GROUP BY page;")
+    query = skipping(server, f"{visits}_T", REASONS)
+    assert (query["state"], query["recordsSkipped"]) == ("RUNNING", 6)
+    entries = " | ".join(message or "" for _, message in logged(server, query["id"], 6))
+    for reason in ("is late", f"{visits}-1, offset 3: the record has no key", "offset 7: the record's timestamp"):
+        assert reason in entries
+
+    explained = server.run(f"EXPLAIN {query['id']};")[0]["queryDescription"]
+    assert explained["skippedByReason"] == REASONS
+    assert len(explained["tasksMetadata"]) == 2 * PARTITIONS
+    assert START + 10 * MINUTE in [task["watermark"] for task in explained["tasksMetadata"]]
+    with urlopen(f"{server.url}/metrics", timeout=60) as response:
+        metrics = response.read().decode()
+    assert f'ottla_sql_query_dropped_records_total{{query="{query["id"]}",reason="null key"}} 2' in metrics
+    assert "ottla_streams_watermark_timestamp_seconds{" in metrics
+
+    shown = shell(server, f"SHOW QUERIES; EXPLAIN {query['id']}; SELECT * FROM {visits}_T;")
+    counts = "(failed: 1, future timestamp: 1, late: 1, null key: 2, unreadable: 1)"
+    assert shown.stdout.count(f"skipped records {counts}") == 2
+    assert "2023-11-14T22:24:00.000Z" in shown.stdout
+    assert f"the result of {query['id']} is incomplete: 6 records were skipped {counts}" in shown.stderr
+
+
+def test_null_keys_of_inner_joins_and_of_grouped_tables_are_counted_once(server: Server, name: str) -> None:
+    declare(server, "TABLE", f"{name}_USERS", "id STRING PRIMARY KEY, team STRING")
+    declare(server, "TABLE", f"{name}_TEAMS", "id STRING PRIMARY KEY, floor INT")
+    declare(server, "STREAM", name, "id STRING KEY, team STRING")
+    users = f"{name}_USERS u JOIN {name}_TEAMS t ON u.team = t.id"
+    server.run(
+        f"CREATE TABLE {name}_G AS SELECT team, COUNT(*) FROM {name}_USERS GROUP BY team;"
+        f"CREATE TABLE {name}_F AS SELECT u.id, floor FROM {users};"
+        f"CREATE STREAM {name}_J AS SELECT t.id, floor FROM {name} s JOIN {name}_TEAMS t ON s.team = t.id;"
+    )
+    produce(server, f"{name}_USERS", [("ann", {"team": None}), ("ann", {"team": "red"}), ("ben", None)])
+    produce(server, name, [("ann", {"team": None}), ("ben", {"team": "unknown"}), ("cid", None)])
+    assert server.rows(f"SELECT * FROM {name}_G EMIT CHANGES LIMIT 1;") == [["red", 1]]
+    for sink in "GFJ":
+        skipping(server, f"{name}_{sink}", {"null key": 1})
+
+
+def test_the_fix_that_is_suggested_for_another_partitioner_makes_the_join_complete(server: Server, name: str) -> None:
+    members = f"{name}_M"
+    declare(server, "SOURCE TABLE", members, "id STRING PRIMARY KEY, tier STRING")
+    declare(server, "STREAM", name, "member STRING")
+    produce(server, members, [(f"m{number}", {"tier": "gold"}) for number in range(40)], crc32)
+    produce(server, name, [(None, {"member": f"m{number}"}) for number in range(40)])
+    join = f"SELECT v.member, tier FROM {name} v LEFT JOIN {{}} m ON v.member = m.id"
+    server.run(f"CREATE STREAM {name}_J AS {join.format(members)};")
+    assert [None] in server.rows(f"SELECT tier FROM {name}_J EMIT CHANGES LIMIT 40;")
+    wait_until(lambda: server.query(f"{name}_J")["warnings"], seconds=60, what="the warning")
+    query = server.query(f"{name}_J")
+    (message,) = [warning["message"] for warning in query["warnings"]]
+    assert f"topic {members} of {members} was written with the default partitioner of librdkafka" in message
+    assert logged(server, query["id"], 1) == [["WARN", message]]
+    assert f"{query['id']}: warning: {message}" in shell(server, "SHOW QUERIES;").stdout
+
+    server.run(message[message.index("CREATE") :])
+    server.rows(f"SELECT * FROM {members}_BY_KEY EMIT CHANGES LIMIT 40;")
+    server.run(f"CREATE STREAM {name}_K AS {join.format(f'{members}_BY_KEY')};")
+    assert server.rows(f"SELECT tier FROM {name}_K EMIT CHANGES LIMIT 40;") == [["gold"]] * 40
+    assert server.query(f"{name}_K")["warnings"] == []
+
+
+def test_replaced_timestamps_are_a_warning(server: Server, visits: str) -> None:
+    server.run(f"CREATE STREAM {visits}_C AS SELECT * FROM {visits};")
+    wait_until(lambda: server.query(f"{visits}_C")["warnings"], seconds=60, what="the warning")
+    (warning,) = server.query(f"{visits}_C")["warnings"]
+    assert warning["message"].startswith("1 timestamp was replaced")
+    pull = f"SELECT ROWTIME - at FROM {visits} WHERE ms = 6;"
+    assert f"warning: {warning['message']}" in shell(server, pull).stderr
+    assert server.rows(pull, {"max.timestamp.ahead.ms": str(700 * MINUTE)}) == [[0]]
+
+
+def test_a_push_query_warns_while_it_runs_but_only_a_client_that_asks(server: Server, visits: str) -> None:
+    push = f"SELECT page, COUNT(*) FROM {visits} {WINDOW} WHERE ms > 0 GROUP BY page EMIT CHANGES"
+    with server.open("/query-stream?warnings=true", {"sql": f"{push};", "properties": EARLIEST}) as response:
+        lines = (json.loads(line) for line in response if line.strip())
+        reports = (line["warnings"] for line in lines if "warnings" in line)
+        (warning,) = next(report for report in reports if report[0]["recordsSkipped"] == 6)
+    assert warning["skippedByReason"] == REASONS
+    assert server.rows(f"{push} LIMIT 1;") == [["home", 1]]
+    with pytest.raises(Refused, match="400: the parameter warnings must be true or false, not 'yes'"):
+        server.ask("/query-stream?warnings=yes", {"sql": f"{push};"})
+
+
+def test_a_pull_query_on_a_declared_stream_says_what_it_omits(server: Server, visits: str) -> None:
+    pull = f"SELECT COUNT(*) FROM {visits} WHERE ms BETWEEN 1 AND 4;"
+    assert server.rows(pull) == [[4]]
+    _, row, final = json.loads(server.ask("/query", {"ksql": pull}))
+    assert (row["row"]["columns"], final["finalMessage"]) == ([4], "Query Completed")
+    assert final["warnings"][0]["skippedByReason"] == {"failed": 1, "unreadable": 1}
+    shown = shell(server, pull)
+    assert "warning: the result is incomplete: 2 records were skipped (failed: 1, unreadable: 1)" in shown.stderr
