@@ -194,3 +194,31 @@ def test_a_pull_query_on_a_declared_stream_says_what_it_omits(server: Server, vi
     assert final["warnings"][0]["skippedByReason"] == {"failed": 1, "unreadable": 1}
     shown = shell(server, pull)
     assert "warning: the result is incomplete: 2 records were skipped (failed: 1, unreadable: 1)" in shown.stderr
+
+
+def test_idle_closes_the_last_window_and_the_last_unmatched_row(server: Server, name: str) -> None:
+    declare(server, "STREAM", name, "idle STRING")
+    declare(server, "STREAM", f"{name}_B", "idle STRING")
+    produce(server, name, [("a", {"idle": "x"})])
+    window = "WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS, IDLE 1 SECOND)"
+    final = f"SELECT idle, COUNT(*) AS n FROM {name} {window} GROUP BY idle EMIT FINAL"
+    unmatched = (
+        f"SELECT a.idle, idle.idle AS other FROM {name} a LEFT JOIN {name}_B idle "
+        "WITHIN 1 SECOND GRACE PERIOD 0 SECONDS IDLE 1 SECOND ON a.idle = idle.idle EMIT CHANGES"
+    )
+    server.run(f"CREATE TABLE {name}_T AS {final}; CREATE STREAM {name}_J AS {unmatched};")
+    assert server.rows(f"{final} LIMIT 1;") == [["x", 1]]
+    assert server.rows(f"{unmatched} LIMIT 1;") == [["x", None]]
+    assert server.rows(f"SELECT idle, n FROM {name}_T EMIT CHANGES LIMIT 1;") == [["x", 1]]
+    assert server.rows(f"SELECT * FROM {name}_J EMIT CHANGES LIMIT 1;") == [["x", None]]
+
+
+def test_late_rows_behind_a_repartition_are_written_with_their_column_names(server: Server, visits: str) -> None:
+    late = f"{visits}_LATE"
+    server.run(
+        f"CREATE TABLE {visits}_T WITH (LATE_TOPIC='{late}') AS "
+        f"SELECT page, SUM(ms) FROM {visits} {WINDOW} WHERE ms > 0 GROUP BY page;"
+        f"CREATE STREAM {late} (page STRING, ms INT) WITH (KAFKA_TOPIC='{late}', VALUE_FORMAT='JSON', PARTITIONS=4);"
+    )
+    skipping(server, f"{visits}_T", REASONS)
+    assert server.rows(f"SELECT page, ms, ROWTIME FROM {late} EMIT CHANGES LIMIT 1;") == [["home", 2, START]]

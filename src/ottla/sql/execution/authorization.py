@@ -88,13 +88,23 @@ async def authorize_change(
     created = [] if defined is None or defined.topic in await cluster.topics() else [defined]
     if created and not await caller.may(Operation.CREATE, CLUSTER):
         await require_topics(caller, Operation.CREATE, created)
+    if authored is not None and (late_topic := authored.plan.late_topic) is not None:
+        await _require_output(caller, late_topic, cluster)
     if isinstance(statement, nodes.Drop) and statement.delete_topic:
         await require_topics(caller, Operation.DELETE, replaced)
+
+
+async def _require_output(caller: Caller, name: str, cluster: Cluster) -> None:
+    await caller.require(Operation.WRITE, topic(name))
+    if name not in await cluster.topics() and not await caller.may(Operation.CREATE, CLUSTER):
+        await caller.require(Operation.CREATE, topic(name))
 
 
 def permissions_of(query: Query) -> list[Permission]:
     """Return the permissions that the author of a persistent query must keep."""
     written = [] if query.sink is None else [(Operation.WRITE, topic(query.sink.topic))]
+    if (late_topic := query.plan.late_topic) is not None:
+        written.append((Operation.WRITE, topic(late_topic)))
     return [*((Operation.READ, topic(source.topic)) for source in query.plan.sources), *written]
 
 

@@ -16,7 +16,7 @@ from ottla.runtime.logging import get_logger
 from ottla.services.errors import causes, describe
 from ottla.sql.execution.cluster import Cluster, replicas_of
 from ottla.sql.execution.processing_log import ProcessingLog
-from ottla.sql.execution.provisioning import register_schemas
+from ottla.sql.execution.provisioning import provide_late_topic, register_schemas
 from ottla.sql.execution.query_listener import QueryListener
 from ottla.sql.execution.table_reader import TableReader
 from ottla.sql.operators.environment import Environment
@@ -156,6 +156,7 @@ class RunningQuery:
         built = build_query(query, app.topology, Environment(schemas=schemas, on_error=self.log.expression_failed))
         if query.sink is not None:
             await register_schemas(query.sink, self._cluster)
+            await provide_late_topic(query, self._cluster)
         self._inputs, self._settled, self._restored_at = sorted(app.topology.readers()), False, 0.0
         self._worker = Worker(app, pacing=self._pacing())
         self._worker.listener = self._listener = QueryListener(

@@ -54,6 +54,8 @@ async def provide_sink(query: Query, options: TopicOptions, cluster: Cluster) ->
     _check_copartitioning(query, topics)
     if sink.topic in topics:
         await _check_topic(topics[sink.topic], options, cluster)
+    if (late_topic := query.plan.late_topic) is not None and late_topic in topics:
+        await _check_late_topic(late_topic, cluster)
     await check_given_schemas(sink, cluster.schemas)
     await register_schemas(sink, cluster)
     if sink.topic not in topics:
@@ -64,6 +66,17 @@ async def provide_sink(query: Query, options: TopicOptions, cluster: Cluster) ->
         config = _topic_config(sink, options.cleanup_policy, retention_ms)
         partitions, replicas = options.partitions or len(left.partitions), options.replicas or replicas_of(left)
         await _create_topic(NewTopic(sink.topic, partitions, replicas, config), cluster)
+    await provide_late_topic(query, cluster)
+
+
+async def provide_late_topic(query: Query, cluster: Cluster) -> None:
+    """Create the topic for a query's late rows if it is missing, with the partitions and replicas of its result."""
+    if (name := query.plan.late_topic) is None or query.sink is None:
+        return
+    topics = await cluster.topics()
+    if name not in topics and (result := topics.get(query.sink.topic)) is not None:
+        topic = NewTopic(name, len(result.partitions), replicas_of(result), {"cleanup.policy": "delete"})
+        await _create_topic(topic, cluster)
 
 
 async def register_schemas(relation: Relation, cluster: Cluster) -> None:
@@ -151,6 +164,12 @@ async def _check_topic(topic: TopicMetadata, options: TopicOptions, cluster: Clu
             raise SqlError(
                 f"topic {name!r} exists with {option}={entry.value}, not {wanted[entry.name]}: omit {option}"
             )
+
+
+async def _check_late_topic(name: str, cluster: Cluster) -> None:
+    for entry in await cluster.admin.describe_config(name):
+        if entry.name == "cleanup.policy" and "compact" in (entry.value or ""):
+            raise SqlError(f"LATE_TOPIC {name!r} is compacted, but late rows have no key: choose another")
 
 
 def _window_retention_ms(plan: steps.Plan) -> int | None:

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack
 from typing import Final, Literal
 
-from ottla.client import Consumer, RecordBatch, TopicPartition
+from ottla.client import Consumer, KafkaError, RecordBatch, TopicPartition
 from ottla.runtime.backoff import Backoff
 from ottla.services.errors import is_retriable
 from ottla.sql.errors import SqlError
@@ -20,7 +20,7 @@ from ottla.sql.execution.processing_log import ProcessingLog
 from ottla.sql.execution.transient_run import Change, TransientRun
 from ottla.sql.operators.environment import Environment
 from ottla.sql.plan.steps import Plan
-from ottla.streams.runtime.intake import input_of
+from ottla.streams.runtime.intake import CONFIRMATION_SECONDS, input_of
 
 POLL_SECONDS: Final = 1.0
 STEP_RECORDS: Final = 1024
@@ -115,7 +115,18 @@ class PushQuery:
         lagging = self._behind() | {partition for partition in self._ends if not bounds and consumer.lag(partition) > 0}
         while self._run.process(STEP_RECORDS, lagging):
             yield self._take()
+        if not bounds and self._run.observes_idleness:
+            self._run.advance(is_fetched=not lagging and await self._is_fetched())
         yield self._take()
+
+    async def _is_fetched(self) -> bool:
+        """Ask the brokers whether all records are read: during an outage, the consumer's lag stays 0."""
+        try:
+            async with asyncio.timeout(CONFIRMATION_SECONDS):
+                ends = await self._consumer.end_offsets(self._ends)
+        except (OSError, KafkaError):
+            return False
+        return all(self._consumer.position(partition) >= end for partition, end in ends.items())
 
     def _take(self) -> list[Change]:
         changes = self._run.take()

@@ -108,6 +108,16 @@ class TransientRun:
         self._spill()
         return bool(heads)
 
+    @property
+    def observes_idleness(self) -> bool:
+        """True if the plan has IDLE, and so needs ``advance``."""
+        return any(task.observes_idleness for task in self._run.tasks)
+
+    def advance(self, *, is_fetched: bool) -> None:
+        """Let windows close by the wall clock. ``is_fetched``: the topics have no records that are not added."""
+        caught_up = is_fetched and not any(queue.size for queue in self._queues.values())
+        self._run.run(partial(Task.advance, caught_up=caught_up), self._run.tasks, in_batches=True)
+
     def finish(self) -> Iterator[list[Change]]:
         """Yield the results that wait for the end of the input, a page at a time."""
         for ending in self._endings:

@@ -26,7 +26,7 @@ from ottla.sql.metastore.with_clause import (
     topic_options,
     ttl_of,
 )
-from ottla.sql.parser.statement_ast import CreateAs, CreateSource, Options
+from ottla.sql.parser.statement_ast import CreateAs, CreateSource, InsertSelect, Options
 from ottla.sql.plan.relation import ROWTIME, WINDOWEND, WINDOWSTART, Column, Format, Relation
 from ottla.sql.plan.steps import Plan
 from ottla.sql.properties import OUTPUT_PREFIX
@@ -37,6 +37,7 @@ __all__ = [
     "InferredPart",
     "TopicOptions",
     "check_relation",
+    "late_topic_of",
     "sink_relation",
     "source_relation",
     "topic_of",
@@ -86,7 +87,7 @@ def sink_relation(statement: CreateAs, plan: Plan, defaults: Defaults) -> Relati
     """Return the relation that a persistent query writes, by default in the formats of its left source. Raises
     ``SqlError``."""
     options, source = statement.options, plan.sources[0]
-    check_properties(options, SINK_PROPERTIES)
+    check_properties(options, (*SINK_PROPERTIES, "LATE_TOPIC"))
     if plan.is_table != (statement.kind == "TABLE"):
         right = "TABLE" if plan.is_table else "STREAM"
         raise SqlError(f"this query produces a {right.lower()}: use CREATE {right} ... AS")
@@ -141,6 +142,14 @@ def topic_of(statement: CreateSource | CreateAs, prefix: str = "") -> str:
     topic = prefix + statement.name if stated is None else stated
     if not TOPIC_NAME.fullmatch(topic):
         raise SqlError(f"invalid topic name {topic!r}: set another with KAFKA_TOPIC")
+    return topic
+
+
+def late_topic_of(statement: CreateAs | InsertSelect) -> str | None:
+    """Return the topic for the late rows of a query. Raises ``SqlError``."""
+    topic = text_option(statement.options, "LATE_TOPIC")
+    if topic is not None and not TOPIC_NAME.fullmatch(topic):
+        raise SqlError(f"LATE_TOPIC must be the name of a topic, not {topic!r}")
     return topic
 
 

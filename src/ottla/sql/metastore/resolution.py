@@ -10,7 +10,14 @@ from ottla.sql.errors import SqlError, suggestion
 from ottla.sql.formats.serdes import check_writer_schemas
 from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.compatibility import check_replaced_plan, check_replaced_relation, plan_into
-from ottla.sql.metastore.options import Inferred, check_relation, sink_relation, source_relation, topic_options
+from ottla.sql.metastore.options import (
+    Inferred,
+    check_relation,
+    late_topic_of,
+    sink_relation,
+    source_relation,
+    topic_options,
+)
 from ottla.sql.metastore.with_clause import check_properties, text_option, ttl_of
 from ottla.sql.parser import ast
 from ottla.sql.parser import statement_ast as nodes
@@ -119,8 +126,9 @@ def _create_source(statement: nodes.CreateSource, request: Request, catalog: Cat
 def _create_as(statement: nodes.CreateAs, request: Request, catalog: Catalog, number: int) -> Change:
     replaced = _replaced(statement, request, catalog)
     stores_all_columns, ttl_ms = request.dialect is Dialect.KSQL, ttl_of(statement.options)
-    plan = _plan(statement.query, request, catalog, stores_all_columns=stores_all_columns, ttl_ms=ttl_ms)
+    plan = _plan(statement, request, catalog, stores_all_columns=stores_all_columns, ttl_ms=ttl_ms)
     sink = sink_relation(statement, plan, request.properties)
+    _check_late_topic(plan, sink)
     if request.dialect is Dialect.KSQL:
         check_writer_schemas(sink)
     query = _new_query("CSAS" if sink.kind == "STREAM" else "CTAS", sink.name, number, request, plan)
@@ -131,7 +139,7 @@ def _create_as(statement: nodes.CreateAs, request: Request, catalog: Catalog, nu
             try:
                 check_replaced_plan(running.plan, plan)
             except SqlError:  # The running query may store only the columns that it uses.
-                query = replace(query, plan=_plan(statement.query, request, catalog))
+                query = replace(query, plan=_plan(statement, request, catalog))
                 check_replaced_plan(running.plan, query.plan)
             replicas = query.replicas or running.replicas
             query = replace(query, id=running.id, application=running.application, replicas=replicas)
@@ -140,10 +148,11 @@ def _create_as(statement: nodes.CreateAs, request: Request, catalog: Catalog, nu
 
 
 def _insert_select(statement: nodes.InsertSelect, request: Request, catalog: Catalog, number: int) -> Change:
-    check_properties(statement.options, ["QUERY_ID"])
+    check_properties(statement.options, ["QUERY_ID", "LATE_TOPIC"])
     sink = catalog.find(statement.name)
     check_writable(sink)
-    plan = plan_into(sink, _plan(statement.query, request, catalog))
+    plan = plan_into(sink, _plan(statement, request, catalog))
+    _check_late_topic(plan, sink)
     query = replace(_new_query("INSERTQUERY", None, number, request, plan), sink=sink)
     if (chosen := text_option(statement.options, "QUERY_ID")) is not None:
         query_id = chosen.upper()
@@ -170,7 +179,7 @@ def _replaced(statement: nodes.CreateSource | nodes.CreateAs, request: Request, 
 
 
 def _plan(
-    select: ast.Select,
+    statement: nodes.CreateAs | nodes.InsertSelect,
     request: Request,
     catalog: Catalog,
     *,
@@ -184,8 +193,15 @@ def _plan(
         stores_all_columns=stores_all_columns,
         limits=collection_limits(request.properties),
         ttl_ms=ttl_ms,
+        late_topic=late_topic_of(statement),
     )
-    return plan_query(select, catalog.find, options)
+    return plan_query(statement.query, catalog.find, options)
+
+
+def _check_late_topic(plan: Plan, sink: Relation) -> None:
+    for relation in (*plan.sources, sink):
+        if relation.topic == plan.late_topic:
+            raise SqlError(f"LATE_TOPIC {relation.topic!r} is the topic of {relation.name}: choose another")
 
 
 def _new_query(kind: QueryKind, name: str | None, number: int, request: Request, plan: Plan) -> Query:

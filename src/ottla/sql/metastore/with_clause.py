@@ -32,6 +32,7 @@ _MISPLACED: Final = {
     "WINDOW_TYPE": "cannot be set on the result of a query, which has the window of that query",
     "WINDOW_SIZE": "cannot be set on the result of a query, which has the window of that query",
     "ENVELOPE": "cannot be set on the result of a query: change events are only read",
+    "LATE_TOPIC": "can be set only on a query: CREATE ... AS SELECT or INSERT INTO ... SELECT",
     "QUERY_ID": "can be set only in INSERT INTO ... SELECT",
     "TOPIC": "is not a property of the WITH clause; did you mean KAFKA_TOPIC?",
     "KEY": "is not a property of the WITH clause: write KEY or PRIMARY KEY after the column's type",

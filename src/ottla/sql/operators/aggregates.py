@@ -196,7 +196,11 @@ class PartialAggregate(Operator):
 
 def windows_of(window: steps.Window) -> Hopping | Calendar | Session:
     if (calendar := window.calendar) is not None:
-        return Calendar(calendar.unit, calendar.zone, grace=window.grace_ms, retention=window.retention_ms)
+        return Calendar(
+            calendar.unit, calendar.zone, grace=window.grace_ms, idle=window.idle_ms, retention=window.retention_ms
+        )
     if window.kind == "SESSION":
-        return Session(window.size_ms, grace=window.grace_ms, retention=window.retention_ms)
-    return Hopping(window.size_ms, window.advance_ms, grace=window.grace_ms, retention=window.retention_ms)
+        return Session(window.size_ms, grace=window.grace_ms, idle=window.idle_ms, retention=window.retention_ms)
+    return Hopping(
+        window.size_ms, window.advance_ms, grace=window.grace_ms, idle=window.idle_ms, retention=window.retention_ms
+    )

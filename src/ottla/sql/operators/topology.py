@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from ottla.formats.serdes import Serde
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.formats.internal import INTERNAL, row_serde
-from ottla.sql.operators import analytics, bounded, toast, topics
+from ottla.sql.operators import analytics, bounded, late_rows, toast, topics
 from ottla.sql.operators.aggregates import UNCOALESCED_RECORDS, PartialAggregate, Partials, States, windows_of
 from ottla.sql.operators.bounded import Ending
 from ottla.sql.operators.chains import Chain, RowOf, batch_function, row_of, unpacking
@@ -179,10 +179,14 @@ class _Builder:
             table.node.is_commutative = step.partial
             return table
         if isinstance(windows, Session):
-            return grouped.window(windows).aggregate(
+            table = grouped.window(windows).aggregate(
                 states.initial, states.add, states.merge, name=name, value=INTERNAL
             )
-        return grouped.window(windows).aggregate(states.initial, add, name=name, value=INTERNAL)
+        else:
+            table = grouped.window(windows).aggregate(states.initial, add, name=name, value=INTERNAL)
+        if step.late is not None:
+            late_rows.divert(grouped.node, step.late)
+        return table
 
     def _aggregate_table(self, step: steps.Aggregate, flow: _Flow, states: States) -> Table[Any, Any]:
         assert isinstance(flow.records, Table)
@@ -208,10 +212,11 @@ class _Builder:
         left, right = (right, left) if step.kind == "RIGHT" else (left, right)
         if (within := step.within) is not None:
             reach = (within.after_ms, within.before_ms) if step.kind == "RIGHT" else (within.before_ms, within.after_ms)
-            window = JoinWindow(within=reach, name=step.name, grace=within.grace_ms)
-            node = add_stream_join(
-                kind, (self.stream(left, key), self.stream(right, key)), joined, window, eager=within.eager
-            )
+            window = JoinWindow(within=reach, name=step.name, grace=within.grace_ms, idle=within.idle_ms)
+            sides = self.stream(left, key), self.stream(right, key)
+            node = add_stream_join(kind, sides, joined, window, eager=within.eager)
+            for side, late in zip(sides, step.late[::-1] if step.kind == "RIGHT" else step.late, strict=False):
+                late_rows.divert(side.node, late)
             return _rows(Stream(self._topology, node, key, INTERNAL), width, step.key)
         arguments: dict[str, Any] = {"value": INTERNAL}
         if isinstance(left.records, Table):

@@ -153,6 +153,7 @@ class Within(Struct, frozen=True):
     before_ms: int
     after_ms: int
     grace_ms: int | None = None
+    idle_ms: int | None = None
 
 
 JoinKind = Literal["INNER", "LEFT", "RIGHT", "FULL"]
@@ -178,6 +179,7 @@ class Window(Node, frozen=True):
     grace_ms: int | None = None
     calendar: Calendar | None = None
     """With ``TIME ZONE``. Then ``size_ms`` is only the usual size."""
+    idle_ms: int | None = None
 
 
 class Select(Node, frozen=True, kw_only=True):

@@ -180,7 +180,16 @@ def _within(cursor: Cursor) -> ast.Within:
         cursor.expect(")")
     else:
         before_ms = after_ms = cursor.duration_ms()
-    return ast.Within(before_ms, after_ms, cursor.duration_ms() if cursor.accept("GRACE", "PERIOD") else None)
+    grace_ms = cursor.duration_ms() if cursor.accept("GRACE", "PERIOD") else None
+    return ast.Within(before_ms, after_ms, grace_ms, _idle_ms(cursor) if cursor.accept("IDLE") else None)
+
+
+def _idle_ms(cursor: Cursor) -> int:
+    at = cursor.at
+    idle_ms = cursor.duration_ms()
+    if idle_ms == 0:
+        raise SqlError("IDLE must be positive", at)
+    return idle_ms
 
 
 def _window(cursor: Cursor) -> ast.Window:
@@ -196,10 +205,11 @@ def _window(cursor: Cursor) -> ast.Window:
         advance_ms = cursor.duration_ms()
     retention_ms = cursor.duration_ms() if cursor.accept(",", "RETENTION") else None
     grace_ms = cursor.duration_ms() if cursor.accept(",", "GRACE", "PERIOD") else None
+    idle_ms = _idle_ms(cursor) if cursor.accept(",", "IDLE") else None
     if (cursor.peek(1).keyword, cursor.peek(2).keyword) == ("TIME", "ZONE"):
         raise SqlError("TIME ZONE belongs right after the SIZE of a TUMBLING window", cursor.at)
     cursor.expect(")")
-    return ast.Window(kind, size_ms, advance_ms, retention_ms, grace_ms, calendar, at=at)
+    return ast.Window(kind, size_ms, advance_ms, retention_ms, grace_ms, calendar, idle_ms, at=at)
 
 
 def _calendar(cursor: Cursor) -> Calendar | None:

@@ -92,6 +92,13 @@ class Materialize(_Step, frozen=True, kw_only=True):
     """The columns in which Debezium's placeholder stands for the stored value."""
 
 
+class LateRows(_Stored, frozen=True, kw_only=True):
+    """Where the late rows of one input go, and the names and types of their columns."""
+
+    topic: str
+    columns: tuple[Column, ...]
+
+
 class Window(_Stored, frozen=True, kw_only=True):
     """``size_ms`` is the gap of sessions."""
 
@@ -103,6 +110,8 @@ class Window(_Stored, frozen=True, kw_only=True):
     emit_final: bool = False
     calendar: Calendar | None = None
     """If set, it takes the place of the size and the advance."""
+    idle_ms: int | None = None
+    """After so long without input, event time advances with the wall clock."""
 
 
 class Aggregate(_Step, frozen=True, kw_only=True):
@@ -128,6 +137,7 @@ class Aggregate(_Step, frozen=True, kw_only=True):
     bounded: bool = False
     """It yields a stream of the final rows at the end of its input, and NULL is a group like any other. Without
     ``group`` it yields one row, also for no input."""
+    late: LateRows | None = None
 
 
 class Within(_Stored, frozen=True, kw_only=True):
@@ -136,6 +146,8 @@ class Within(_Stored, frozen=True, kw_only=True):
     grace_ms: int
     eager: bool = False
     """A record without a match is emitted at once, not when its window has closed."""
+    idle_ms: int | None = None
+    """After so long without input, event time advances with the wall clock."""
 
 
 class Join(_Step, frozen=True, kw_only=True):
@@ -155,6 +167,8 @@ class Join(_Step, frozen=True, kw_only=True):
     foreign_key: Expression | None = None
     store: Internal | None = None
     """Of a join of tables whose result is materialized."""
+    late: tuple[LateRows, ...] = ()
+    """Of a join of two streams with a late topic: for the left and the right rows."""
 
 
 class Changes(_Step, frozen=True, kw_only=True):
@@ -248,6 +262,16 @@ class Plan(_Stored, frozen=True, kw_only=True):
     def sources(self) -> list[Relation]:
         """The relations that it reads, from left to right."""
         return [step.relation for step in walk(self.root) if isinstance(step, Scan)]
+
+    @property
+    def late_topic(self) -> str | None:
+        """The topic that gets its late rows."""
+        for step in walk(self.root):
+            if isinstance(step, Aggregate) and step.late is not None:
+                return step.late.topic
+            if isinstance(step, Join) and step.late:
+                return step.late[0].topic
+        return None
 
 
 def walk(step: Step) -> Iterator[Step]:

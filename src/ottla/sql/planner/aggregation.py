@@ -44,6 +44,8 @@ def aggregate(grouping: Grouping, sources: FromClause, analysis: Analysis) -> Ro
     if node is not None and options.bounded:
         if node.grace_ms is not None or node.retention_ms is not None:
             raise SqlError("a query that ends counts every record: omit RETENTION and GRACE PERIOD", node.at)
+        if node.idle_ms is not None:
+            raise SqlError("a query that ends closes all its windows: omit IDLE", node.at)
         node = replace(node, grace_ms=_ENDLESS_MS)
     window = None if node is None else _window(node, emit_final=query.emit == "FINAL")
     if window is not None and analysis.scope.sources[0].relation.kind == "TABLE":
@@ -62,6 +64,9 @@ def aggregate(grouping: Grouping, sources: FromClause, analysis: Analysis) -> Ro
     is_hashable = not any(value.type.is_container or value.type.kind == "float64" for value in group)
     has_sessions = window is not None and window.kind == "SESSION"
     may_reorder = options.coalesce and options.dialect is Dialect.KSQL and not has_sessions and not sources.is_table
+    late = None if window is None else sources.late_rows(rows)
+    # A partial state can neither be written as a row, nor know which windows the wall clock has closed.
+    needs_rows = late is not None or (window is not None and window.idle_ms is not None)
     step = steps.Aggregate(
         input=rows.step,
         condition=next(iter(placed(where, rows.row)), None),
@@ -71,10 +76,11 @@ def aggregate(grouping: Grouping, sources: FromClause, analysis: Analysis) -> Ro
         store=steps.Internal(name="Aggregate"),
         key=internal_key([value.type for value in group]),
         repartition=repartition,
-        partial=may_reorder and is_hashable and options.ttl_ms is None,
+        partial=may_reorder and is_hashable and options.ttl_ms is None and not needs_rows,
         leading_timestamp=options.dialect is Dialect.V1,
         ttl_ms=options.ttl_ms if window is None and not sources.is_table else None,
         bounded=options.bounded and window is None,
+        late=late,
     )
     row = (*group, *calls, *grouping.bounds)
     if options.bounded:
@@ -138,6 +144,7 @@ def _window(node: ast.Window, *, emit_final: bool) -> steps.Window:
         retention_ms=retention_ms,
         emit_final=emit_final,
         calendar=node.calendar,
+        idle_ms=node.idle_ms,
     )
 
 

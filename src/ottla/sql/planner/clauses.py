@@ -37,6 +37,7 @@ class Options(Struct, frozen=True, kw_only=True):
     """By aggregate function, the argument ``limit`` of calls without one. So the plan keeps it."""
     ttl_ms: int | None = None
     """Of the table that it produces."""
+    late_topic: str | None = None
     bounded: bool = False
     """The input ends, and only final rows are wanted: tables and aggregations become streams of these."""
     nested: bool = False

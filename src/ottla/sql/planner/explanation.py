@@ -151,6 +151,8 @@ def _aggregate_line(step: steps.Aggregate, names: Names) -> str:
             f"{window.size_ms} ms" if window.calendar is None else f"1 {window.calendar.unit} in {window.calendar.zone}"
         )
         details += [f"{window.kind} window of {size}{advance}", f"grace {window.grace_ms} ms"]
+        details += [] if window.idle_ms is None else [f"idle {window.idle_ms} ms"]
+        details += [] if step.late is None else [f"late rows to {step.late.topic}"]
         details += ["final results only"] if window.emit_final else []
     if step.repartition is not None:
         details.append(f"{'partial aggregates' if step.partial else 'rows'} repartitioned in {step.repartition.name}")
@@ -162,7 +164,10 @@ def _join_line(step: steps.Join, left: Names) -> str:
         "the key" if step.foreign_key is None else f"the foreign key {expression_text(step.foreign_key, left)}"
     )
     if (within := step.within) is not None:
-        line += f" (within {within.before_ms} ms before and {within.after_ms} ms after, grace {within.grace_ms} ms)"
+        details = [f"within {within.before_ms} ms before and {within.after_ms} ms after", f"grace {within.grace_ms} ms"]
+        details += [] if within.idle_ms is None else [f"idle {within.idle_ms} ms"]
+        details += [f"late rows to {step.late[0].topic}"] if step.late else []
+        line += f" ({', '.join(details)})"
     return line
 
 

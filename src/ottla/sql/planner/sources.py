@@ -99,6 +99,16 @@ class FromClause:
         names = (self._analysis.scope.name_of(column, qualified=qualified) for column in columns_in(rows.row))
         return steps.Internal(name=name, row_names=tuple(names))
 
+    def late_rows(self, rows: Rows) -> steps.LateRows | None:
+        """Describe the rows that enter a window or a join of streams, if the query has a late topic."""
+        if (topic := self._analysis.options.late_topic) is None:
+            return None
+        columns = []
+        for column in rows.row:
+            assert isinstance(column, ir.Column)
+            columns.append(Column(self._analysis.scope.label_of(column), column.type, "value"))
+        return steps.LateRows(topic=topic, columns=tuple(columns))
+
     # Analysis
 
     def _analyze(self, node: ast.Join, source: Source) -> Join:
@@ -247,7 +257,8 @@ class FromClause:
             name=name,
             key=layout,
             widths=(len(left.row), len(right.row)),
-            within=None if node.within is None else _within(node.within),
+            within=None if node.within is None else _within(node, node.within),
+            late=() if node.within is None else tuple(filter(None, map(self.late_rows, (left, right)))),
             foreign_key=placed([join.left], left.row)[0] if join.by_foreign_key else None,
             store=steps.Internal(name=name) if join.by_foreign_key else None,
         )
@@ -296,8 +307,12 @@ def _partition_alike(first: steps.KeyLayout, second: steps.KeyLayout) -> bool:
     return first.format == second.format and (first == second or not (first.format and first.format.wrap_single))
 
 
-def _within(within: ast.Within) -> steps.Within:
+def _within(join: ast.Join, within: ast.Within) -> steps.Within:
+    if within.idle_ms is not None and (join.kind == "INNER" or within.grace_ms is None):
+        raise SqlError("IDLE needs an outer join with GRACE PERIOD: other joins hold no result back", join.at)
     default_ms = max(DEFAULT_GRACE_MS - within.before_ms - within.after_ms, 0)
     eager = within.grace_ms is None
     grace_ms = default_ms if within.grace_ms is None else within.grace_ms
-    return steps.Within(before_ms=within.before_ms, after_ms=within.after_ms, grace_ms=grace_ms, eager=eager)
+    return steps.Within(
+        before_ms=within.before_ms, after_ms=within.after_ms, grace_ms=grace_ms, eager=eager, idle_ms=within.idle_ms
+    )
