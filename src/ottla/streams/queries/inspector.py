@@ -108,6 +108,7 @@ class Inspector(Struct, kw_only=True):
     def warnings(self) -> list[str]:
         """Return why results may be wrong although no record was dropped."""
         warnings = [str(mismatch) for mismatch in self.health.mismatches]
+        warnings += self.tasks.ordering.warnings()
         if replaced := self.replaced_timestamps():
             warnings.append(replacement_warning(replaced))
         return warnings
