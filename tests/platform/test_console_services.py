@@ -195,9 +195,7 @@ def test_skipped_records_and_watermarks_of_queries_are_shown(tab: ConsolePage, b
         f"CREATE TABLE gates AS {counts} {counts}"
     )
     editor.press("Control+Enter")
-    expect(tab.page.get_by_role("status").last).to_contain_text(
-        "the result is incomplete: 1 record was skipped (null key: 1)"
-    )
+    expect(tab.page.locator("main")).to_contain_text("the result is incomplete: 1 record was skipped (null key: 1)")
     tab.click("Stop")
     tab.page.get_by_text("Running queries").click()
     query = tab.page.locator("tr", has_text="CTAS_GATES")
