@@ -181,8 +181,10 @@ def test_a_websocket_needs_credentials_and_permissions(platform: Platform) -> No
         ("alice", "CREATE STREAM c WITH (KAFKA_TOPIC='other') AS SELECT * FROM orders;", "Write on Topic:other"),
         (
             "alice",
-            "CREATE TABLE c WITH (KAFKA_TOPIC='shop-c', LATE_TOPIC='other') AS "
-            "SELECT 1 AS one, COUNT(*) FROM orders WINDOW SESSION (1 HOUR) GROUP BY 1;",
+            (
+                "CREATE TABLE c WITH (KAFKA_TOPIC='shop-c', LATE_TOPIC='other') AS "
+                "SELECT 1 AS one, COUNT(*) FROM orders WINDOW SESSION (1 HOUR) GROUP BY 1;"
+            ),
             "Write on Topic:other",
         ),
         ("alice", "CREATE STREAM c WITH (KAFKA_TOPIC='payroll', VALUE_FORMAT='AVRO');", "Read on Topic:payroll"),

@@ -116,7 +116,7 @@ def test_a_query_has_its_clauses() -> None:
         ("LEFT", "U", None),
         ("FULL", "CLICKS", ast.Within(1_000, 120_000, 3_600_000)),
     ]
-    assert shape(query.window) == "(Window HOPPING 300000 60000 172800000 0 None)"
+    assert shape(query.window) == "(Window HOPPING 300000 60000 172800000 0 None None)"
     assert (shape(query.group_by), shape(query.having), query.emit, query.limit) == (
         "[B C]",
         "(> (COUNT) 1)",
