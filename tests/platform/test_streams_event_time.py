@@ -31,7 +31,7 @@ from harness.event_time.instances import (
     zones,
 )
 from harness.processes import end
-from harness.streams import create, read_records, run, running, until, wait_running
+from harness.streams import create, read_records, run, running, until
 from ottla.client import Acl, Admin, Producer, TopicPartition
 from ottla.streams import App, Tumbling
 from ottla.streams.worker import Worker
@@ -217,18 +217,19 @@ def test_steady_traffic_passes_although_one_partition_is_an_hour_behind(counting
 
 
 def test_a_new_partition_of_the_source_holds_the_watermark_back(counting: Counting) -> None:
-    app = application(counting.name, counting.bootstrap, config={**CONFIG, "metadata.max.age.ms": 200})
+    app = application(counting.name, counting.bootstrap, config=CONFIG)
     keyed = zones(app).map_pairs(lambda _, zone: (zone, zone), key=str, value=str)
     by_zone = keyed.repartition(name="zones", partitions=2).group_by_key()
     write_counts(app, by_zone.window(Tumbling(WINDOW_MS)).count(name="counts").to_stream())
 
     async def main() -> None:
-        async with running(app) as worker, Admin(counting.bootstrap) as admin:
+        async with running(app), Admin(counting.bootstrap) as admin:
             await counting.write(0, [("north", 1)])
             await counting.results(at_least=1)
             assert await admin.create_partitions({counting.input: PARTITIONS + 1}) == {counting.input: None}
-            await wait_running(worker, PARTITIONS + 1 + 2)
-            await counting.write(PARTITIONS, [*[(FILLER, 2)] * FILLERS, ("north", 3)])
+            while len((await admin.describe_topics([counting.input]))[0].partitions) == PARTITIONS:
+                await asyncio.sleep(0.02)
+            await counting.write(PARTITIONS, [("north", 3)])
             await counting.write(0, [("north", 5 * WINDOW_MS)])
             await counting.wait_drained(app)
         assert await counting.last_counts() == {("north", 0): 2, ("north", 5 * WINDOW_MS): 1}

@@ -326,6 +326,9 @@ class Worker(RebalanceListener):
             await asyncio.sleep(0)
         if not self._pacing.paused:
             self._observer.request_if_needed()
+        if self._observer.wants_rebalance(self.assignment.partitions):
+            log.info("an input topic has gained partitions: rebalancing", app=self._app.name)
+            self._consumer.enforce_rebalance()
 
     async def _poll(self) -> list[RecordBatch]:
         is_busy = self._writer.open or self._rewind_due or not self.is_restored

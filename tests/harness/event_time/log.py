@@ -61,6 +61,9 @@ class Log:
         entries = (entry for number in range(self.counts[topic]) for entry in self.partitions[topic, number])
         return [entry for entry in entries if entry.transaction.state == "committed"]
 
+    async def describe_topics(self, names: Iterable[str]) -> list[Any]:
+        return [SimpleNamespace(name=name, partitions=range(self.counts[name])) for name in names]
+
     async def group_offsets(self, _: str, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, Any]:
         await _round_trip()
         return {partition: self.committed[partition] for partition in partitions if partition in self.committed}

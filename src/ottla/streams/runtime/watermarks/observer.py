@@ -24,6 +24,8 @@ SPACING_SECONDS_MIN: Final = 0.02
 """The shortest time between two lookups."""
 REGULAR_SECONDS: Final = CONFIRMATION_SECONDS / 3
 """The longest, which is also the interval for tasks that close windows on idle input."""
+REBALANCE_SECONDS: Final = 10.0
+"""How long to wait for the assignment of a new partition before asking for another rebalance."""
 
 
 class Observer:
@@ -49,18 +51,27 @@ class Observer:
         self._upstreams = self._follow_upstreams()
         self._requested = asyncio.Event()
         self._looked_up_at = -inf
+        self._next_rebalance_at = -inf
         self._last_offsets: object = None
         self._changed_at = -inf
         """When a lookup has last found other offsets than the one before it."""
 
     def advance(self, counts: Mapping[str, int]) -> None:
         """Advance the watermarks of the running tasks. ``counts`` are the partitions as of the last rebalance."""
-        if grown := {topic: count for topic, count in counts.items() if count > self._counts.get(topic, 0)}:
-            self._counts |= grown
-            self._upstreams = self._follow_upstreams()
+        self._add_partitions(counts)
         for upstream, intake in self._readers():
             intake.task.watermark.waits = not upstream.is_trivial and self._settings.max_task_idle_ms != NO_IDLING
             intake.advance_watermark()
+
+    def wants_rebalance(self, counts: Mapping[str, int]) -> bool:
+        """Return True now and then while a lookup has found partitions that the last rebalance did not assign."""
+        if all(count >= self._counts.get(topic, 0) for topic, count in counts.items()):
+            return False
+        now = time.monotonic()
+        if now < self._next_rebalance_at:
+            return False
+        self._next_rebalance_at = now + REBALANCE_SECONDS
+        return True
 
     def request_if_needed(self) -> None:
         """Start a lookup if a task waits for other tasks, or must know regularly how far they are."""
@@ -97,6 +108,11 @@ class Observer:
         waited_seconds = max(self._app.commit_interval_ms / 1000, time.monotonic() - self._changed_at)
         return min(max(SPACING_SECONDS_MIN, waited_seconds / 10), REGULAR_SECONDS)
 
+    def _add_partitions(self, counts: Mapping[str, int]) -> None:
+        if grown := {topic: count for topic, count in counts.items() if count > self._counts.get(topic, 0)}:
+            self._counts |= grown
+            self._upstreams = self._follow_upstreams()
+
     def _follow_upstreams(self) -> dict[int, Upstream]:
         return {part.number: Upstream(part, self._tasks.ordering, self._counts) for part in self._parts}
 
@@ -131,6 +147,9 @@ class Observer:
         known_until = {partition: end for _, intake in readers for partition, end in intake.known_ends().items()}
         partitions = {partition for upstream in upstreams for partition in upstream.partitions()}
         self._looked_up_at = time.monotonic()
+        # A new partition can have a backlog long before the consumer's metadata shows it.
+        topics = await admin.describe_topics({partition.topic for partition in partitions})
+        self._add_partitions({topic.name: len(topic.partitions) for topic in topics})
         committed = _results(await admin.group_offsets(self._app.name, partitions))
         ends = await self._end_offsets(admin, partitions)
         lookup = Lookup(began_at=self._looked_up_at, known_until=known_until, committed=committed, ends=ends)
