@@ -173,6 +173,42 @@ def test_csv_as_people_save_it(directory: S3Directory) -> None:
         assert bad_lines(source) == [(b"1;2;3", b"6"), (b'"a"b;', b"7")]
 
 
+@pytest.mark.parametrize(
+    "title", ["Sales\n", "Sales,,\r\n,,\r\n", "Sales\nExported today\n\n", '"Sales,\nall",,\n', ",,\n", "sep=,\n"]
+)
+def test_a_title_is_not_taken_for_the_header(directory: S3Directory, title: str) -> None:
+    directory.store.put("a.csv", f"{title}a,b,c\n1,2,3\n4,5,6\n".encode())
+    lines = title.count("\n")
+    with SourceTester(directory.source("Csv", GENERIC)) as source:
+        with pytest.raises(BadRecordError, match=f"the header is line {lines + 1}.*csv.skip.lines={lines}"):
+            source.poll()
+    with SourceTester(directory.source("Csv", GENERIC | {"csv.skip.lines": lines})) as source:
+        assert drained(source) == [{"a": "1", "b": "2", "c": "3"}, {"a": "4", "b": "5", "c": "6"}]
+
+
+@pytest.mark.parametrize(
+    ("text", "values"),
+    [
+        ("\na,b\n1,2\n", [{"a": "1", "b": "2"}]),
+        ("a\n1\n\n2\n", [{"a": "1"}, {"a": ""}, {"a": "2"}]),
+        ("a,,\n1,,\n", [{"a": "1", "column02": "", "column03": ""}]),
+        (",a,b\n\n0,1,2\n\n1,3,4\n", [{"column01": "0", "a": "1", "b": "2"}, {"column01": "1", "a": "3", "b": "4"}]),
+    ],
+)
+def test_an_unusual_header_is_no_title(directory: S3Directory, text: str, values: list[dict[str, str]]) -> None:
+    directory.store.put("a.csv", text.encode())
+    with SourceTester(directory.source("Csv", GENERIC)) as source:
+        assert drained(source) == values
+
+
+def test_the_first_rows_of_truncated_csv_are_delivered(directory: S3Directory) -> None:
+    directory.store.put("a.csv", b'a,b\n1,2\n3,4\n"' + b"never closed\n" * 10)
+    with pytest.MonkeyPatch.context() as patch, SourceTester(directory.source("Csv", GENERIC | TOLERANT)) as source:
+        patch.setattr(readers, "RECORD_BYTES_MAX", 50)
+        assert drained(source) == [{"a": "1", "b": "2"}, {"a": "3", "b": "4"}]
+        assert bad_lines(source) == [(None, b"4")]
+
+
 @pytest.mark.parametrize("form", ["String", "Parquet"])
 def test_an_outage_within_an_object_loses_nothing(
     directory: S3Directory, monkeypatch: pytest.MonkeyPatch, form: str

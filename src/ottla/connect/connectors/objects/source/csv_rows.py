@@ -7,9 +7,18 @@ outside quotes. A CR in the middle of a line is text.
 from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
+from typing import Final
 
 from ottla.connect.api import DataType, Values, struct_of
+from ottla.formats.csv.layout import SAMPLE_LINES, detect_layout
+from ottla.formats.csv.options import CsvFormat
 from ottla.formats.csv.splitter import Dialect, Splitter
+from ottla.runtime.object_store import ObjectStoreError
+
+_SAMPLE_BYTES: Final = 1024 * 1024
+
+NumberedRow = tuple[int, bytes]
+"""The number of a row's first line, and its text."""
 
 
 class CsvRows:
@@ -27,7 +36,7 @@ class CsvRows:
         self._empty_quotes = None if nulls in ("EMPTY_QUOTES", "BOTH") else ""
         self._schema: DataType | None = None
 
-    def records(self, lines: Iterator[tuple[int, bytes]], bytes_max: int) -> Iterator[tuple[int, bytes]]:
+    def records(self, lines: Iterator[tuple[int, bytes]], bytes_max: int) -> Iterator[NumberedRow]:
         """Yield the text of each row but the header, after its first line number. Raises ``ValueError``."""
         last_skipped = deque(islice(lines, self._config["csv.skip.lines"]), maxlen=1)
         rows = self._rows(lines, bytes_max)
@@ -37,7 +46,11 @@ class CsvRows:
             head += islice(rows, 1)
             if len(head) < 2:
                 raise ValueError("its lines end with CR, but must end with LF or CR LF")
-        for number, data in chain(head, rows):
+        rows = chain(head, rows)
+        # The sink's objects have no titles.
+        if self._config["mode"] == "GENERIC" and self._config["csv.first.row.as.header"]:
+            rows = self._checked(rows)
+        for number, data in rows:
             if self._schema is None and self._config["csv.first.row.as.header"]:
                 if data:
                     self._name_columns([name or "" for name in self._cells(data)])
@@ -52,6 +65,39 @@ class CsvRows:
             raise ValueError(f"the row has {len(cells)} cells instead of {len(schema.fields)}")
         return {field.name: cell for field, cell in zip(schema.fields, cells, strict=True)}, schema
 
+    def _checked(self, rows: Iterator[NumberedRow]) -> Iterator[NumberedRow]:
+        """Yield the rows if the first ones fit the settings. Raises ``ValueError``."""
+        sample: list[NumberedRow] = []
+        size = 0
+        try:
+            for number, data in islice(rows, SAMPLE_LINES):
+                sample.append((number, data))
+                size += len(data)
+                if size > _SAMPLE_BYTES:
+                    break
+        except ObjectStoreError:
+            raise  # The object is read again, and must be judged by the same rows.
+        except Exception:  # The rows before any damage are delivered.
+            self._check_layout(sample)
+            yield from sample
+            raise
+        self._check_layout(sample)
+        yield from sample
+        yield from rows
+
+    def _check_layout(self, sample: Sequence[NumberedRow]) -> None:
+        """Raise ``ValueError`` if the first row is not the header. Skipping it would change what offsets count."""
+        rows = [(number, data) for number, data in sample if data.strip(b"\r")]
+        texts = [data.decode(self._config["csv.file.charset"], "replace").rstrip("\r") + "\n" for _, data in rows]
+        dialect = self._splitter.dialect
+        layout = detect_layout(texts, CsvFormat(delimiter=dialect.delimiter), (), dialect, final=True)
+        if layout is not None and 0 < layout.start < len(rows):
+            line, _ = rows[layout.start]
+            raise ValueError(
+                f"it seems that the header is line {line}, below a title: set csv.skip.lines={line - 1}, "
+                "or csv.first.row.as.header=false"
+            )
+
     def _name_columns(self, names: list[str]) -> DataType:
         names = [name or f"column{number:02}" for number, name in enumerate(names, 1)]
         if len(set(names)) < len(names):
@@ -59,7 +105,7 @@ class CsvRows:
         self._schema = struct_of((name, DataType("string", optional=True)) for name in names)
         return self._schema
 
-    def _rows(self, lines: Iterator[tuple[int, bytes]], bytes_max: int) -> Iterator[tuple[int, bytes]]:
+    def _rows(self, lines: Iterator[tuple[int, bytes]], bytes_max: int) -> Iterator[NumberedRow]:
         """Join the lines of each row. They are scanned as Latin-1, so that a row with invalid bytes has an end too."""
         for number, first in lines:
             open_cell = self._quote in first and self._splitter.open_cell(first.decode("latin-1"))
