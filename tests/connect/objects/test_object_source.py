@@ -191,6 +191,8 @@ def test_a_title_is_not_taken_for_the_header(directory: S3Directory, title: str)
     [
         ("\na,b\n1,2\n", [{"a": "1", "b": "2"}]),
         ("a\n1\n\n2\n", [{"a": "1"}, {"a": ""}, {"a": "2"}]),
+        ('"a;b"\n"1;2"\n', [{"a;b": "1;2"}]),
+        ("a|b\n1\n", [{"a|b": "1"}]),
         ("a,,\n1,,\n", [{"a": "1", "column02": "", "column03": ""}]),
         (",a,b\n\n0,1,2\n\n1,3,4\n", [{"column01": "0", "a": "1", "b": "2"}, {"column01": "1", "a": "3", "b": "4"}]),
     ],
@@ -199,6 +201,16 @@ def test_an_unusual_header_is_no_title(directory: S3Directory, text: str, values
     directory.store.put("a.csv", text.encode())
     with SourceTester(directory.source("Csv", GENERIC)) as source:
         assert drained(source) == values
+
+
+@pytest.mark.parametrize("separator", ";\t|")
+def test_another_separator_does_not_give_one_column(directory: S3Directory, separator: str) -> None:
+    directory.store.put("a.csv", b"a;b\r\n1;2\r\n3;4,5\r\n".replace(b";", separator.encode()))
+    with SourceTester(directory.source("Csv", GENERIC)) as source:
+        with pytest.raises(BadRecordError, match=f"csv.separator.char={ord(separator)}"):
+            source.poll()
+    with SourceTester(directory.source("Csv", GENERIC | {"csv.separator.char": ord(separator)})) as source:
+        assert drained(source) == [{"a": "1", "b": "2"}, {"a": "3", "b": "4,5"}]
 
 
 def test_the_first_rows_of_truncated_csv_are_delivered(directory: S3Directory) -> None:

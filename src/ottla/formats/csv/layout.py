@@ -16,7 +16,7 @@ from ottla.formats.csv.options import CsvFormat
 from ottla.formats.csv.splitter import Dialect, Splitter
 
 SAMPLE_LINES: Final = 30
-_DELIMITERS: Final = ",;\t|"
+DELIMITERS: Final = ",;\t|"
 _SEP_LINE: Final = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)
 
 
@@ -67,7 +67,7 @@ def detect_layout(
     """Return the layout of CSV that begins with ``lines``, or None if more lines are needed. ``expected`` are names
     that the header may have, and ``dialect`` has the quote and the escape. Raises ``ValueError`` if two delimiters fit
     equally well."""
-    start, delimiters = options.skip_lines or 0, options.delimiter or _DELIMITERS
+    start, delimiters = options.skip_lines or 0, options.delimiter or DELIMITERS
     if lines and (declared := _SEP_LINE.fullmatch(lines[0])):
         start, delimiters = max(start, 1), options.delimiter or declared[1]
     sample = lines[start : start + SAMPLE_LINES]

@@ -9,8 +9,10 @@ from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 from typing import Final
 
+from msgspec.structs import replace
+
 from ottla.connect.api import DataType, Values, struct_of
-from ottla.formats.csv.layout import SAMPLE_LINES, detect_layout
+from ottla.formats.csv.layout import DELIMITERS, SAMPLE_LINES, detect_layout
 from ottla.formats.csv.options import CsvFormat
 from ottla.formats.csv.splitter import Dialect, Splitter
 from ottla.runtime.object_store import ObjectStoreError
@@ -86,10 +88,11 @@ class CsvRows:
         yield from rows
 
     def _check_layout(self, sample: Sequence[NumberedRow]) -> None:
-        """Raise ``ValueError`` if the first row is not the header. Skipping it would change what offsets count."""
+        """Raise ``ValueError`` for a title or another separator. Adapting would change what offsets count."""
         rows = [(number, data) for number, data in sample if data.strip(b"\r")]
         texts = [data.decode(self._config["csv.file.charset"], "replace").rstrip("\r") + "\n" for _, data in rows]
         dialect = self._splitter.dialect
+        self._check_separator(texts)
         layout = detect_layout(texts, CsvFormat(delimiter=dialect.delimiter), (), dialect, final=True)
         if layout is not None and 0 < layout.start < len(rows):
             line, _ = rows[layout.start]
@@ -97,6 +100,25 @@ class CsvRows:
                 f"it seems that the header is line {line}, below a title: set csv.skip.lines={line - 1}, "
                 "or csv.first.row.as.header=false"
             )
+
+    def _check_separator(self, texts: Sequence[str]) -> None:
+        """Raise ``ValueError`` if the header lacks the separator, and another one divides it and the rows alike."""
+        dialect = self._splitter.dialect
+        if len(texts) < 2 or dialect.delimiter in texts[0]:
+            return
+        for other in DELIMITERS:
+            if other not in texts[0] or other == dialect.quote:
+                continue
+            splitter = Splitter(replace(dialect, delimiter=other))
+            try:
+                widths = {len(splitter.split(text)[0]) for text in texts}
+            except ValueError:
+                continue
+            if len(widths) == 1 and widths != {1}:
+                raise ValueError(
+                    f"it seems that the separator is {other!r}: set csv.separator.char={ord(other)}, "
+                    "or csv.first.row.as.header=false"
+                )
 
     def _name_columns(self, names: list[str]) -> DataType:
         names = [name or f"column{number:02}" for number, name in enumerate(names, 1)]
