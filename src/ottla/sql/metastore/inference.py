@@ -1,11 +1,14 @@
 """What CREATE statements need from the schema registry: the columns that they do not declare, and schemas by id."""
 
 import asyncio
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from msgspec.structs import replace
 
 from ottla.formats.framing import Part, schema_header
+from ottla.formats.registry.readers import Message
 from ottla.formats.registry_client import RegisteredSchema, topic_subject
 from ottla.sql.errors import SqlError, first_duplicate
 from ottla.sql.formats.envelopes import registered_row_type, sampled_row_type
@@ -38,6 +41,9 @@ async def infer_columns(
         schemas.require()
         if all(column.role != part for column in statement.columns):
             schema = await _schema(serialization, topic_of(statement), part, schemas)
+            if serialization.name == "PROTOBUF" and serialization.schema_name is None:
+                message = await _sampled_message(schema, topic_of(statement), part, schemas, sample)
+                serialization = replace(serialization, schema_name=message)
             inferred[part] = await asyncio.to_thread(registered_part, serialization, part, schema)
         elif serialization.schema_id is not None:
             raise SqlError(f"{part.upper()}_SCHEMA_ID provides the {part} columns, so they cannot be declared")
@@ -81,6 +87,53 @@ async def _infer_change_events(statement: CreateSource, schemas: Schemas, sample
         inferred[part] = InferredPart(columns, serialization)
         known |= {column.name for column in columns}
     return inferred
+
+
+async def _sampled_message(
+    schema: RegisteredSchema, topic: str, part: Part, schemas: Schemas, sample: Sampler
+) -> str | None:
+    """Return the Protobuf message of the latest record, or None if the first message of the file may be right."""
+    declared = await asyncio.to_thread(_top_level_messages, schema)
+    if len(declared) < 2:
+        return None
+    try:
+        records = (await sample(topic))[part]
+    except SqlError:  # The statement may be about to create the topic.
+        return None
+    await schemas.fetch_for(topic, part, [data for data, _ in records], [headers for _, headers in records])
+    # These readers return the name of a record's message in place of its value.
+    readers = schemas.readers(topic, part, "PROTOBUF", _name_reader)
+    found = []
+    for data, headers in records:
+        with suppress(ValueError):
+            found.append(readers.read_record(part, data, headers))
+    if declared[0] in found:
+        return None
+    return next((name for name in reversed(found) if name in declared), None)
+
+
+def _top_level_messages(schema: RegisteredSchema) -> list[str]:
+    from ottla.formats.proto.indexes import message_at  # noqa: PLC0415 - only where it is used
+    from ottla.formats.protobuf import proto_names  # noqa: PLC0415
+
+    try:
+        file = proto_names(schema.text, schema.references).file
+    except ValueError:  # The inference of the columns reports it.
+        return []
+    return [message_at(file, (index,)) for index, _ in enumerate(file.inner)]
+
+
+def _name_reader(schema: RegisteredSchema, message: Message) -> Callable[[object], str]:
+    name = message_name(schema, message)
+    return lambda _: name
+
+
+def message_name(schema: RegisteredSchema, message: Message) -> str:
+    """Return the full name of the Protobuf message at these indexes. Raises ``ValueError``."""
+    from ottla.formats.proto.indexes import message_at  # noqa: PLC0415 - only where it is used
+    from ottla.formats.protobuf import proto_names  # noqa: PLC0415
+
+    return message_at(proto_names(schema.text, schema.references).file, message)
 
 
 def _looks_like_avro(part: Part, sampled: Sampled) -> bool:

@@ -16,7 +16,7 @@ from ottla.sql.errors import SqlError
 from ottla.sql.formats.envelopes import has_envelope, payload_type
 from ottla.sql.formats.samples import Sampled, Sampler, json_type, json_values
 from ottla.sql.formats.schemas import Schemas
-from ottla.sql.metastore.inference import registered_part
+from ottla.sql.metastore.inference import message_name, registered_part
 from ottla.sql.metastore.options import InferredPart
 from ottla.sql.parser import ast
 from ottla.sql.plan.relation import Column, Format, Relation
@@ -93,11 +93,8 @@ def _of_schema(schema: RegisteredSchema, message: Message, part: Part) -> Inferr
 
 
 def _message_name(schema: RegisteredSchema, message: Message) -> str:
-    from ottla.formats.proto.indexes import message_at  # noqa: PLC0415 - only where it is used
-    from ottla.formats.protobuf import proto_names  # noqa: PLC0415
-
     try:
-        return message_at(proto_names(schema.text, schema.references).file, message)
+        return message_name(schema, message)
     except ValueError as error:
         raise SqlError(f"cannot infer columns from schema {schema.label}: {error}") from None
 

@@ -16,6 +16,7 @@ from ottla.formats.registry_client import Reference, RegistryClient
 from ottla.formats.serdes import Serde
 from ottla.services.errors import is_bad_record, is_retriable
 from ottla.sql.errors import SqlError
+from ottla.sql.formats.samples import Sample, Sampled
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.formats.serdes import key_serde, value_serde, writer_schemas
 from ottla.sql.metastore.inference import check_given_schemas, infer_columns
@@ -109,6 +110,29 @@ async def test_a_protobuf_message_is_chosen_by_name(topic: Topic) -> None:
     data = (await topic.writer(relation)).serialize(row)
     assert await topic.read(relation, data) == row
     assert await topic.read(replace(relation, columns=columns_of("cash INT")), data) == [0]
+
+
+@pytest.mark.parametrize(
+    ("indexes", "options", "first_column"),
+    [
+        ([b"\2\2", b"\2\2"], "", "PAYMENT_0"),
+        ([b"\0", b"\2\2"], "", "B"),
+        ([b"\2\2"], ", VALUE_SCHEMA_FULL_NAME='shop.Other'", "B"),
+        ([b"\2\x10"], "", "B"),
+        ([], "", "B"),
+    ],
+)
+async def test_a_protobuf_message_is_chosen_by_the_records(
+    topic: Topic, indexes: list[bytes], options: str, first_column: str
+) -> None:
+    number = topic.client.register(f"{topic.name}-value", PROTO, "PROTOBUF")
+
+    async def sample(_: str) -> Sample:
+        return {"key": [], "value": [Sampled(b"\0" + number.to_bytes(4) + index) for index in indexes]}
+
+    statement = create_source(f"CREATE STREAM s WITH (KAFKA_TOPIC='{topic.name}', VALUE_FORMAT='PROTOBUF'{options})")
+    relation = source_relation(statement, await infer_columns(statement, topic.schemas, {}, sample), {})
+    assert relation.value_columns[0].name == first_column
 
 
 @pytest.mark.parametrize("name", ["AVRO", "JSON_SR", "PROTOBUF"])
