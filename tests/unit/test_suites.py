@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from fnmatch import filter as matching
@@ -154,3 +155,10 @@ def test_a_change_to_sql_needs_neither_the_brokers_suites_nor_a_database(ours: T
     assert {"tests/platform/test_sql.py", "tests/chaos/test_sql.py", "tests/unit/sql/test_cases.py"} <= modules
     suites = {module.split("/")[1] for module in modules}
     assert suites.isdisjoint({"client", "connect", "hostile", "simulation", "streams"})
+
+
+def test_a_change_to_the_registry_selects_the_modules_that_start_one(ours: Tree) -> None:
+    starts = re.compile(r'[.]schema_registry_url|serving[(]"registry"|"--services", "registry[,:]')
+    users = {test for test in ours.tests if starts.search((REPOSITORY / test).read_text(encoding="utf-8"))}
+    assert "tests/chaos/test_connect.py" in users
+    assert users - ours.select(["src/ottla/registry/service.py"]).modules == set(), "add the registry to their rows"
