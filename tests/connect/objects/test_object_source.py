@@ -179,9 +179,11 @@ def test_csv_as_people_save_it(directory: S3Directory) -> None:
 def test_a_title_is_not_taken_for_the_header(directory: S3Directory, title: str) -> None:
     directory.store.put("a.csv", f"{title}a,b,c\n1,2,3\n4,5,6\n".encode())
     lines = title.count("\n")
-    with SourceTester(directory.source("Csv", GENERIC)) as source:
-        with pytest.raises(BadRecordError, match=f"the header is line {lines + 1}.*csv.skip.lines={lines}"):
-            source.poll()
+    with (
+        SourceTester(directory.source("Csv", GENERIC)) as source,
+        pytest.raises(BadRecordError, match=f"the header is line {lines + 1}.*csv.skip.lines={lines}"),
+    ):
+        source.poll()
     with SourceTester(directory.source("Csv", GENERIC | {"csv.skip.lines": lines})) as source:
         assert drained(source) == [{"a": "1", "b": "2", "c": "3"}, {"a": "4", "b": "5", "c": "6"}]
 
@@ -206,9 +208,11 @@ def test_an_unusual_header_is_no_title(directory: S3Directory, text: str, values
 @pytest.mark.parametrize("separator", ";\t|")
 def test_another_separator_does_not_give_one_column(directory: S3Directory, separator: str) -> None:
     directory.store.put("a.csv", b"a;b\r\n1;2\r\n3;4,5\r\n".replace(b";", separator.encode()))
-    with SourceTester(directory.source("Csv", GENERIC)) as source:
-        with pytest.raises(BadRecordError, match=f"csv.separator.char={ord(separator)}"):
-            source.poll()
+    with (
+        SourceTester(directory.source("Csv", GENERIC)) as source,
+        pytest.raises(BadRecordError, match=f"csv.separator.char={ord(separator)}"),
+    ):
+        source.poll()
     with SourceTester(directory.source("Csv", GENERIC | {"csv.separator.char": ord(separator)})) as source:
         assert drained(source) == [{"a": "1", "b": "2"}, {"a": "3", "b": "4,5"}]
 
