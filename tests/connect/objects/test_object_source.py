@@ -217,6 +217,18 @@ def test_another_separator_does_not_give_one_column(directory: S3Directory, sepa
         assert drained(source) == [{"a": "1", "b": "2"}, {"a": "3", "b": "4,5"}]
 
 
+def test_an_object_that_has_become_unreadable_before_its_offset_is_reported(directory: S3Directory) -> None:
+    directory.store.put("a.csv", b"Sales,,\na,b,c\n1,2,3\n4,5,6\n7,8,9\n")
+    config = GENERIC | {"record.batch.max.size": 2}
+    with SourceTester(directory.source("Csv", config | {"csv.skip.lines": 1})) as source:
+        assert len(source.poll()) == 2
+    with (
+        SourceTester(directory.source("Csv", config), offsets=source.offsets) as resumed,
+        pytest.raises(BadRecordError, match="the header is line 2"),
+    ):
+        resumed.poll()
+
+
 def test_the_first_rows_of_truncated_csv_are_delivered(directory: S3Directory) -> None:
     directory.store.put("a.csv", b'a,b\n1,2\n3,4\n"' + b"never closed\n" * 10)
     with pytest.MonkeyPatch.context() as patch, SourceTester(directory.source("Csv", GENERIC | TOLERANT)) as source:

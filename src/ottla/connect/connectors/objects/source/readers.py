@@ -36,6 +36,8 @@ class Item(NamedTuple):
     schema: DataType | None = None
     error: Exception | None = None
     data: bytes | None = None
+    is_rest: bool = False
+    """Whether it stands for all remaining parts of the object."""
 
 
 def read_items(bucket: Bucket, stored: StoredObject, form: str, config: Values) -> Iterator[Item]:
@@ -52,7 +54,9 @@ def read_items(bucket: Bucket, stored: StoredObject, form: str, config: Values) 
     except (ObjectStoreError, MemoryError):
         raise
     except Exception as error:  # Decoders raise anything for damaged input.
-        yield Item(line + 1, error=ValueError(f"the rest of the object cannot be read: {describe(error)}"))
+        yield Item(
+            line + 1, error=ValueError(f"the rest of the object cannot be read: {describe(error)}"), is_rest=True
+        )
 
 
 def _items(file: IO[bytes], form: str, config: Values, *, is_compressed: bool) -> Iterator[Item]:

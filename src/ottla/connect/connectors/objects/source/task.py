@@ -83,7 +83,8 @@ class ObjectSourceTask(SourceTask):
                     self._listing.advance(self._pending.popleft(), self._position, done=True)
                     self.close()
                     return True
-                if self._position >= start:
+                # Other settings, or another release, may fail before the place where the last reading has stopped.
+                if self._position >= start or any(item.is_rest for item in row.values()):
                     if not self._deliver(work, row, records):
                         self._held = row
                         break
