@@ -124,7 +124,7 @@ def test_keys_headers_and_tombstones(directory: S3Directory) -> None:
     objects = directory.objects()
     assert objects.pop(f"{FIRST}.bin") == b"\xff\0b\0"
     assert {name: avro(data) for name, data in objects.items()} == {
-        f"{FIRST}.headers.avro": [[{"key": "h", "value": "5"}], []],
+        f"{FIRST}.headers.avro": [[{"key": "h", "value": "5", "encoding": None}], []],
         f"{FIRST}.keys.avro": [1, None],
         "t/tombstone/t+0+0000000001.headers.avro": [[]],
         "t/tombstone/t+0+0000000001.keys.avro": [1],

@@ -10,6 +10,7 @@ import fastavro
 import pytest
 
 from harness.s3_server import S3Directory
+from ottla.client import ConsumerRecord
 from ottla.connect.api import BadRecordError, DataType, Header, RetriableError, SinkRecord, map_of, struct_of
 from ottla.connect.connectors.objects.source import listing, readers
 from ottla.connect.testing import SinkTester, SourceTester
@@ -84,6 +85,38 @@ def test_a_backup_is_restored_across_restarts(
     for record, original in zip(sorted(restored, key=lambda record: record.partition), originals, strict=True):
         expected = {name: getattr(original, name) for name in fields if form != "Avro" or name != "value_schema"}
         assert {name: getattr(record, name) for name in expected} == expected
+
+
+@pytest.mark.parametrize("form", ["AvroFormat", "JsonFormat", "ParquetFormat"])
+@pytest.mark.parametrize("sink_converter", ["SimpleHeaderConverter", "ByteArrayConverter"])
+def test_binary_headers_are_restored(directory: S3Directory, form: str, sink_converter: str) -> None:
+    headers = (
+        ("__value_schema_id", b"\x01" + bytes(range(240, 256))),
+        ("looks like base64", b"/w=="),
+        ("empty", b""),
+        ("null", None),
+    )
+    raw = {"key.converter": "ByteArrayConverter", "value.converter": "ByteArrayConverter"}
+    backup = {"store.kafka.headers": "true", "headers.format.class": form, "header.converter": sink_converter}
+    with SinkTester(directory.sink("ByteArray", raw | backup)) as sink:
+        sink.consume(
+            [ConsumerRecord(topic="t", partition=0, offset=0, timestamp=0, key=None, value=b"v", headers=headers)]
+        )
+        sink.flush(closing=True)
+    with SourceTester(directory.source("ByteArray", raw)) as source:
+        source.read(1)
+        assert [tuple(record.headers) for record in source.produced] == [headers]
+
+
+@pytest.mark.parametrize(
+    "header",
+    ['"value": "!", "encoding": "base64"', '"value": 1, "encoding": "base64"', '"value": "00", "encoding": "hex"'],
+)
+def test_a_header_that_cannot_be_decoded_is_a_bad_record(directory: S3Directory, header: str) -> None:
+    directory.store.put("t/partition=0/t+0+0.json", b"1\n")
+    directory.store.put("t/partition=0/t+0+0.headers.json", f'[{{"key": "h", {header}}}]\n'.encode())
+    with SourceTester(directory.source("Json")) as source, pytest.raises(BadRecordError, match="header 'h' is not"):
+        drained(source)
 
 
 def test_a_restore_follows_a_running_sink_in_small_scans(

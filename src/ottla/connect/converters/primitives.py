@@ -13,6 +13,8 @@ from ottla.formats.types.conversion import unchanged
 
 OPTIONAL_STRING: Final = DataType("string", optional=True)
 OPTIONAL_BYTES: Final = DataType("bytes", optional=True)
+RAW_BYTES: Final = DataType("bytes", optional=True, name="ottla.RawBytes")
+"""A header as it was in a topic. ``SimpleHeaderConverter`` writes it unchanged, and other bytes as base64."""
 
 
 def _codec(encoding: str) -> str:
@@ -65,6 +67,8 @@ class SimpleHeaderConverter(Converter):
         self._interned = lru_cache(maxsize=256)(unchanged)
 
     def to_bytes(self, topic: str, value: Any, schema: DataType | None) -> bytes | None:
+        if isinstance(value, bytes) and schema == RAW_BYTES:
+            return value
         return None if value is None else to_text(value, schema).encode(errors="replace")
 
     def from_bytes(self, topic: str, data: bytes | None) -> tuple[Any, DataType | None]:

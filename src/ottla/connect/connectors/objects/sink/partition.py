@@ -10,7 +10,8 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.connect.api import DataType, SinkRecord, TopicPartition, Values, array_of, struct_of
+from ottla.connect.api import DataType, SinkRecord, TopicPartition, Values
+from ottla.connect.connectors.objects.headers import HEADERS_SCHEMA, stored_headers
 from ottla.connect.connectors.objects.providers import Provider
 from ottla.connect.connectors.objects.settings import given
 from ottla.connect.connectors.objects.sink.buffers import Buffer, Extent, OpenFile, OpenObject, Spool
@@ -18,12 +19,10 @@ from ottla.connect.connectors.objects.sink.encoders import Encoder, Format
 from ottla.connect.connectors.objects.sink.journal import Entry, Journal, consumed_timestamp
 from ottla.connect.connectors.objects.sink.partitioners import Partitioner
 from ottla.connect.connectors.objects.sink.projection import projection
-from ottla.formats.types.connect_text import to_text
 from ottla.runtime.buckets.bucket import Bucket
 
 _OPEN_OBJECTS_MAX: Final = 10_000
 _OPTIONAL_STRING: Final = DataType("string", optional=True)
-_HEADERS: Final = array_of(struct_of([("key", DataType("string")), ("value", _OPTIONAL_STRING)], name="Header"))
 _projection: Final = lru_cache(1000)(projection)
 
 
@@ -89,10 +88,7 @@ class PartitionWriter:
             encoded.files.append((infix + form.extension, encoder))
 
         if layout.headers is not None:
-            texts = [
-                (name, None if value is None else to_text(value, schema)) for name, value, schema in record.headers
-            ]
-            add(".headers", layout.headers, [{"key": name, "value": text} for name, text in texts], _HEADERS)
+            add(".headers", layout.headers, stored_headers(record.headers), HEADERS_SCHEMA)
         if layout.keys is not None:
             add(".keys", layout.keys, record.key, self._schema_of_key(layout.keys, record))
         if record.value is not None:

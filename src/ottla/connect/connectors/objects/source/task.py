@@ -6,7 +6,8 @@ from collections.abc import Generator, Mapping, Sequence
 from itertools import zip_longest
 from typing import Final
 
-from ottla.connect.api import DataType, Header, RetriableError, SourceContext, SourceRecord, SourceTask, Values
+from ottla.connect.api import RetriableError, SourceContext, SourceRecord, SourceTask, Values
+from ottla.connect.connectors.objects.headers import restored_headers
 from ottla.connect.connectors.objects.providers import Provider
 from ottla.connect.connectors.objects.source.listing import Listing, Work
 from ottla.connect.connectors.objects.source.readers import Item, read_items
@@ -20,7 +21,6 @@ _POLL_SECONDS: Final = 1.0
 _IDLE_SECONDS: Final = 0.1
 _POLL_BYTES_MAX: Final = 8 << 20
 _ABSENT: Final = Item(0)
-_STRING: Final = DataType("string", optional=True)
 
 Row = Mapping[str, Item]
 """The parts of one record, by the keys of ``Work.files``."""
@@ -110,10 +110,7 @@ class ObjectSourceTask(SourceTask):
                 self._report(error, item, work.files[role][0].name)
                 return True
         value, key = row.get("value", _ABSENT), row.get("keys", _ABSENT)
-        headers = tuple(
-            Header(header["key"], text := header.get("value"), _STRING if isinstance(text, str) else None)
-            for header in row.get("headers", _ABSENT).value or ()
-        )
+        headers = restored_headers(row.get("headers", _ABSENT).value)
         records += (
             SourceRecord(
                 topic=topic,
@@ -136,9 +133,8 @@ class ObjectSourceTask(SourceTask):
 
 
 def _header_error(item: Item) -> ValueError | None:
-    headers = item.value or []
-    if isinstance(headers, list) and all(
-        isinstance(each, dict) and isinstance(each.get("key"), str) for each in headers
-    ):
-        return None
-    return ValueError("headers are an array of objects with a key and a value")
+    try:
+        restored_headers(item.value)
+    except ValueError as error:
+        return error
+    return None
