@@ -12,8 +12,11 @@ from ottla.client import Admin, Consumer, ErrorCode, KafkaError, TopicPartition
 from ottla.connect.tasks.contexts import SinkTaskContext
 from ottla.connect.tasks.run import Run
 from ottla.connect.tasks.sink_offsets import Commit, SinkOffsets
+from ottla.runtime.logging import get_logger
 from ottla.services import offset_retention
 from ottla.services.errors import describe
+
+log = get_logger(__name__)
 
 
 class Subscription:
@@ -101,7 +104,8 @@ class SinkGroup:
                 # The offsets of a deleted topic are gone with it, and must not be restored for a new one of its name.
                 partitions = await self.subscription.current(list(self.offsets.stored))
                 found = await self._consumer.committed(partitions)
-                await self._send(self.offsets.decide_renewal(found))
+                renewal = self.offsets.decide_renewal(found)
+                await self._send(renewal)
         except (OSError, KafkaError) as error:
             reason = self._run.config.without_secrets(describe(error))
             if reason != self._failure:
@@ -109,6 +113,12 @@ class SinkGroup:
             self._failure = reason
         else:
             self._failure = None
+            if restored := sorted(partition for partition in renewal if found[partition] is None):
+                log.warning(
+                    "restored the lost offsets of a running sink: stop the connector before deleting its offsets",
+                    group=self._name,
+                    partitions=restored,
+                )
 
     async def _send(self, commit: Commit) -> None:
         if self._retention_ms is None:
