@@ -150,8 +150,8 @@ class BatchBuilder:
         else:
             # Neighbouring records often share one tuple, which is encoded once.
             if headers is not self._headers or type(headers) is not tuple:
-                self._headers = headers
                 self._packed_headers = _pack_headers(headers)
+                self._headers = headers
             record += self._packed_headers
         body = self._body
         body += _varint[len(record)]
