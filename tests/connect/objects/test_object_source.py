@@ -262,6 +262,21 @@ def test_an_object_that_has_become_unreadable_before_its_offset_is_reported(dire
         resumed.poll()
 
 
+@pytest.mark.parametrize(
+    ("text", "setting", "first"),
+    [
+        ("a;b\n1;2\n", {"csv.separator.char": ord(",")}, {"a;b": "1;2"}),
+        ("Sales,,\na,b,c\n1,2,3\n", {"csv.skip.lines": 0}, {"Sales": "a", "column02": "b", "column03": "c"}),
+    ],
+)
+def test_a_given_setting_overrules_the_guess(
+    directory: S3Directory, text: str, setting: dict[str, int], first: dict[str, str]
+) -> None:
+    directory.store.put("a.csv", text.encode())
+    with SourceTester(directory.source("Csv", GENERIC | setting)) as source:
+        assert drained(source)[0] == first
+
+
 def test_the_first_rows_of_truncated_csv_are_delivered(directory: S3Directory) -> None:
     directory.store.put("a.csv", b'a,b\n1,2\n3,4\n"' + b"never closed\n" * 10)
     with pytest.MonkeyPatch.context() as patch, SourceTester(directory.source("Csv", GENERIC | TOLERANT)) as source:

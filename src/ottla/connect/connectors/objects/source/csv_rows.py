@@ -92,7 +92,11 @@ class CsvRows:
         rows = [(number, data) for number, data in sample if data.strip(b"\r")]
         texts = [data.decode(self._config["csv.file.charset"], "replace").rstrip("\r") + "\n" for _, data in rows]
         dialect = self._splitter.dialect
-        self._check_separator(texts)
+        # These are guesses, so a setting that the user has given overrules them.
+        if "csv.separator.char" not in self._config.keys:
+            self._check_separator(texts)
+        if "csv.skip.lines" in self._config.keys:
+            return
         layout = detect_layout(texts, CsvFormat(delimiter=dialect.delimiter), (), dialect, final=True)
         if layout is not None and 0 < layout.start < len(rows):
             line, _ = rows[layout.start]
