@@ -234,6 +234,25 @@ def test_sql_runs_and_lists_what_the_acls_allow(platform: Platform) -> None:
     assert alice.sql(url, "DROP STREAM copied;").json
 
 
+def test_a_lookup_tells_how_many_records_are_missing_but_quotes_no_source(platform: Platform) -> None:
+    url, admin = platform.urls["sql"], platform.user("admin")
+    assert admin.sql(
+        url,
+        """CREATE STREAM bonuses (team STRING, amount INT)
+          WITH (KAFKA_TOPIC='bonuses', VALUE_FORMAT='JSON', PARTITIONS=1);
+        INSERT INTO bonuses VALUES (NULL, 1);
+        CREATE TABLE teams WITH (KAFKA_TOPIC='shop-teams') AS SELECT team, COUNT(*) FROM bonuses GROUP BY team;""",
+    ).json
+
+    def look_up(user: User) -> str:
+        return user.ask(url, "/query-stream?warnings=true", {"sql": "SELECT * FROM teams WHERE team = 'a';"}).text
+
+    wait_until(lambda: "bonuses-0, offset 0" in look_up(admin), seconds=60, what="the skipped record")
+    seen = look_up(platform.user("bob"))
+    assert ("1 record was skipped (null key: 1)" in seen, "bonuses" in seen) == (True, False)
+    assert admin.sql(url, "DROP TABLE teams; DROP STREAM bonuses;").json
+
+
 def test_the_other_routes_of_sql_are_checked(platform: Platform) -> None:
     url, alice, admin = platform.urls["sql"], platform.user("alice"), platform.user("admin")
     lookup = "SELECT * FROM salaries WHERE id = 1;"

@@ -25,6 +25,7 @@ from ottla.sql.errors import SqlError, StateMissing
 from ottla.sql.execution.authorization import authorize_topic, require_topics, result_of
 from ottla.sql.execution.engine import Engine
 from ottla.sql.execution.printing import TopicPrinter
+from ottla.sql.execution.processing_log import Losses
 from ottla.sql.execution.remote_queries import RemotePullQuery, RemotePushQuery
 from ottla.sql.parser.ast import Select
 from ottla.sql.parser.statement_ast import Print
@@ -144,7 +145,7 @@ class QueryRoutes:
             if len(body.text) <= TEXT_MAX and (
                 lookup := await self._engine.repeated_lookup(body.text, properties, caller)
             ):
-                return await _pulled(lookup[1], transient_id(lookup[0]), form)
+                return await _pulled(lookup[1], transient_id(lookup[0]), form, caller)
             statements = await statements_of(body, self._engine.catalog.types)
             if len(statements) != 1 or not isinstance(statement := statements[0].statement, Select | Print):
                 raise StatementError("expected one SELECT or PRINT; send other statements to /ksql", body.text)
@@ -160,7 +161,7 @@ class QueryRoutes:
         query_id = transient_id(select.source.name)
         query = await self._engine.query(select, query_id, properties, text, caller)
         if isinstance(query, RemotePullQuery):
-            return await _pulled(query, query_id, form)
+            return await _pulled(query, query_id, form, caller)
         header = form.header(query_id, query.columns, select.emit is not None)
         close = await self._open(TransientQuery(query_id, text, query.plan, properties, caller.key), query)
         return Result(
@@ -254,14 +255,18 @@ def _as_asked(form: Form, connection: HTTPConnection) -> Form:
     return replace(form, has_warnings=True) if wanted == "true" else form
 
 
-async def _pulled(query: RemotePullQuery, query_id: str, form: Form) -> Result:
+async def _pulled(query: RemotePullQuery, query_id: str, form: Form, caller: Caller) -> Result:
     header = form.header(query_id, query.columns, False)
     present = header.present
     rows = [form.before + form.row(present(row)) + form.behind async for row in time_sliced(await query.rows())]
     if form.has_warnings:  # Only then: it takes longer than a lookup.
         await query.table.refresh()
         subject = f"the result of {query.table.specification.query.id} is incomplete"
-        rows.append(form.warnings(warnings_of(query.table.status.losses, subject)))
+        losses = query.table.status.losses
+        if not await caller.is_administrator():
+            # The details quote the query's sources, and a lookup needs permission only for its result.
+            losses = Losses(by_reason=losses.by_reason)
+        rows.append(form.warnings(warnings_of(losses, subject)))
 
     async def chunks() -> AsyncIterator[bytes]:
         yield b"".join([form.head(header), *rows, form.final("", [])])
