@@ -147,8 +147,8 @@ def test_the_fix_that_is_suggested_for_another_partitioner_makes_the_join_comple
     declare(server, "STREAM", name, "member STRING")
     produce(server, members, [(f"m{number}", {"tier": "gold"}) for number in range(40)], crc32)
     produce(server, name, [(None, {"member": f"m{number}"}) for number in range(40)])
-    join = f"SELECT v.member, tier FROM {name} v LEFT JOIN {{}} m ON v.member = m.id"
-    server.run(f"CREATE STREAM {name}_J AS {join.format(members)};")
+    join = f"SELECT v.member, tier FROM {name} v LEFT JOIN {members} m ON v.member = m.id"
+    server.run(f"CREATE STREAM {name}_J AS {join};")
     assert [None] in server.rows(f"SELECT tier FROM {name}_J EMIT CHANGES LIMIT 40;")
     wait_until(lambda: server.query(f"{name}_J")["warnings"], seconds=60, what="the warning")
     query = server.query(f"{name}_J")
@@ -157,9 +157,7 @@ def test_the_fix_that_is_suggested_for_another_partitioner_makes_the_join_comple
     assert logged(server, query["id"], 1) == [["WARN", message]]
     assert f"{query['id']}: warning: {message}" in shell(server, "SHOW QUERIES;").stdout
 
-    server.run(message[message.index("CREATE") :])
-    server.rows(f"SELECT * FROM {members}_BY_KEY EMIT CHANGES LIMIT 40;")
-    server.run(f"CREATE STREAM {name}_K AS {join.format(f'{members}_BY_KEY')};")
+    server.run(f"{message[message.index('SET') :]} CREATE STREAM {name}_K AS {join};")
     assert server.rows(f"SELECT tier FROM {name}_K EMIT CHANGES LIMIT 40;") == [["gold"]] * 40
     assert server.query(f"{name}_K")["warnings"] == []
 
@@ -169,9 +167,11 @@ def test_replaced_timestamps_are_a_warning(server: Server, visits: str) -> None:
     wait_until(lambda: server.query(f"{visits}_C")["warnings"], seconds=60, what="the warning")
     (warning,) = server.query(f"{visits}_C")["warnings"]
     assert warning["message"].startswith("1 timestamp was replaced")
-    pull = f"SELECT ROWTIME - at FROM {visits} WHERE ms = 6;"
-    assert f"warning: {warning['message']}" in shell(server, pull).stderr
-    assert server.rows(pull, {"max.timestamp.ahead.ms": str(700 * MINUTE)}) == [[0]]
+    select = f"SELECT ROWTIME - at FROM {visits} WHERE ms = 6"
+    push = f"{select} EMIT CHANGES LIMIT 1;"
+    assert f"warning: {warning['message']}" in shell(server, f"SET 'auto.offset.reset'='earliest'; {push}").stderr
+    assert server.rows(push, {**EARLIEST, "max.timestamp.ahead.ms": str(700 * MINUTE)}) == [[0]]
+    assert server.rows(f"{select};") == [[0]], "a query that ends needs no limit"
 
 
 def test_a_push_query_warns_while_it_runs_but_only_a_client_that_asks(server: Server, visits: str) -> None:

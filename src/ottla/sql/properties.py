@@ -23,6 +23,7 @@ COMMIT_INTERVAL: Final = "commit.interval.ms"
 GUARANTEE: Final = "processing.guarantee"
 TABLE_SCANS: Final = "ksql.query.pull.table.scan.enabled"
 OUTPUT_PREFIX: Final = "ksql.output.topic.name.prefix"
+JOIN_REPARTITION: Final = "ottla.join.repartition"
 STANDBY_READS: Final = "ksql.query.pull.enable.standby.reads"
 
 Properties = Mapping[str, str]
@@ -107,6 +108,12 @@ SETTINGS: Final = Definition(
         choices=tuple(FORMATS),
     ),
     Setting("ksql.persistence.wrap.single.values", Type.BOOLEAN, "The default of `WRAP_SINGLE_VALUE`.", default=True),
+    Setting(
+        JOIN_REPARTITION,
+        Type.BOOLEAN,
+        "`true` repartitions all inputs of a persistent query's joins, for topics of another partitioner.",
+        default=False,
+    ),
     Setting(TABLE_SCANS, Type.BOOLEAN, "`false` rejects pull queries that do not name their keys.", default=True),
     Setting(STANDBY_READS, Type.BOOLEAN, "`true` answers from a standby replica if the owner does not.", default=False),
     *(

@@ -42,6 +42,14 @@ def session_counts(records: Iterable[tuple[str, int]], gap: int) -> Counts:
     return counts
 
 
+def first_and_last(events: Iterable[Event], size: int | None) -> dict[tuple[str, int], int]:
+    """Return for each zone and tumbling window the id of the last event, by the zone and the id of the first."""
+    ids = defaultdict(list)
+    for event in sorted(events, key=lambda event: event.time):
+        ids[event.zone, size and event.time // size].append(event.id)
+    return {(zone, found[0]): found[-1] for (zone, _), found in ids.items()}
+
+
 def stream_pairs(left: Sequence[Event], right: Sequence[Event], within: int, kind: str) -> Counter[Pair]:
     pairs: list[Pair] = [
         (first.id, second.id)

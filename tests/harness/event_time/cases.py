@@ -15,6 +15,7 @@ from harness.event_time.inputs import START_MS, Event, Topic, closing_events, ge
 from harness.sql_log import CommandLog
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query
+from ottla.sql.properties import JOIN_REPARTITION
 from ottla.streams import App, Hopping, Processor, Record, Session, Sliding, Stream, Timer, Tumbling
 
 Written = Sequence[tuple[bytes | None, bytes | None]]
@@ -172,6 +173,27 @@ class Generator:
         expected = self._window_counts(kind, [(event.zone, event.time) for event in events])
         return self._case(text, [topic], events, _sql(text), expected, _last_counts)
 
+    def sql_latest(self) -> Case:
+        """Find the last event of each zone, in windows or overall."""
+        topic = self._topic("a", is_keyed=False)
+        events = generate(self._random, [topic], 0, self._records, self._start_ms)
+        size = self._random.choice((self._size, None))
+        window = "" if size is None else f"WINDOW TUMBLING (SIZE {size} MILLISECONDS, GRACE PERIOD 0 MILLISECONDS)"
+        text = f"""{self._create("STREAM", "a", topic)}
+            CREATE TABLE result {self._sink()} AS
+            SELECT zone, AS_VALUE(zone) AS a, EARLIEST_BY_OFFSET(id) AS b, LATEST_BY_OFFSET(id) AS n
+            FROM a {window} GROUP BY zone;"""
+        return self._case(text, [topic], events, _sql(text), batch.first_and_last(events, size), _last_counts)
+
+    def sql_repartitioned_join(self) -> Case:
+        """Join on the keys of topics that some other partitioner has written."""
+        topics = [self._topic("a", is_keyed=False), self._topic("b", is_keyed=False, tombstones=0.2)]
+        events = generate(self._random, topics, 0, self._records, self._start_ms)
+        text = f"""{self._create("STREAM", "l", topics[0])} {self._create("TABLE", "r", topics[1])}
+            CREATE STREAM result {self._sink()} AS SELECT l.k, l.id AS a, r.id AS b FROM l LEFT JOIN r ON l.k = r.k;"""
+        build = _sql(text, {JOIN_REPARTITION: "true"})
+        return self._case(text, topics, events, build, batch.table_pairs(*_sides(topics, events), "left"), _pairs)
+
     def sql_stream_join(self) -> Case:
         kind = self._random.choice(("inner", "left", "outer"))
         topics = self._joined_topics()
@@ -254,12 +276,16 @@ KINDS = (
     "sql_windows",
     "sql_stream_join",
     "sql_table_join",
+    "sql_latest",
+    "sql_repartitioned_join",
 )
 
 
-def _sql(text: str) -> Callable[[App], None]:
+def _sql(text: str, properties: dict[str, str] | None = None) -> Callable[[App], None]:
     def build(app: App) -> None:
-        (query,) = CommandLog(text).catalog.queries.values()
+        log = CommandLog()
+        log.run(text, properties)
+        (query,) = log.catalog.queries.values()
         build_query(query, app.topology, Environment())
 
     return build

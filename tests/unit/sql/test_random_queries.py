@@ -41,12 +41,13 @@ def test_a_random_query_agrees_with_sqlite(seed: int, persistent: bool) -> None:
         "SUM(n * 200000000), SUM(CAST(n AS DECIMAL(9, 2))), SUM(6 / n), MAX(ROWTIME)",
     ],
 )
-def test_a_backlog_gives_fewer_updates_and_the_same_rows(calls: str) -> None:
+@pytest.mark.parametrize("group", ["id", "tag"])
+def test_a_backlog_gives_fewer_updates_and_the_same_rows(calls: str, group: str) -> None:
     random = Random(1)
     values = [[index, random.choice((None, *range(9))), random.choice("xxxy")] for index in range(1_600)]
     records: list[Record] = [(1, None if value[0] % 50 == 7 else value, random.randrange(99)) for value in values]
     source = Source("a", False, "KAFKA", records)
-    text = f"SELECT tag, {calls} FROM a GROUP BY tag EMIT CHANGES;"
+    text = f"SELECT {group}, {calls} FROM a GROUP BY {group} EMIT CHANGES;"
     steady, behind = (Run(Query([source], text, text, "", []), persistent=True) for _ in range(2))
     for start in range(0, len(records), 200):
         for run in (steady, behind):
@@ -54,7 +55,9 @@ def test_a_backlog_gives_fewer_updates_and_the_same_rows(calls: str) -> None:
             run.process(lags=run is behind)
     behind.commit()
     assert len(steady.changes) == sum(value is not None for _, value, _ in records)
-    assert len(behind.changes) < 260
+    # These functions need each row in the order of time, so nothing is merged before a repartition.
+    if group == "id" or not calls.startswith(("EARLIEST_BY_OFFSET", "COLLECT_LIST")):
+        assert len(behind.changes) < 260
     assert dict(behind.changes) == dict(steady.changes) == behind.materialized()
 
 

@@ -61,6 +61,7 @@ from ottla.sql.properties import (
     timestamp_ahead_ms,
 )
 from ottla.sql.server_settings import SERVICE_ID
+from ottla.streams.durations import TIMESTAMP_MAX
 from ottla.streams.topology import Topology
 
 PREFIX: Final = f"_confluent-ksql-{SERVICE_ID}"
@@ -288,7 +289,8 @@ class Engine:
             query_id=query_id,
             plan=plan,
             start=start,
-            timestamp_ahead_ms=timestamp_ahead_ms(properties),
+            # A query that ends writes no topic, and closes no window before its end.
+            timestamp_ahead_ms=TIMESTAMP_MAX if options.bounded else timestamp_ahead_ms(properties),
         )
         return RemotePushQuery(self._pool, specification)
 

@@ -18,6 +18,7 @@ from ottla.runtime.logging import get_logger
 from ottla.services.errors import causes
 from ottla.sql.execution.cluster import Cluster
 from ottla.sql.plan.relation import Relation
+from ottla.sql.properties import JOIN_REPARTITION
 from ottla.sql.server_settings import ProcessingLogSettings
 from ottla.streams.errors import RecordError
 from ottla.streams.failures import Dropped
@@ -70,8 +71,9 @@ class Losses(Struct, frozen=True, kw_only=True):
         """Return the skipped records as a phrase. There must be some."""
         reasons = ", ".join(f"{reason}: {count}" for reason, count in sorted(self.by_reason.items()))
         if self.count == 1:
-            return f"1 record was skipped ({reasons}) at {self.last}"
-        return f"{self.count} records were skipped ({reasons}), the last at {self.last}"
+            return f"1 record was skipped ({reasons})" + ("" if self.last is None else f" at {self.last}")
+        last = "" if self.last is None else f", the last at {self.last}"
+        return f"{self.count} records were skipped ({reasons}){last}"
 
 
 def dropped_text(dropped: Dropped) -> str:
@@ -82,16 +84,15 @@ def dropped_text(dropped: Dropped) -> str:
 
 
 def mismatch_text(mismatch: PartitionerMismatch, relation: Relation) -> str:
-    """Return the warning about an input of a join. A query that copies it writes each key to its right partition."""
+    """Return the warning about an input of a join."""
     cause = (
         "the default partitioner of librdkafka and confluent-kafka (CRC32), not with partitioner=murmur2_random"
         if mismatch.fits_crc32
         else "a custom partitioner, or has gained partitions"
     )
-    copy = f"CREATE {relation.kind} `{relation.name}_BY_KEY` AS SELECT * FROM `{relation.name}`;"  # noqa: S608 - advice
     return (
         f"the join misses matches: topic {mismatch.topic} of {relation.name} was written with {cause}. "
-        f"Copy it, and join the copy once it has caught up: {copy}"
+        f"Create the query again after SET '{JOIN_REPARTITION}'='true';"
     )
 
 

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from ottla.client import TopicPartition
+from ottla.sql.operators.aggregates import depends_on_order
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build
 from ottla.sql.plan import steps
@@ -157,7 +158,7 @@ class TransientRun:
 
 def _depends_on_time(step: steps.Step) -> bool:
     if isinstance(step, steps.Aggregate):
-        return step.window is not None
+        return step.window is not None or depends_on_order(step)
     if isinstance(step, steps.Materialize):
         return step.ttl_ms is not None
     return isinstance(step, steps.Join | steps.Analytic)

@@ -88,6 +88,8 @@ class Accumulator(Struct, frozen=True, kw_only=True):
     """Returns a value that shares nothing mutable with the state. None: the state is the result."""
     may_fail: bool = False
     """Whether the functions may raise an exception (``aggregates/failures``). If so, no state is None."""
+    depends_on_order: bool = False
+    """Whether another order of the same rows can give another result. Rows then reach it in the order of time."""
 
 
 class AggregateFunction(Function, frozen=True, kw_only=True):

@@ -25,7 +25,7 @@ from ottla.sql.plan.commands import Change, Definition, Query, QueryKind
 from ottla.sql.plan.relation import Relation, RelationKind
 from ottla.sql.plan.steps import Plan
 from ottla.sql.planner.queries import Options, plan_query
-from ottla.sql.properties import STREAMS_PROPERTIES, Properties, coalesces, collection_limits
+from ottla.sql.properties import JOIN_REPARTITION, STREAMS_PROPERTIES, Properties, coalesces, collection_limits
 from ottla.sql.types import BY_KEYWORD, Dialect
 
 CommandStatement = (
@@ -194,6 +194,7 @@ def _plan(
         limits=collection_limits(request.properties),
         ttl_ms=ttl_ms,
         late_topic=late_topic_of(statement),
+        repartitions_joins=request.properties.get(JOIN_REPARTITION) == "true",
     )
     return plan_query(statement.query, catalog.find, options)
 

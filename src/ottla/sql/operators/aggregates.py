@@ -28,6 +28,11 @@ State = list[Any]
 Row = Sequence[Any]
 
 
+def depends_on_order(step: steps.Aggregate) -> bool:
+    """Return True if the result of an aggregation depends on the order of its rows."""
+    return any(accumulator_of(call, None).depends_on_order for call in step.calls)
+
+
 class States:
     """The functions over the state of one group: a list with the state of each call."""
 
@@ -39,6 +44,12 @@ class States:
         self._first = int(step.leading_timestamp)
         self._accumulators = [accumulator_of(call, on_error) for call in step.calls]
         self.add = self._updating([accumulator.add for accumulator in self._accumulators])
+
+    def of_each(self, context: Context, batch: Batch) -> Batch:
+        """Turn each row into the state of a group that has only this row."""
+        add, initial = self.add, self.initial
+        batch, states = context.apply(lambda row: add(initial(), row), batch, batch.values)
+        return batch.with_values(states)
 
     def initial(self) -> State:
         return [0] * self._first + [accumulator.initial() for accumulator in self._accumulators]
@@ -128,8 +139,7 @@ class PartialAggregate(Operator):
         partials.rows += len(batch)
         partials.lagging.add(self)
         if partials.rows <= UNCOALESCED_RECORDS:
-            batch, states = self._context.apply(lambda row: add(initial(), row), batch, batch.values)
-            self._forward(batch.with_values(states))
+            self._forward(self._states.of_each(self._context, batch))
             return
         has_windows = self._windows is not None
         columns = count(), batch.keys, batch.values, batch.timestamps, batch.headers or repeat(())

@@ -15,7 +15,14 @@ from ottla.formats.serdes import Serde
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.formats.internal import INTERNAL, row_serde
 from ottla.sql.operators import analytics, bounded, late_rows, toast, topics
-from ottla.sql.operators.aggregates import UNCOALESCED_RECORDS, PartialAggregate, Partials, States, windows_of
+from ottla.sql.operators.aggregates import (
+    UNCOALESCED_RECORDS,
+    PartialAggregate,
+    Partials,
+    States,
+    depends_on_order,
+    windows_of,
+)
 from ottla.sql.operators.bounded import Ending
 from ottla.sql.operators.chains import Chain, RowOf, batch_function, row_of, unpacking
 from ottla.sql.operators.environment import Environment, ignore
@@ -165,7 +172,11 @@ class _Builder:
         stream = self.stream(flow, key, row_serde(None if topic is None else topic.row_names))
         windows = None if step.window is None else windows_of(step.window)
         add = states.merge if step.partial else states.add
-        if step.partial:
+        is_commutative = step.partial and not depends_on_order(step)
+        if step.partial and topic is not None and not is_commutative:
+            # The rows of several partitions must be merged by time. The topic still has the format of states.
+            stream = Stream(self._topology, stream.node.then("aggregate", transform(states.of_each)), key, INTERNAL)
+        elif step.partial:
             assert not isinstance(windows, Session)
             # With windows, partitions whose times differ would displace each other's panes.
             shared = Partials() if topic is not None and windows is None else None
@@ -175,8 +186,7 @@ class _Builder:
         grouped = (stream if topic is None else stream.repartition(name=topic.name)).group_by_key()
         if windows is None:
             table = grouped.aggregate(states.initial, add, name=name, value=INTERNAL, ttl=step.ttl_ms)
-            # Partial states are merged in any order already.
-            table.node.is_commutative = step.partial
+            table.node.is_commutative = is_commutative
             return table
         if isinstance(windows, Session):
             table = grouped.window(windows).aggregate(

@@ -38,6 +38,8 @@ class Options(Struct, frozen=True, kw_only=True):
     ttl_ms: int | None = None
     """Of the table that it produces."""
     late_topic: str | None = None
+    repartitions_joins: bool = False
+    """The inputs of joins may have been written with any partitioner."""
     bounded: bool = False
     """The input ends, and only final rows are wanted: tables and aggregations become streams of these."""
     nested: bool = False

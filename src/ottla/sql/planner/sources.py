@@ -217,7 +217,8 @@ class FromClause:
         columns = {name: column for name, column in source.columns.items() if column in needed}
         partitioning = None
         if (
-            relation.key_format.name in _REPRODUCIBLE_FORMATS
+            not (self._joins and self._analysis.options.repartitions_joins)
+            and relation.key_format.name in _REPRODUCIBLE_FORMATS
             and relation.key_columns
             and not relation.key_format.envelope
         ):

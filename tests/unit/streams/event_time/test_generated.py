@@ -17,7 +17,7 @@ from ottla.streams.event_time import ordering, runs
 from ottla.streams.runtime import intake
 from ottla.streams.runtime.watermarks import upstream
 
-CASES = int(os.environ.get("OTTLA_EVENT_TIME_CASES", "108"))
+CASES = int(os.environ.get("OTTLA_EVENT_TIME_CASES", "110"))
 RECORDS = 240
 
 

@@ -24,7 +24,7 @@ def _single(types: Sequence[DataType], ignore_nulls: bool = True, *, latest: boo
     """The state is the value or None; if NULL counts as a value, a list of at most one."""
     if ignore_nulls:
         add = _latest if latest else _earliest
-        return Accumulator(initial=lambda: None, add=add, merge=add)
+        return Accumulator(initial=lambda: None, add=add, merge=add, depends_on_order=True)
     return replace(_several(types, 1, False, latest=latest), result=lambda values: values[0] if values else None)
 
 
@@ -42,6 +42,7 @@ def _several(_types: Sequence[DataType], n: int, ignore_nulls: bool = True, *, l
         add=lambda values, value: values if value is None and ignore_nulls else extend(values, (value,)),
         merge=extend,
         result=list,
+        depends_on_order=True,
     )
 
 

@@ -37,7 +37,12 @@ def _list(types: Sequence[DataType], limit: int = VALUES_MAX) -> Accumulator:
         return values
 
     return Accumulator(
-        initial=list, add=add, merge=lambda earlier, later: (earlier + later)[:limit], subtract=subtract, result=list
+        initial=list,
+        add=add,
+        merge=lambda earlier, later: (earlier + later)[:limit],
+        subtract=subtract,
+        result=list,
+        depends_on_order=True,
     )
 
 
@@ -50,7 +55,7 @@ def _set(types: Sequence[DataType], limit: int = VALUES_MAX) -> Accumulator:
     def merge(earlier: list[Any], later: list[Any]) -> list[Any]:
         return list({identity(value): value for value in earlier + later}.values())[:limit]
 
-    return Accumulator(initial=list, add=add, merge=merge, result=list)
+    return Accumulator(initial=list, add=add, merge=merge, result=list, depends_on_order=True)
 
 
 def _count_strings(counts: dict[str, int], changes: Iterable[tuple[str | None, int]]) -> dict[str, int]:

@@ -166,6 +166,7 @@ def _accumulator(name: str, instance: Any, row: _Signature, state: Declared, res
         subtract=partial(update, "subtract") if hasattr(instance, "subtract") else None,
         result=lambda stored: call("result", [stored], returns=result) if hasattr(instance, "result") else stored[0],
         may_fail=True,
+        depends_on_order=True,
     )
 
 
