@@ -14,19 +14,19 @@ from bisect import insort
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any, Final, NoReturn
 
-from ottla.services.errors import ErrorClass, classify
 from ottla.streams.batch import Batch, Input, Output, concatenated
-from ottla.streams.errors import LateRecordError, RecordError, TopologyError, UnavailableError
+from ottla.streams.errors import RecordError, TopologyError, UnavailableError
 from ottla.streams.event_time.ordering import TaskOrdering
 from ottla.streams.event_time.reorder import Cursor, is_cursor_mark
 from ottla.streams.event_time.stamps import stamp
 from ottla.streams.event_time.watermark import Promise, Watermark
-from ottla.streams.failures import LOSSES, Dropped, dead_letter, record_error
+from ottla.streams.failures import Dropped
+from ottla.streams.losses import Losses, escalate
 from ottla.streams.operators.context import Context, Forward, Wait
 from ottla.streams.operators.graph import build_graph
 from ottla.streams.queues import Head, InputQueue
 from ottla.streams.stores import Store
-from ottla.streams.timestamps import FutureTimestampError, FutureTimestamps
+from ottla.streams.timestamps import FutureTimestamps
 from ottla.streams.topology import SubTopology
 
 __all__ = ["Input", "Output", "RecordError", "Task", "UnavailableError", "refuse"]
@@ -84,10 +84,7 @@ class Task:
         """The offset after the last processed record, by topic, of topics that were read since the last commit."""
         self.processed = 0
         self.future: Final = future
-        self._failed = failed
-        self._dead_letter_topic = dead_letter_topic
-        self._on_dropped = on_dropped
-        self._late_topic = late_topic
+        self._losses = Losses(failed, dead_letter_topic, on_dropped, late_topic)
         self._queues = {
             topic: InputQueue(topic, source, future) for source in topology.sources for topic in source.topics
         }
@@ -95,21 +92,17 @@ class Task:
         self.watermark: Final = Watermark(self._queues, cursors)
         self.is_held_back = False
         """Whether the records that wait have reached the watermark, and nothing has changed since."""
-        self._origin: Input | None = None
-        """The input of the records that are being processed."""
-        self._indexed: Input | None = None
-        self._index_of: dict[int, int] = {}
-        """By offset, for the last input from which a record was diverted."""
         self._context = Context(
             partition,
             stores,
             self.marks,
             clock=clock,
             wait=wait,
-            fail=self._fail,
-            drop=self._drop,
+            fail=self._losses.fail,
+            drop=self._losses.drop,
             skips_errors=failed is not refuse,
         )
+        self._losses.context = self._context
         self._context.global_stores = global_stores or {}
         self._context.future = future
         self._context.stream_time = self.marks.get(STREAM_TIME, -1)
@@ -199,7 +192,8 @@ class Task:
 
     def advance(self, *, caught_up: bool) -> list[Output]:
         """Let operators react to the wall clock. ``caught_up``: no input has records that are not processed yet."""
-        self._origin, now_ms = None, self._context.clock()
+        self._losses.origin = None
+        now_ms = self._context.clock()
         for operator in self._graph.operators:
             operator.advance_wall_clock(now_ms, caught_up=caught_up)
         if caught_up:
@@ -208,7 +202,7 @@ class Task:
 
     def flush(self) -> list[Output]:
         """Finish the work for all processed records. Call it before each commit."""
-        self._origin = None
+        self._losses.origin = None
         for operator in self._graph.operators:
             operator.flush()
         return self._take_outputs()
@@ -241,7 +235,7 @@ class Task:
         return sorted(self._head(queue) for queue in self._queues.values() if queue.size)
 
     def _catch_up(self) -> None:
-        self._origin = None
+        self._losses.origin = None
         for operator in self._graph.operators:
             operator.caught_up()
 
@@ -249,15 +243,16 @@ class Task:
         try:
             return queue.head()
         except Exception as error:
-            self._escalate(error, f"{queue.topic}-{self.partition}, from offset {queue.first.offsets[0]}")
+            escalate(error, f"{queue.topic}-{self.partition}, from offset {queue.first.offsets[0]}")
 
     def _process_next(self, queue: InputQueue, rival: Head | None, count_max: int) -> int:
         """Process the next records of a queue. Return how many."""
-        self._origin, self._context.topic = queue.first, queue.topic
+        self._losses.origin = queue.first
+        self._context.topic = queue.topic
         self._context.redated = queue.redated
         batch, error, position = queue.take(rival, count_max)
         if error is not None:
-            self._fail(batch, 0, error)
+            self._losses.fail(batch, 0, error)
         elif self._observers:
             self._process_in_stream_time(self._graph.run_ahead(queue.topic, batch), batch)
         else:
@@ -283,61 +278,6 @@ class Task:
                     operator.advance_stream_time(timestamp)
         if start < len(batch.keys):
             process(batch.part(start, len(batch.keys)))
-
-    def _fail(self, batch: Batch, index: int, cause: Exception) -> None:
-        """Apply the error policy to a record, if the exception is its fault."""
-        topic, offset = self._position_of(batch, index)
-        if classify(cause, ErrorClass.BAD_RECORD) is not ErrorClass.BAD_RECORD:
-            position = f"{topic}-{self.partition}, from offset {offset}" if topic else f"partition {self.partition}"
-            self._escalate(cause, position)
-        error = record_error(topic, self._context.source_partition, offset, cause)
-        if isinstance(cause, FutureTimestampError):
-            self._drop(
-                "future timestamp", batch, [index]
-            )  # As with a late record, no policy stops the application for it.
-        else:
-            self._failed(error)
-            self.dropped["error"] += 1
-        if self._dead_letter_topic is not None:
-            self._divert(self._dead_letter_topic, error, batch, index)
-
-    def _drop(self, reason: str, batch: Batch, indexes: Sequence[int]) -> None:
-        """Count and report records that an operator leaves out."""
-        self.dropped[reason] += len(indexes)
-        partition = self._context.source_partition
-        if reason == "late" and self._late_topic is not None:
-            for index in indexes:
-                topic, offset = self._position_of(batch, index)
-                error = record_error(topic, partition, offset, LateRecordError(LOSSES[reason]))
-                self._divert(self._late_topic, error, batch, index)
-        if reason in LOSSES and self._on_dropped is not None:
-            topic, offset = self._position_of(batch, indexes[0])
-            self._on_dropped(
-                Dropped(reason=reason, count=len(indexes), topic=topic, partition=partition, offset=offset)
-            )
-
-    def _position_of(self, batch: Batch, index: int) -> tuple[str, int]:
-        """Return the topic and the offset of the input record that a record comes from, or "" and -1."""
-        return ("", -1) if batch.offsets is None else (self._context.topic, batch.offsets[index])
-
-    def _divert(self, topic: str, error: RecordError, batch: Batch, index: int) -> None:
-        """Write the input record that a record comes from, or if that is gone, the record itself."""
-        origin = self._origin
-        if origin is not None and origin.topic == error.topic:
-            if self._indexed is not origin:
-                self._indexed = origin
-                self._index_of = dict(zip(origin.offsets, range(len(origin.offsets)), strict=True))
-            if (found := self._index_of.get(error.offset)) is not None:
-                self._context.outputs.append(dead_letter(topic, error, origin, found))
-                return
-        self._context.outputs.append(dead_letter(topic, error, batch, index))
-
-    def _escalate(self, error: Exception, position: str) -> NoReturn:
-        """Raise an error that no record has caused."""
-        if classify(error) is ErrorClass.RETRIABLE:
-            raise UnavailableError(f"{position}: {error}") from error
-        error.add_note(f"while processing {position}")
-        raise error
 
     def _take_outputs(self) -> list[Output]:
         outputs = concatenated(self._context.outputs)

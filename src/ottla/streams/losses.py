@@ -1,0 +1,88 @@
+"""What happens to the records that a task cannot process, or that an operator leaves out. Each one is counted."""
+
+from collections.abc import Callable, Sequence
+from typing import NoReturn
+
+from ottla.services.errors import ErrorClass, classify
+from ottla.streams.batch import Batch, Input
+from ottla.streams.errors import LateRecordError, RecordError, UnavailableError
+from ottla.streams.failures import LOSSES, Dropped, dead_letter, record_error
+from ottla.streams.operators.context import Context
+from ottla.streams.timestamps import FutureTimestampError
+
+
+class Losses:
+    """The error policy and the side outputs of one task, with the arguments that ``Task`` describes."""
+
+    def __init__(
+        self,
+        failed: Callable[[RecordError], None],
+        dead_letter_topic: str | None,
+        on_dropped: Callable[[Dropped], None] | None,
+        late_topic: str | None,
+    ) -> None:
+        self.context: Context
+        """That of the task, which is built with the methods of this object."""
+        self.origin: Input | None = None
+        """The input of the records that are being processed."""
+        self._failed = failed
+        self._dead_letter_topic = dead_letter_topic
+        self._on_dropped = on_dropped
+        self._late_topic = late_topic
+        self._indexed: Input | None = None
+        self._index_of: dict[int, int] = {}
+        """By offset, for the last input from which a record was diverted."""
+
+    def fail(self, batch: Batch, index: int, cause: Exception) -> None:
+        """Apply the error policy to a record, if the exception is its fault."""
+        topic, offset = self._position_of(batch, index)
+        if classify(cause, ErrorClass.BAD_RECORD) is not ErrorClass.BAD_RECORD:
+            partition = self.context.partition
+            escalate(cause, f"{topic}-{partition}, from offset {offset}" if topic else f"partition {partition}")
+        error = record_error(topic, self.context.source_partition, offset, cause)
+        if isinstance(cause, FutureTimestampError):
+            # As with a late record, no policy stops the application for it.
+            self.drop("future timestamp", batch, [index])
+        else:
+            self._failed(error)
+            self.context.dropped["error"] += 1
+        if self._dead_letter_topic is not None:
+            self._divert(self._dead_letter_topic, error, batch, index)
+
+    def drop(self, reason: str, batch: Batch, indexes: Sequence[int]) -> None:
+        """Count and report records that an operator leaves out."""
+        self.context.dropped[reason] += len(indexes)
+        partition = self.context.source_partition
+        if reason == "late" and self._late_topic is not None:
+            for index in indexes:
+                topic, offset = self._position_of(batch, index)
+                error = record_error(topic, partition, offset, LateRecordError(LOSSES[reason]))
+                self._divert(self._late_topic, error, batch, index)
+        if reason in LOSSES and self._on_dropped is not None:
+            topic, offset = self._position_of(batch, indexes[0])
+            dropped = Dropped(reason=reason, count=len(indexes), topic=topic, partition=partition, offset=offset)
+            self._on_dropped(dropped)
+
+    def _position_of(self, batch: Batch, index: int) -> tuple[str, int]:
+        """Return the topic and the offset of the input record that a record comes from, or "" and -1."""
+        return ("", -1) if batch.offsets is None else (self.context.topic, batch.offsets[index])
+
+    def _divert(self, topic: str, error: RecordError, batch: Batch, index: int) -> None:
+        """Write the input record that a record comes from, or if that is gone, the record itself."""
+        origin = self.origin
+        if origin is not None and origin.topic == error.topic:
+            if self._indexed is not origin:
+                self._indexed = origin
+                self._index_of = {offset: position for position, offset in enumerate(origin.offsets)}
+            if (position := self._index_of.get(error.offset)) is not None:
+                self.context.outputs.append(dead_letter(topic, error, origin, position))
+                return
+        self.context.outputs.append(dead_letter(topic, error, batch, index))
+
+
+def escalate(error: Exception, position: str) -> NoReturn:
+    """Raise an error that no record has caused."""
+    if classify(error) is ErrorClass.RETRIABLE:
+        raise UnavailableError(f"{position}: {error}") from error
+    error.add_note(f"while processing {position}")
+    raise error
