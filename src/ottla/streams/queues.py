@@ -55,13 +55,13 @@ class InputQueue:
         """Of the first input, by index."""
         self._taken = 0
         self._future = future
-        self._undated = 0
+        self.undated = 0
         """How many of the last added records are tombstones whose timestamps depend on the next record."""
 
     @property
     def has_final_head(self) -> bool:
         """True if there is a next record, and no record that is still to be added can change its rank."""
-        return self.size > self._undated or self.size >= UNDATED_RECORDS_MAX or self.size_bytes >= UNDATED_BYTES_MAX
+        return self.size > self.undated or self.size >= UNDATED_RECORDS_MAX or self.size_bytes >= UNDATED_BYTES_MAX
 
     @property
     def first(self) -> Input:
@@ -120,14 +120,14 @@ class InputQueue:
         return batch.part(start, end), error, position
 
     def _count_undated(self, added: Input) -> None:
-        if self._batch is not None and self.size <= self._undated:
+        if self._batch is not None and self.size <= self.undated:
             # Only tombstones wait. They are dated again, together with the added records.
             first = self.first
             self._replace_first([first.part(self._taken, len(first.offsets))])
             self._batch = None
             self._taken = 0
         tombstones = _trailing_tombstones(added)
-        self._undated = tombstones + (self._undated if tombstones == len(added.offsets) else 0)
+        self.undated = tombstones + (self.undated if tombstones == len(added.offsets) else 0)
 
     def _replace_first(self, parts: list[Input]) -> None:
         self.size_bytes -= self._inputs.popleft()[1]

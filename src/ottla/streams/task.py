@@ -223,7 +223,8 @@ class Task:
             if (queue := self._queues.get(heads.pop(0)[2])) is None:
                 break  # The barrier is next.
             left -= self._process_next(queue, heads[0] if heads else None, left)
-            if queue.topic in awaited and not queue.has_final_head:
+            # Interleaved inputs get here for each record, and the first comparison mostly decides.
+            if queue.size <= queue.undated and queue.topic in awaited and not queue.has_final_head:
                 break
             if queue.size:
                 insort(heads, self._head(queue))
