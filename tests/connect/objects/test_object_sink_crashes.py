@@ -153,6 +153,7 @@ def test_reset_offsets_write_everything_again(directory: S3Directory) -> None:
 
 def test_a_killed_worker(directory: S3Directory, cluster: Cluster, tmp_path: Path) -> None:
     topic, count = unique("events"), 1500
+    connector = f"/connectors/{unique('out')}"  # It names the consumer group, on a cluster that other tests share.
     more = {"topics": topic, "flush.size": 20, "rotate.schedule.interval.ms": 500} | BY_GROUP
     converters = {"value.converter.schemas.enable": "false", "key.converter": "StringConverter"}
     with Producer(cluster.bootstrap) as producer:
@@ -160,15 +161,15 @@ def test_a_killed_worker(directory: S3Directory, cluster: Cluster, tmp_path: Pat
             producer.send(topic, json.dumps({"n": number, "group": number % 3}).encode())
     with connect_cluster(cluster.bootstrap, tmp_path, unique("connect"), {}) as start:
         worker = start()
-        assert worker.ask("PUT", "/connectors/out/config", directory.sink("Json", more | converters))[0] == 201
+        assert worker.ask("PUT", f"{connector}/config", directory.sink("Json", more | converters))[0] == 201
         wait_until(lambda: len(directory.store.list().collect()) > 5, seconds=60, what="the first objects")
         worker.kill()
         worker.start()
         changed = directory.sink("Json", more | converters | {"flush.size": 170})
-        wait_until(lambda: worker.ask("PUT", "/connectors/out/config", changed)[0] == 200, seconds=60, what="a leader")
+        wait_until(lambda: worker.ask("PUT", f"{connector}/config", changed)[0] == 200, seconds=60, what="a leader")
 
         def committed() -> int:
-            offsets = worker.ask("GET", "/connectors/out/offsets")[1]["offsets"]
+            offsets = worker.ask("GET", f"{connector}/offsets")[1]["offsets"]
             return sum(entry["offset"]["kafka_offset"] for entry in offsets)
 
         wait_until(lambda: committed() == count, seconds=60, what="all offsets", pause=0.2)
