@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from harness.clusters import ottla_command
-from harness.processes import end, first_line, free_port, spawn, wait_until
+from harness.processes import child_commands, end, first_line, free_port, spawn, wait_until
 from harness.several import read_all, wait_in_sync
 from harness.started import ask
 from ottla.client.sync import Admin, Producer
@@ -38,8 +38,7 @@ def brokers(data: Path, *options: str, count: int = 3) -> Iterator[tuple[subproc
 
 def nodes_of(process: subprocess.Popen[bytes]) -> dict[int, int]:
     """Return the process of each node by its number."""
-    children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
-    commands = {int(child): Path(f"/proc/{child}/cmdline").read_text() for child in children}
+    commands = child_commands(process.pid)
     return {int(found[1]): child for child, text in commands.items() if (found := re.search(r"node\.id=(\d+)", text))}
 
 

@@ -131,6 +131,15 @@ def children(pid: int) -> list[int]:
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
+def child_commands(pid: int) -> dict[int, str]:
+    """Return the command line of each child process, without those that exit meanwhile (Linux)."""
+    commands = {}
+    for child in children(pid):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            commands[child] = Path(f"/proc/{child}/cmdline").read_text()
+    return commands
+
+
 def is_running(pid: int) -> bool:
     """Return True unless a process has exited. In a container an orphan can stay a zombie."""
     try:

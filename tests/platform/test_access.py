@@ -15,7 +15,7 @@ from urllib.request import urlopen
 import pytest
 
 from harness.clusters import Cluster, ottla_command
-from harness.processes import end, spawn, wait_until
+from harness.processes import child_commands, end, spawn, wait_until
 from harness.services import serving
 from harness.started import NAMES, ask, started
 from ottla.client.sync import Admin, Producer
@@ -74,11 +74,9 @@ def test_each_service_beside_the_brokers_is_guarded(platform: dict[str, str], na
 
 def test_the_services_process_raises_its_limit_of_open_files(platform: dict[str, str]) -> None:
     assert send(platform["console"])[0] == 200
-    children = Path("/proc/{0}/task/{0}/children".format(platform["pid"])).read_text().split()
-    (child,) = (
-        pid for pid in children if "ottla.cli.launch.services_process" in Path(f"/proc/{pid}/cmdline").read_text()
-    )
-    soft, hard = resource.prlimit(int(child), resource.RLIMIT_NOFILE)
+    commands = child_commands(int(platform["pid"]))
+    (child,) = (pid for pid, command in commands.items() if "ottla.cli.launch.services_process" in command)
+    soft, hard = resource.prlimit(child, resource.RLIMIT_NOFILE)
     assert soft == hard > 256
 
 

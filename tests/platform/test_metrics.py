@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness import clusters, seeds
-from harness.processes import children, wait_until
+from harness.processes import child_commands, wait_until
 from harness.prometheus import Prometheus, Samples, program, prometheus, promtool, scrape
 from harness.services import Service, serving
 from harness.started import ask, started
@@ -181,9 +181,7 @@ def test_prometheus_fills_the_dashboard_and_alerts_on_a_killed_broker(tmp_path: 
             for service in ("registry", "connect", "sql"):
                 scrape_until(addresses[service], lambda found: found.values("ottla_service_ready") == [1], service)
             wait_for_series(server, f"absent({firing('BrokerDown')}) and on() absent({firing('NodeDown')})")
-            (victim,) = (
-                pid for pid in children(launcher.pid) if b"node.id=3" in Path(f"/proc/{pid}/cmdline").read_bytes()
-            )
+            (victim,) = (pid for pid, command in child_commands(launcher.pid).items() if "node.id=3" in command)
             launcher.send_signal(signal.SIGSTOP)  # It would restart the broker after a second.
             try:
                 os.kill(victim, signal.SIGKILL)
