@@ -32,8 +32,8 @@ DEFAULTS = {
 
 
 def programs() -> Path | None:
-    """The directory of the server's programs, where there are any: Debian keeps them out of the path."""
-    found = shutil.which("initdb")
+    """Return the directory of the server's programs: `OTTLA_POSTGRES`, the path, or where Debian keeps them."""
+    found = shutil.which("initdb", path=os.environ.get("OTTLA_POSTGRES"))
     places = [Path(found).resolve().parent] if found else []
     places += sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
     return next((place for place in places if (place / "postgres").exists()), None)
