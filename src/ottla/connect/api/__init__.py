@@ -8,6 +8,7 @@ from ottla.connect.api.connector import Connector, SinkConnector, SinkTask, Sour
 from ottla.connect.api.context import SinkContext, SourceContext, TaskContext
 from ottla.connect.api.drivers import Driver
 from ottla.connect.api.errors import BadRecordError, ConfigError, PermanentError, RetriableError
+from ottla.connect.api.findings import Finding
 from ottla.connect.api.functions import predicate, transform
 from ottla.connect.api.records import Header, Record, SinkRecord, SourceOffset, SourcePartition, SourceRecord
 from ottla.connect.api.stages import ConfigProvider, Converter, Predicate, Transform
@@ -26,6 +27,7 @@ __all__ = [
     "Definition",
     "Driver",
     "Field",
+    "Finding",
     "Header",
     "PermanentError",
     "Predicate",

@@ -11,6 +11,7 @@ from typing import ClassVar, Literal, Protocol
 from ottla.client import RecordMetadata, TopicPartition
 from ottla.connect.api.context import SinkContext, SourceContext
 from ottla.connect.api.errors import ConfigError
+from ottla.connect.api.findings import Finding
 from ottla.connect.api.records import SinkRecord, SourceOffset, SourcePartition, SourceRecord
 from ottla.settings.definition import Definition, Values
 
@@ -31,6 +32,15 @@ class Connector(Protocol):
         """
         del config
         return ()
+
+    def preflight(self, config: Values) -> Iterable[Finding] | None:
+        """Connect to the other system, change nothing, and return what would keep the connector from working.
+
+        It is called in a thread, with a valid configuration, when a user asks for a check. None means that the
+        connector has no such check. Exceptions are reported as errors.
+        """
+        del config
+        return None
 
     def files(self, config: Values) -> Iterable[tuple[str, str]]:
         """Return the local paths that tasks open, each after its setting, for the check of allowed directories."""
