@@ -49,9 +49,10 @@ class Mariadb:
         self.port = free_port()
         self.settings = {**DEFAULTS, **settings}
         """The server's options without their dashes. Changes take effect at the next start."""
-        self._binary, self._home = binary, home
+        self.binary = binary
+        self._home = home
         self._process: subprocess.Popen[bytes] | None = None
-        self._databases = itertools.count(1)
+        self.database_numbers = itertools.count(1)
         self._options = ["--no-defaults", f"--datadir={home / 'data'}", f"--tmpdir={home}", "--skip-name-resolve"]
         self._options += ["--user=root"] if os.geteuid() == 0 else []
         (home / "account.sql").write_text(ACCOUNT)
@@ -59,7 +60,7 @@ class Mariadb:
 
     def _install(self) -> None:
         self._options += SMALL
-        install = self._binary.parent.parent / "bin" / "mariadb-install-db"
+        install = self.binary.parent.parent / "bin" / "mariadb-install-db"
         subprocess.run([install, *self._options, "--skip-test-db"], check=True, capture_output=True, cwd=self._home)
 
     def start(self) -> None:
@@ -68,7 +69,7 @@ class Mariadb:
         fixed = {"bind-address": "127.0.0.1", "port": self.port, "socket": home / "socket"}
         settings = {**fixed, "init-file": home / "account.sql", **self.settings}
         options = [f"--{name}={value}" for name, value in settings.items()]
-        self._process = spawn([str(self._binary), *self._options, *options], stderr=home / "log")
+        self._process = spawn([str(self.binary), *self._options, *options], stderr=home / "log")
         wait_until(self._is_ready, seconds=START_SECONDS, what="MariaDB to serve", pause=0.05)
 
     def stop(self) -> None:
@@ -100,7 +101,7 @@ class Mariadb:
 
     def create_database(self, options: str = "") -> str:
         """Create an empty database and return its name. `options` are those of CREATE DATABASE."""
-        name = f"db{next(self._databases)}"
+        name = f"db{next(self.database_numbers)}"
         with self.connect() as connection:
             connection.query(f"CREATE DATABASE {name} {options}")
         return name

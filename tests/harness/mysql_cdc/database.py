@@ -7,18 +7,19 @@ from contextlib import ExitStack
 from typing import Any, Self
 
 from harness.mariadb import PASSWORD, USER, Mariadb
-from harness.mysql_cdc.servers import MYSQL
+from harness.mysql_cdc.servers import Mysql
 from ottla.connect.api import SourceOffset, SourcePartition, SourceRecord
 from ottla.connect.testing import SourceTester
 
 MYSQL_CLASS = "io.debezium.connector.mysql.MySqlConnector"
-CONNECTOR_CLASS = MYSQL_CLASS if MYSQL else "io.debezium.connector.mariadb.MariaDbConnector"
+MARIADB_CLASS = "io.debezium.connector.mariadb.MariaDbConnector"
 _server_ids = itertools.count(1000)
 
 
 class CdcDatabase:
     def __init__(self, server: Mariadb) -> None:
         self.server = server
+        self.is_mysql = isinstance(server, Mysql)
         self.name = server.create_database()
         self._stack = ExitStack()
         self._connection = self._stack.enter_context(server.connect(self.name))
@@ -33,7 +34,7 @@ class CdcDatabase:
     def config(self, settings: Mapping[str, str] | None = None) -> dict[str, str]:
         return {
             "name": "cdc",
-            "connector.class": CONNECTOR_CLASS,
+            "connector.class": MYSQL_CLASS if self.is_mysql else MARIADB_CLASS,
             "database.hostname": "127.0.0.1",
             "database.port": str(self.server.port),
             "database.user": USER,
