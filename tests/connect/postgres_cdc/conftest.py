@@ -12,7 +12,7 @@ def server() -> Iterator[Postgres]:
     if (binaries := programs()) is None:
         pytest.skip("PostgreSQL is not installed")
     with postgres_server(binaries) as running, pytest.MonkeyPatch.context() as patch:
-        patch.setattr("ottla.connect.connectors.postgres.task.WAIT_SECONDS", 0.01)  # Many tests poll in vain.
+        patch.setattr("ottla.connect.connectors.debezium.task.WAIT_SECONDS", 0.01)  # Many tests poll in vain.
         yield running
 
 

@@ -1,0 +1,229 @@
+"""The loop of a change-capture task, for any database: polls, offsets, snapshots between transactions, the status.
+
+A task's whole life is one generator, ``Database.run``, which ``poll`` advances. It yields whenever the records and the
+offsets are consistent: True if there is more to do at once, False after waiting in vain. It prepares what only its
+database needs, and then hands over to ``CaptureLoop.follow`` or ``CaptureLoop.snapshot_only``, which never return.
+"""
+
+import time
+from collections.abc import Generator, Iterable, Iterator
+from typing import Any, Final, Protocol
+
+from ottla.connect.api import SourceContext, SourceOffset, SourceRecord, Values
+from ottla.connect.connectors.debezium.events import Events
+from ottla.connect.connectors.debezium.filters import TableId
+from ottla.connect.connectors.debezium.incremental import ChunkReader, IncrementalSnapshot
+from ottla.connect.connectors.debezium.signals import KafkaSignals, Signals
+from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue
+from ottla.runtime.logging import get_logger
+
+WAIT_SECONDS: Final = 0.1
+INSPECTION_SECONDS: Final = 60.0
+_CHUNK_WAIT_SECONDS: Final = 0.002
+_POLL_SECONDS_MAX: Final = 1.0
+_BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
+_PROBLEMS_SHOWN: Final = 5
+_log = get_logger(__name__)
+
+
+class Database(Protocol):
+    """The database's part of a task."""
+
+    def run(self) -> Generator[bool, None, None]:
+        """Check where the task can resume, take the snapshots that are due, then stream."""
+        ...
+
+    def offset(self) -> dict[str, Any] | None:
+        """Return the fields of the offset that follows the records so far, or None while there is no position."""
+        ...
+
+    def captured(self) -> Iterable[TableId]:
+        """Return the tables that exist and that the filters select."""
+        ...
+
+    def read_blocking(self) -> Iterator[bool]:
+        """Serve the queue's blocking requests, in a transaction that sees every change that has been streamed."""
+        ...
+
+    def read_stream(self, seconds: float) -> Iterator[bool]:
+        """Turn some of the log into events, waiting at most this long for it. Yield at least once."""
+        ...
+
+    def inspect(self) -> Iterable[str]:
+        """Compare the catalog with what the connector expects, and return the problems for the task's status.
+
+        It is called when streaming starts and then periodically. It may request backfills, or raise to fail the task.
+        """
+        ...
+
+    def execute(self, statement: str) -> None:
+        """Run ``heartbeat.action.query``."""
+        ...
+
+    def received_bytes(self) -> int:
+        """Return how much has been read from the server so far. It limits the size of a poll."""
+        ...
+
+
+class Stream(Protocol):
+    """What the loop needs to know about the reader of the log."""
+
+    has_effects: bool
+    """It has changed something besides the records that must be committed with its position. The loop resets it."""
+
+    @property
+    def in_transaction(self) -> bool:
+        """Whether it has read only a part of a transaction."""
+        ...
+
+
+class CaptureLoop:
+    """Drives a ``Database``. While no record is written, the position is committed every ``idle_commit_seconds``."""
+
+    def __init__(
+        self,
+        config: Values,
+        context: SourceContext,
+        database: Database,
+        *,
+        events: Events,
+        queue: SnapshotQueue,
+        reader: ChunkReader,
+        idle_commit_seconds: float,
+    ) -> None:
+        self.partition = {"server": config["topic.prefix"]}
+        self.stored: SourceOffset = context.offset(self.partition) or {}
+        """The latest offset: at first the committed one, which is empty for a new connector."""
+        self.incremental = IncrementalSnapshot(queue, reader, events)
+        self.signals = Signals(queue, self.incremental, events, database.captured)
+        self._config = config
+        self._context = context
+        self._database = database
+        self._events = events
+        self._queue = queue
+        self._idle_commit_seconds = idle_commit_seconds
+        self._kafka_signals = KafkaSignals(config, context) if "kafka" in config["signal.enabled.channels"] else None
+        self._stream: Stream | None = None
+        self._findings: list[str] = []
+        self._next_commit = 0.0
+        self._next_inspection = 0.0
+        self._steps = database.run()
+
+    def poll(self) -> list[SourceRecord]:
+        """Implements ``SourceTask.poll``."""
+        # After a shorter empty poll the worker would pause, and a change would have to wait for that.
+        seconds = min(max(self._config["poll.interval.ms"] / 1000, WAIT_SECONDS), _POLL_SECONDS_MAX)
+        deadline = time.monotonic() + seconds
+        bytes_max = self._database.received_bytes() + _BATCH_BYTES_MAX
+        batch_size = self._config["max.batch.size"]
+        events = self._events
+        while (next(self._steps) or not events.records) and time.monotonic() < deadline:
+            if len(events.records) >= batch_size or self._database.received_bytes() >= bytes_max:
+                break
+        self._advance_offset()
+        return events.take()
+
+    def close(self) -> None:
+        """End ``Database.run``, whose errors in cleaning up are raised."""
+        try:
+            self._steps.close()
+        finally:
+            if self._kafka_signals is not None:
+                self._kafka_signals.close()
+
+    def follow(self, stream: Stream) -> Iterator[bool]:
+        """Stream for ever, and read the snapshots that are requested between transactions."""
+        self._stream = stream
+        self.inspect_soon()
+        while True:
+            is_busy = False
+            if self._queue.pending and not stream.in_transaction:
+                if self._queue.requests("blocking"):
+                    yield from self._database.read_blocking()
+                is_busy = self.incremental.step()
+            self._run_periodic_work()
+            yield from self._database.read_stream(self._wait_seconds(is_busy=is_busy))
+
+    def snapshot_only(self, idle_reason: str) -> Iterator[bool]:
+        """Read the snapshots that are requested, and then stay idle for ever, with this reason in the status."""
+        while True:
+            if self._queue.requests("blocking"):
+                yield from self._database.read_blocking()
+            is_busy = self.incremental.step()
+            if not is_busy:
+                self._context.waiting(self._status() or idle_reason)
+                time.sleep(self._wait_seconds(is_busy=False))
+            yield is_busy
+
+    def sleep(self, setting: str) -> Iterator[bool]:
+        """Wait for as many milliseconds as a setting says."""
+        end = time.monotonic() + self._config[setting] / 1000
+        while (seconds := end - time.monotonic()) > 0:
+            self._context.waiting(f"waiting for {setting}")
+            time.sleep(min(seconds, WAIT_SECONDS))
+            yield False
+        self._context.waiting(None)
+
+    def inspect_soon(self) -> None:
+        """Have ``Database.inspect`` called before more of the log is read."""
+        self._next_inspection = 0.0
+
+    def abandon_stream(self) -> None:
+        """Forget the stream after ``follow`` has raised, in order to start over."""
+        self._stream = None
+        self.incremental.discard()
+
+    def _wait_seconds(self, *, is_busy: bool) -> float:
+        if self._events.records:
+            return 0.0
+        return _CHUNK_WAIT_SECONDS if is_busy else WAIT_SECONDS
+
+    def _run_periodic_work(self) -> None:
+        action = self._config["heartbeat.action.query"]
+        if self._events.heartbeat() and action and not self._context.dry_run:
+            self._database.execute(action)
+        if self._kafka_signals is not None:
+            self._kafka_signals.poll(self.signals)
+        if time.monotonic() >= self._next_inspection:
+            self._next_inspection = time.monotonic() + INSPECTION_SECONDS
+            self._inspect()
+        self._context.waiting(self._status())
+
+    def _inspect(self) -> None:
+        findings = list(self._database.inspect())
+        for finding in findings:
+            if finding not in self._findings:
+                _log.warning(finding, connector=self._context.name)
+        self._findings = findings
+
+    def _status(self) -> str | None:
+        """Return the problems as one line, or None if there are none."""
+        problems = list(self.incremental.problems)
+        if self._kafka_signals is not None and self._kafka_signals.problem is not None:
+            problems.append(self._kafka_signals.problem)
+        problems += _abridged(self._findings)
+        return "; ".join(problems) or None
+
+    def _advance_offset(self) -> None:
+        """Commit the position with the poll's records or effects, and now and then without any."""
+        position = self._database.offset()
+        if position is None:
+            return
+        offset = position | self._events.transaction_offset()
+        stream = self._stream
+        if stream is None and self._queue.requests("blocking"):
+            offset |= {"snapshot": "INITIAL", "snapshot_completed": False}
+        is_due = self._events.records or stream is None or stream.has_effects or time.monotonic() >= self._next_commit
+        if is_due and offset != self.stored:
+            self._context.advance(self.partition, offset)
+            self.stored = offset
+            self._next_commit = time.monotonic() + self._idle_commit_seconds
+        if stream is not None:
+            stream.has_effects = False
+
+
+def _abridged(problems: list[str]) -> list[str]:
+    hidden = len(problems) - _PROBLEMS_SHOWN
+    if hidden <= 0:
+        return problems
+    return [*problems[:_PROBLEMS_SHOWN], f"{hidden} more like these are in the log"]
