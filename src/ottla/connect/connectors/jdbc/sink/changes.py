@@ -10,6 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import ConfigError, DataType, Field, SinkRecord, struct_of
+from ottla.connect.connectors.changes.events import read_event
 from ottla.connect.connectors.jdbc.sink.options import Action, Options
 from ottla.formats.types.debezium import TIME, VARIABLE_SCALE_DECIMAL
 
@@ -21,7 +22,6 @@ LAYOUTS_MAX: Final = 1024
 _COORDINATES: Final = ("__connect_topic", "__connect_partition", "__connect_offset")
 _COORDINATE_TYPES: Final = (DataType("string"), DataType("int32"), DataType("int64"))
 _SOURCE_FIELD: Final = re.compile(r"\$\{source\.([^}]*)\}")
-_ENVELOPE_FIELDS: Final = frozenset({"op", "source"})
 
 
 class Layout(Struct, frozen=True, eq=False):
@@ -61,41 +61,28 @@ class ChangeReader:
         Raises ``ConfigError`` if no record with these schemas can be written, and ``ValueError`` for a bad record.
         """
         options = self._options
-        action, row, schema, source = options.mode, record.value, record.value_schema, None
-        if row is None:
-            if not (options.deletes or options.reads_envelopes):
-                raise ValueError("its value is null: set delete.enabled=true, or filter out tombstones")
-            action = "delete"
-        elif options.reads_envelopes and isinstance(row, dict):
-            if _is_envelope(row, schema):
-                source = row["source"]
-                action, row, schema = self._unwrap(row, schema)
-            elif schema is not None and (schema.name or "").endswith("SchemaChangeValue"):
-                return None
+        if record.value is None and not (options.deletes or options.reads_envelopes):
+            raise ValueError("its value is null: set delete.enabled=true, or filter out tombstones")
+        event = read_event(record, envelopes=options.reads_envelopes, markers=False)
+        if event is None:
+            return None
+        action: Action = options.mode
+        if event.operation in ("delete", "truncate"):
+            action = event.operation
         table = self._table_format(record.topic)
         if action in ("delete", "truncate") and self._skips(action, record, table):
             return None
         if "${" in table:
-            table = _with_source_fields(table, source)
+            table = _with_source_fields(table, event.source)
         if action == "truncate":
             return Change(record, table, action, _NO_FIELDS, ())
-        value, form = ({}, ()) if row is None and action == "delete" else self._value(row, schema)
+        value, form = ({}, ()) if event.row is None and action == "delete" else self._value(event.row, event.schema)
         key, key_form = self._key(record, value, form)
         layout, extract = self._layout(record.topic, key_form, () if action == "delete" else form)
         values = extract(key, value)
         if action != "insert" and None in values[: layout.key_size]:
             raise ValueError("a field of its primary key is null")
         return Change(record, table, action, layout, values)
-
-    def _unwrap(self, event: dict[str, Any], schema: DataType | None) -> tuple[Action, Any, DataType | None]:
-        if event["op"] == "t":
-            return "truncate", None, None
-        if event["op"] not in ("c", "r", "u", "d"):
-            raise ValueError(f"the operation {event['op']!r} does not change a row")
-        name = "before" if event["op"] == "d" else "after"
-        field = None if schema is None else schema.field(name)
-        action = "delete" if name == "before" else self._options.mode
-        return action, event.get(name), None if field is None else field.type
 
     def _skips(self, action: Action, record: SinkRecord, table: str) -> bool:
         options = self._options
@@ -176,14 +163,6 @@ class ChangeReader:
                 semantic = "ZonedTimestamp" if data_type.kind == "string" else self._options.timestamp_type
                 named[name] = Field(name, replace(data_type, name=TIME + semantic))
         return named
-
-
-def _is_envelope(value: dict[str, Any], schema: DataType | None) -> bool:
-    if not value.keys() >= _ENVELOPE_FIELDS:
-        return False
-    if schema is not None and (schema.name or "").endswith("Envelope"):
-        return True
-    return isinstance(value["source"], dict) and ("before" in value or "after" in value)
 
 
 def _with_source_fields(table: str, source: Any) -> str:

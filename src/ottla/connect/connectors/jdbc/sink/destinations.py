@@ -3,11 +3,10 @@
 import struct
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from hashlib import md5
 from typing import Any, Final
-from uuid import UUID
 
 from ottla.connect.api import DataType, Field
+from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.jdbc.databases.model import Column, Database, find_column
 from ottla.connect.connectors.jdbc.sink.batches import Row, Statement, Table, statement
 from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX, Change, Layout
@@ -49,6 +48,7 @@ class Destinations:
     def __init__(self, database: Database, options: Options) -> None:
         self._database = database
         self._options = options
+        self._placeholders = Placeholders(options.placeholder)
         self._encoders = Encoders(database.dialect, options.zone)
         self.encoder: Callable[[Table, Layout, Action], Encode] = lru_cache(LAYOUTS_MAX)(self._compile)
         """Returns the function that makes rows of changes. Raises ``TableError``, or ``ValueError`` for bad records."""
@@ -195,7 +195,7 @@ class Destinations:
         """Return the position, the placeholders and the encoder of each value that may need attention."""
         steps = []
         for position, (field, column) in enumerate(zip(fields, target.columns, strict=True)):
-            placeholders = self._placeholders(field.type) if position >= target.key_size else ()
+            placeholders = self._placeholders.forms(field.type) if position >= target.key_size else ()
             if (convert := self._encoders.of(field.type, column)) or placeholders:
                 steps.append((position, placeholders, convert))
         return steps
@@ -220,23 +220,6 @@ class Destinations:
         if _is_schemaless(layout) and not is_configured:
             raise ValueError(f"table {table.name}: {reason}")
         raise TableError(table.name, reason)
-
-    def _placeholders(self, field: DataType) -> tuple[Any, ...]:
-        """Return the forms in which Debezium marks a value of this type as unchanged."""
-        text = self._options.placeholder
-        data, hstore = text.encode(), f'{{"{text}":"{text}"}}'
-        match field.kind:
-            case _ if not text:
-                return ()
-            case "string":
-                return (text, hstore) if field.name else (text,)
-            case "bytes":
-                return (data,)
-            case "array" | "map" | "any":
-                uuid = UUID(bytes=md5(data, usedforsecurity=False).digest(), version=3)
-                return text, hstore, [text], [data], list(data), [str(uuid)], {text: text}
-            case _:
-                return ()
 
 
 def _is_schemaless(layout: Layout) -> bool:

@@ -3,6 +3,7 @@
 from typing import Final
 
 from ottla.connect.api import Definition, Setting, Type
+from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
 from ottla.connect.connectors.jdbc.connection import CONNECTION, time_zone
 from ottla.settings.setting import Support, group, ignored, rejected
 
@@ -21,13 +22,7 @@ _WRITES: Final = (
         "Whether `upsert` and `update` write only the last state of each key in a batch.",
         default=True,
     ),
-    Setting(
-        "unavailable.value.placeholder",
-        Type.STRING,
-        "The value by which Debezium marks an unchanged column. Such a column is left as it is.",
-        default="__debezium_unavailable_value",
-        importance="LOW",
-    ),
+    PLACEHOLDER,
     Setting(
         "batch.size",
         Type.INT,

@@ -1,0 +1,102 @@
+"""Sink records as changes to rows, in each of the forms in which change events reach a sink.
+
+| form | delete | other operations |
+|---|---|---|
+| Debezium's envelope | `op` is `d` | `op` is `c`, `r`, `u` or `t` |
+| an unwrapped row with markers | `__deleted` is `true`, or `__op` is `d` | `__op`, if the row has it |
+| a plain row | a tombstone | an upsert |
+
+A null in a row is SQL's NULL. Nothing here replaces it by the default of its field.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Final, Literal
+
+from msgspec import Struct
+
+from ottla.connect.api import DataType, SinkRecord
+
+Operation = Literal["create", "read", "update", "upsert", "delete", "truncate"]
+"""`read` is a row of a snapshot, and `upsert` a row without an operation. Records can be delivered again, so a copy of
+a table treats `create`, `read` and `update` as upserts too."""
+
+_OPERATIONS: Final[Mapping[str, Operation]] = {
+    "c": "create",
+    "r": "read",
+    "u": "update",
+    "d": "delete",
+    "t": "truncate",
+}
+_DELETED_MARKER: Final = "__deleted"
+_OPERATION_MARKER: Final = "__op"
+
+
+class ChangeEvent(Struct, frozen=True, gc=False):
+    """What a record does to the row with the record's key."""
+
+    operation: Operation
+    row: Any = None
+    """The new row, including markers. For a delete, the old row as far as it is known. None for a tombstone.
+
+    A record that is not a change event can have any value here.
+    """
+    schema: DataType | None = None
+    source: Any = None
+    """The `source` of an envelope."""
+
+
+_TOMBSTONE: Final = ChangeEvent("delete")
+
+
+def read_event(record: SinkRecord, *, envelopes: bool = True, markers: bool = True) -> ChangeEvent | None:
+    """Return a record's change, or None for one of Debezium's schema change events.
+
+    Without ``envelopes`` or ``markers``, a record of that form is a plain row, as in a log of events or a table with
+    soft deletes. Raises ``ValueError`` for an envelope whose operation does not change a row.
+    """
+    value = record.value
+    schema = record.value_schema
+    if value is None:
+        return _TOMBSTONE
+    if not isinstance(value, dict):
+        return ChangeEvent("upsert", value, schema)
+    if envelopes:
+        if is_envelope(value, schema):
+            return _unwrap(value, schema)
+        if schema is not None and (schema.name or "").endswith("SchemaChangeValue"):
+            return None
+    if markers and (_DELETED_MARKER in value or _OPERATION_MARKER in value):
+        return ChangeEvent(_marked_operation(value), value, schema)
+    return ChangeEvent("upsert", value, schema)
+
+
+def is_envelope(value: Mapping[str, Any], schema: DataType | None) -> bool:
+    """Return True if a value is a change event in Debezium's envelope."""
+    if "op" not in value or "source" not in value:
+        return False
+    if schema is not None and (schema.name or "").endswith("Envelope"):
+        return True
+    return isinstance(value["source"], dict) and ("before" in value or "after" in value)
+
+
+def _unwrap(envelope: Mapping[str, Any], schema: DataType | None) -> ChangeEvent:
+    code = envelope["op"]
+    operation = _OPERATIONS.get(code) if isinstance(code, str) else None
+    if operation is None:
+        raise ValueError(f"the operation {code!r} does not change a row")
+    if operation == "truncate":
+        return ChangeEvent(operation, source=envelope["source"])
+    name = "before" if operation == "delete" else "after"
+    field = None if schema is None else schema.field(name)
+    return ChangeEvent(operation, envelope.get(name), None if field is None else field.type, envelope["source"])
+
+
+def _marked_operation(row: Mapping[str, Any]) -> Operation:
+    # A Cast transform often turns the marker into a boolean.
+    if row.get(_DELETED_MARKER) in ("true", True):
+        return "delete"
+    code = row.get(_OPERATION_MARKER)
+    # The unwrap transform drops truncate events, so no row stands for one.
+    if code in ("c", "r", "u", "d"):
+        return _OPERATIONS[code]
+    return "upsert"
