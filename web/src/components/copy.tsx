@@ -9,7 +9,11 @@ export function Copy({ name, text }: { name: string; text: () => Promise<string>
     await write(loading).catch(async (error) => (await loading, Promise.reject(error)));
     toast(`Copied the ${name}.`);
   }
-  return <button onClick={() => copy().catch((error) => toast(messageOf(error), "bad"))}>Copy {name}</button>;
+  return (
+    <button type="button" onClick={() => copy().catch((error) => toast(messageOf(error), "bad"))}>
+      Copy {name}
+    </button>
+  );
 }
 
 async function write(loading: Promise<string>) {

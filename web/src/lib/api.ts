@@ -9,6 +9,16 @@ export const POLL_MS = 2000;
 
 export type Params = Record<string, string | number | boolean | undefined>;
 
+/** An error response. */
+export class ApiError extends Error {
+  status: number;
+
+  constructor(message: string, status: number) {
+    super(message);
+    this.status = status;
+  }
+}
+
 /** A template tag that percent-encodes its values. */
 export const path = (parts: TemplateStringsArray, ...values: (string | number)[]) =>
   String.raw({ raw: parts }, ...values.map(encodeURIComponent));
@@ -35,7 +45,8 @@ export async function requestText(method: string, target: string, body?: unknown
   const text = await response.text();
   if (response.ok) return text;
   const isJson = response.headers.get("Content-Type")?.includes("json");
-  throw new Error(isJson ? parse<{ error: string }>(text).error : `${response.status} ${response.statusText}`);
+  const message = isJson ? parse<{ error: string }>(text).error : `${response.status} ${response.statusText}`;
+  throw new ApiError(message, response.status);
 }
 
 export const get = <T>(target: string, signal?: AbortSignal) => request<T>("GET", target, undefined, signal);

@@ -19,7 +19,7 @@ from ottla.cli.options import (
     settings_options,
     yes_option,
 )
-from ottla.cli.output.printing import Column, print_columns, print_data, put, say, show_all
+from ottla.cli.output.printing import Column, count_text, print_columns, print_data, put, say, show_all
 from ottla.cli.output.rows import ConnectorOffsetRow, ConnectorRow
 
 if TYPE_CHECKING:
@@ -100,13 +100,20 @@ def list_connectors(*, worker: "ConnectClient", output: str) -> None:
 @file_argument
 @changes_option
 @click.option("--update", is_flag=True, help="Replace the configuration if the connector exists.")
+@click.option(
+    "--check",
+    is_flag=True,
+    help="First check the database's settings and privileges. On an error, print the SQL that fixes it and stop.",
+)
 @worker_option
-def create(file: BinaryIO, *, changes: dict[str, str], update: bool, worker: "ConnectClient") -> None:
+def create(file: BinaryIO, *, changes: dict[str, str], update: bool, check: bool, worker: "ConnectClient") -> None:
     """Create a connector from FILE: the JSON of a POST or PUT request, or Java properties. - reads stdin."""
     from ottla.cli.connect.files import read_connector
 
     connector = read_connector(file, changes)
     name = _name_of(connector.config)
+    if check:
+        _check(worker, connector.config)
     if update and name in {row.connector for row in worker.connectors()}:
         worker.call("PUT", name, "/config", connector.config)
         say(f"updated connector {name}")
@@ -248,6 +255,19 @@ def run(
     for deployment, worker in zip(runs, workers, strict=True):
         for connector in deployment.connectors.values():
             foreground.preview(connector, worker, limit=limit or PREVIEW_RECORDS, idle_seconds=wait)
+
+
+def _check(worker: "ConnectClient", config: dict[str, str]) -> None:
+    from ottla.cli.connect.findings import sql_script
+
+    report = worker.check(config)
+    put(sql_script(report["findings"]))
+    if errors := sum(finding["severity"] == "error" for finding in report["findings"]):
+        raise Failure(
+            f"the check has found {count_text(errors, 'error')}, so nothing was changed",
+            "review the SQL above, run it as the database's administrator, and repeat this command.",
+        )
+    say("the check has found no error" if report["checked"] else "only the configuration of this connector is checked")
 
 
 def _name_of(config: dict[str, str]) -> str:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -42,16 +43,29 @@ class ConnectClient:
         state = {"initial_state": initial_state} if initial_state else {}
         self._request("POST", "/connectors", {"name": name, "config": config, **state})
 
+    def check(self, config: dict[str, str]) -> dict[str, Any]:
+        """Return the worker's report on the other system of a connector. Raises ``Failure``."""
+        plugin = quote(config.get("connector.class", ""), safe="")
+        # Kafka Connect has only the first route. An error of the second is then known not to be about the plugin.
+        self._request("GET", f"/connector-plugins/{plugin}/config")
+        unsupported = Failure("this worker cannot check a connector: --check needs an Ottla worker")
+        report: dict[str, Any] = self._request(
+            "PUT", f"/connector-plugins/{plugin}/config/check", config, not_found=unsupported
+        )
+        return report
+
     def call(self, method: str, name: str, path: str = "", body: object = None) -> Any:
         """Send a request about one connector and return its JSON. Raises ``Failure``."""
         return self._request(method, f"/connectors/{quote(name, safe='')}{path}", body)
 
-    def _request(self, method: str, path: str, body: object = None) -> Any:
+    def _request(self, method: str, path: str, body: object = None, *, not_found: Failure | None = None) -> Any:
         data = None if body is None else msgspec.json.encode(body)
         try:
             response = self._http.request(method, path, data, {"Content-Type": "application/json"})
         except TransportError as error:
             raise _WORKER.failure(self._http.url, error) from None
+        if response.status == HTTPStatus.NOT_FOUND and not_found is not None:
+            raise not_found
         for warning in _WARNING.findall(response.headers.get("warning", "")):
             say(f"warning: {msgspec.json.decode(warning)}")
         try:

@@ -33,15 +33,6 @@ class Connector(Protocol):
         del config
         return ()
 
-    def preflight(self, config: Values) -> Iterable[Finding] | None:
-        """Connect to the other system, change nothing, and return what would keep the connector from working.
-
-        It is called in a thread, with a valid configuration, when a user asks for a check. None means that the
-        connector has no such check. Exceptions are reported as errors.
-        """
-        del config
-        return None
-
     def files(self, config: Values) -> Iterable[tuple[str, str]]:
         """Return the local paths that tasks open, each after its setting, for the check of allowed directories."""
         del config
@@ -88,6 +79,15 @@ class SourceConnector(Connector, Protocol):
     @abstractmethod
     def open(self, config: Values, context: SourceContext) -> SourceTask:
         """Start a task at the offsets in ``context``."""
+
+    def preflight(self, config: Values, context: SourceContext) -> Iterable[Finding] | None:
+        """Connect to the other system, change nothing, and return what would keep a task from working.
+
+        It is called in a thread when a user asks for a check. None means that the connector has no such check.
+        An exception is reported as an error.
+        """
+        del config, context
+        return None
 
 
 class SinkTask(Protocol):

@@ -84,6 +84,7 @@ class ConnectApi:
             ("GET", "/connector-plugins"): (authenticated, self._plugins.every),
             ("GET", f"{plugin}/config"): (authenticated, self._plugins.settings),
             ("PUT", f"{plugin}/config/validate"): (administrator, self._plugins.validate),
+            ("PUT", f"{plugin}/config/check"): (administrator, self._plugins.check),
             ("GET", "/admin/loggers"): (administrator, self._loggers.every),
             ("GET", "/admin/loggers/{logger}"): (administrator, self._loggers.show),
             ("PUT", "/admin/loggers/{logger}"): (administrator, self._loggers.set_level),

@@ -11,6 +11,7 @@ from ottla.connect.runtime.sink_offset_keeper import SinkOffsetKeeper
 from ottla.connect.runtime.status_store import Status, Statuses
 from ottla.connect.runtime.stored_json import TaskId
 from ottla.model.machine import Decision
+from ottla.services.pool.pool import WorkerPool
 from ottla.services.security.authors import Authors
 from ottla.services.topic_machine import TopicRecord
 
@@ -21,6 +22,7 @@ class Herder(Protocol):
     """The state of all connectors, and the commands that change it."""
 
     settings: WorkerSettings
+    pool: WorkerPool
     configs: Configs
     offsets: Offsets
     sink_offsets: SinkOffsetKeeper

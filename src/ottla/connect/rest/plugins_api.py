@@ -1,11 +1,11 @@
-"""The part of Connect's REST API that lists plugins and validates configurations."""
+"""The part of Connect's REST API that lists plugins, validates configurations and checks the systems that they name."""
 
 from typing import Any, Final
 
 from starlette.requests import Request
 from starlette.responses import Response
 
-from ottla.connect.config.connector_config import definition_of, problems
+from ottla.connect.config.connector_config import ConnectorPlugin, definition_of, problems
 from ottla.connect.config.secrets import restored
 from ottla.connect.connectors import CONNECTORS
 from ottla.connect.converters import CONVERTERS
@@ -13,9 +13,12 @@ from ottla.connect.plugins import Plugin, Plugins
 from ottla.connect.rest.config_infos import config_infos, key_infos
 from ottla.connect.rest.herder import Herder
 from ottla.connect.runtime.config_store import texts
+from ottla.connect.runtime.preflight import preflight
+from ottla.connect.tasks.messages import PreflightReport
 from ottla.connect.transforms import PREDICATES, TRANSFORMS
 from ottla.runtime.logging import get_logger
 from ottla.services.http import HttpError, json_response, path_value, read_json
+from ottla.services.pool.errors import JobUnavailableError, RemoteError
 
 log = get_logger(__name__)
 
@@ -54,20 +57,42 @@ class PluginsApi:
         raise HttpError(404, f"Unknown plugin {name}.")
 
     async def validate(self, request: Request) -> Response:
-        name = path_value(request, "plugin")
-        if CONNECTORS.find(name) is None:
-            raise HttpError(404, f"Unknown plugin {name}.")
-        try:
-            config = texts(await read_json(request))
-        except ValueError as error:
-            raise HttpError(400, str(error)) from None
-        # A simple name in the URL may stand for several classes.
-        plugin = CONNECTORS.find(config.setdefault("connector.class", name))
-        if plugin is None or (plugin is not CONNECTORS.find(name) and plugin.simple_name != name):
-            raise HttpError(400, f"connector.class does not match {name} in the URL")
-        stored = self._connect.configs.connectors.get(config.get("name", ""), {})
-        errors = problems({"name": ""} | restored(config, stored), self._connect.settings.restrictions)
+        plugin, config = await _read_config(request)
+        errors = problems({"name": ""} | self._with_secrets(config), self._connect.settings.restrictions)
         return json_response(config_infos(plugin, config, errors))
+
+    async def check(self, request: Request) -> Response:
+        """Check the other system of a source. Kafka Connect does not have this route."""
+        connect = self._connect
+        plugin, config = await _read_config(request)
+        config = {"name": plugin.simple_name} | self._with_secrets(config)
+        connect.configs.validate(config)
+        if plugin.load().kind != "source":
+            return json_response(PreflightReport(checked=False))
+        try:
+            report = await preflight(connect.pool, connect.settings, config, connect.offsets.every(config["name"]))
+        except (RemoteError, JobUnavailableError) as error:
+            raise HttpError(503, f"the check could not be run: {error}") from None
+        return json_response(report)
+
+    def _with_secrets(self, config: dict[str, str]) -> dict[str, str]:
+        return restored(config, self._connect.configs.connectors.get(config.get("name", ""), {}))
+
+
+async def _read_config(request: Request) -> tuple[ConnectorPlugin, dict[str, str]]:
+    """Return the plugin in the URL and the configuration in the body. Raises ``HttpError``."""
+    name = path_value(request, "plugin")
+    if CONNECTORS.find(name) is None:
+        raise HttpError(404, f"Unknown plugin {name}.")
+    try:
+        config = texts(await read_json(request))
+    except ValueError as error:
+        raise HttpError(400, str(error)) from None
+    # A simple name in the URL may stand for several classes.
+    plugin = CONNECTORS.find(config.setdefault("connector.class", name))
+    if plugin is None or (plugin is not CONNECTORS.find(name) and plugin.simple_name != name):
+        raise HttpError(400, f"connector.class does not match {name} in the URL")
+    return plugin, config
 
 
 def _described(plugin: Plugin[Any], kind: str) -> dict[str, str]:

@@ -97,7 +97,7 @@ class Configs:
             raise HttpError(
                 400, f"Connector name configuration ({given}) doesn't match connector name in the URL ({name})"
             )
-        warnings = self._validate(properties)
+        warnings = self.validate(properties)
         records = [json_record(f"connector-{name}", _Properties(properties, author))]
         if state is not None:
             # Before the configuration: no worker may start the connector in between.
@@ -170,7 +170,7 @@ class Configs:
         set_or_delete(self.connectors, name, config)
         set_or_delete(self.task_counts, name, count)
 
-    def _validate(self, properties: Mapping[str, str]) -> list[str]:
+    def validate(self, properties: Mapping[str, str]) -> list[str]:
         """Return the warnings about a configuration. Raises ``HttpError`` with its errors."""
         try:
             config = ConnectorConfig(properties, self._restrictions)

@@ -26,7 +26,7 @@ from ottla.connect.tasks.messages import (
     Progress,
     TakeoverRequest,
     TaskMessage,
-    TaskSpecification,
+    task_specification,
 )
 from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
@@ -77,20 +77,7 @@ class Runner:
         """Whether a run of this sink task renews its offsets itself."""
         self._task_count = task_count
         self._host = host
-        settings = host.settings
-        specification = TaskSpecification(
-            name=task.connector,
-            task=task.task,
-            task_count=task_count,
-            config=self.config,
-            clients=settings.connector_clients,
-            allowed_directories=tuple(map(str, settings.restrictions.directories.directories)),
-            providers=dict(settings.restrictions.providers),
-            override_policy=settings.restrictions.override_policy,
-            group_id=settings.group_id,
-            offsets_topic=settings.offsets_topic,
-            call_timeout_ms=settings.call_timeout_ms,
-        )
+        specification = task_specification(host.settings, task.connector, self.config, task.task, task_count)
         # A connector with one task is mostly idle. One with several has asked for several cores.
         self._job = Job(host.pool, f"task {task}", ENTRY_POINT, specification, light=task_count == 1)
         self._job.serve(TaskMessage, self._answer)

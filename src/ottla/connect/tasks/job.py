@@ -4,15 +4,13 @@ import logging
 import traceback
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from typing import Any, Final
 
 from msgspec.structs import replace
 
 from ottla.connect.api.errors import BadRecordError, ConfigError, PermanentError
 from ottla.connect.api.records import SourceOffset, SourcePartition
-from ottla.connect.config.allowed_directories import AllowedDirectories
-from ottla.connect.config.connector_config import ConnectorConfig, Restrictions
+from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.config.secrets import without_secrets
 from ottla.connect.tasks.messages import (
     Counts,
@@ -51,11 +49,7 @@ async def run_task(context: JobContext) -> None:
     context.serve(CountsRequest | dict[str, int], answer)
     _set_levels(await context.call(LevelsRequest(), dict[str, int]))
     try:
-        directories = AllowedDirectories(tuple(map(Path, given.allowed_directories)))
-        restrictions = Restrictions(
-            directories=directories, providers=given.providers, override_policy=given.override_policy
-        )
-        config = ConnectorConfig(given.config, restrictions, stored=True)
+        config = ConnectorConfig(given.config, given.restrictions, stored=True)
         owner.without_secrets = config.without_secrets
         config.raise_errors()
         run = Run(given, config, owner, context.stopping)

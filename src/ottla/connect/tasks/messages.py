@@ -1,12 +1,19 @@
 """What a Connect worker and a task in a worker process say to each other."""
 
-from typing import Final
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
 
 from msgspec import Struct
 
+from ottla.connect.api.findings import Finding
+from ottla.connect.config.allowed_directories import AllowedDirectories
 from ottla.connect.config.client_settings import ConnectorClients
+from ottla.connect.config.connector_config import Restrictions
+from ottla.connect.config.worker_settings import WorkerSettings
 
 ENTRY_POINT: Final = "ottla.connect.tasks.job:run_task"
+PREFLIGHT_ENTRY_POINT: Final = "ottla.connect.tasks.preflight:run_preflight"
 
 
 class TaskSpecification(Struct, frozen=True, kw_only=True):
@@ -23,6 +30,46 @@ class TaskSpecification(Struct, frozen=True, kw_only=True):
     group_id: str
     offsets_topic: str
     call_timeout_ms: int
+
+    @property
+    def restrictions(self) -> Restrictions:
+        directories = AllowedDirectories(tuple(map(Path, self.allowed_directories)))
+        return Restrictions(directories=directories, providers=self.providers, override_policy=self.override_policy)
+
+
+def task_specification(
+    settings: WorkerSettings, name: str, config: Mapping[str, str], task: int = 0, task_count: int = 1
+) -> TaskSpecification:
+    """Return what a worker with these settings gives to a task."""
+    return TaskSpecification(
+        name=name,
+        task=task,
+        task_count=task_count,
+        config=dict(config),
+        clients=settings.connector_clients,
+        allowed_directories=tuple(map(str, settings.restrictions.directories.directories)),
+        providers=dict(settings.restrictions.providers),
+        override_policy=settings.restrictions.override_policy,
+        group_id=settings.group_id,
+        offsets_topic=settings.offsets_topic,
+        call_timeout_ms=settings.call_timeout_ms,
+    )
+
+
+class PreflightSpecification(Struct, frozen=True):
+    """A source whose other system is to be checked."""
+
+    task: TaskSpecification
+    offsets: list[dict[str, Any]]
+    """Those that are stored under its name, as the REST API has them."""
+
+
+class PreflightReport(Struct, frozen=True, kw_only=True):
+    """The result of a check, and the response of the REST API."""
+
+    checked: bool
+    """False if the connector has no such check."""
+    findings: list[Finding] = []
 
 
 class FenceRequest(Struct, frozen=True, tag=True):

@@ -7,6 +7,7 @@ import { toast } from "../../components/toast";
 import { AboutContext } from "../../lib/about";
 import { messageOf, path, refresh, request, useQuery } from "../../lib/api";
 import { href, navigate, useRoute } from "../../lib/router";
+import { checkSystem, type Finding, Findings, isError } from "./findings";
 
 export type Config = Record<string, string | undefined>;
 
@@ -70,6 +71,7 @@ export function ConnectorForm({ initial }: { initial: Config }) {
   const [json, setJson] = useState<string>();
   const [errors, setErrors] = useState<Config>({});
   const [failure, setFailure] = useState("");
+  const [findings, setFindings] = useState<Finding[]>([]);
   const current = (): Config => (json === undefined ? config : parseConfig(json));
   const attempt = (step: () => Promise<unknown>) => (
     setFailure(""),
@@ -85,11 +87,29 @@ export function ConnectorForm({ initial }: { initial: Config }) {
     if (invalid.length) throw new Error(invalid.map((entry) => entry.join(": ")).join("\n"));
   }
 
+  /** Validates the configuration, checks the system that it names, and returns what was found there. */
+  async function check() {
+    setFindings([]);
+    // An existing connector's masked secrets are not valid for Kafka Connect's validation.
+    if (!initial.name) await validate();
+    const found = await checkSystem(plugin, current());
+    setFindings(found);
+    return found;
+  }
+
+  async function checkOnly() {
+    if (!(await check()).length)
+      toast(initial.name ? "The check has found no problem." : "The configuration is valid.");
+  }
+
+  async function submit() {
+    if (initial.name || !(await check()).length) await save();
+  }
+
   async function save() {
-    // Connect validates again. An existing connector's masked secrets are valid only there.
     const settings = current();
     if (initial.name) await request("PUT", path`connect/connectors/${initial.name}/config`, settings);
-    else await validate().then(() => request("POST", "connect/connectors", { name: settings.name, config: settings }));
+    else await request("POST", "connect/connectors", { name: settings.name, config: settings });
     toast(`Saved connector ${settings.name}.`);
     navigate(href(["connectors", settings.name!]));
     refresh();
@@ -101,7 +121,7 @@ export function ConnectorForm({ initial }: { initial: Config }) {
   }
 
   return (
-    <form class="stack" onSubmit={(event) => (event.preventDefault(), attempt(save))}>
+    <form class="stack" onSubmit={(event) => (event.preventDefault(), attempt(submit))}>
       {json === undefined ? (
         <Loaded query={declared}>
           {(definitions) => (
@@ -124,16 +144,19 @@ export function ConnectorForm({ initial }: { initial: Config }) {
           onInput={(event) => setJson(event.currentTarget.value)}
         />
       )}
+      <Findings findings={findings} />
       <footer class="stack sticky">
         <Notice>{failure}</Notice>
         <div class="actions start">
           {!isReadOnly && <button class="primary">{initial.name ? "Save" : "Create"}</button>}
-          {!isReadOnly && !initial.name && (
-            <button
-              type="button"
-              onClick={() => attempt(() => validate().then(() => toast("The configuration is valid.")))}
-            >
-              Validate
+          {!initial.name && findings.length > 0 && (
+            <button type="button" onClick={() => attempt(save)}>
+              Create despite the {findings.some(isError) ? "errors" : "warnings"}
+            </button>
+          )}
+          {!isReadOnly && (
+            <button type="button" onClick={() => attempt(checkOnly)}>
+              {initial.name ? "Check" : "Validate"}
             </button>
           )}
           <button type="button" onClick={() => attempt(switchView)}>
