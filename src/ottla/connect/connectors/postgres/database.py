@@ -37,6 +37,8 @@ class Database:
         self.events = Events(config, context, self.names, "postgresql")
         self.filter = TableFilter(config, "schema")
         self.signal_tables = {name.replace('"', "") for name in config["signal.data.collection"]}
+        self.publication_names: tuple[str, ...] = (config["publication.name"],)
+        """The publications that are streamed. The task sets them before it plans snapshots."""
         self.streamed: deque[int] = deque(maxlen=_RECENT_TRANSACTIONS)
         """The IDs of the latest transactions in the stream."""
         self._schemas = TableSchemas(config, self.names, SOURCE)
