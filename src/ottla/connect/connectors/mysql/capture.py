@@ -15,6 +15,7 @@ from ottla.connect.connectors.mysql.column_types import ColumnTypes
 from ottla.connect.connectors.mysql.connection import Connection
 from ottla.connect.connectors.mysql.ddl.model import TableDefinition
 from ottla.connect.connectors.mysql.history import History
+from ottla.connect.connectors.mysql.options import Options
 from ottla.connect.connectors.mysql.position import Coordinates
 from ottla.connect.connectors.mysql.schema_changes import SchemaChanges
 from ottla.connect.connectors.mysql.server import SYSTEM_DATABASES, Server
@@ -24,7 +25,10 @@ class Capture:
     """``connector`` is `mysql` or `mariadb`. It only appears in events: either one reads both kinds of server."""
 
     def __init__(self, config: Values, context: SourceContext, connection: Connection, connector: str) -> None:
-        self.config, self.context, self.connection, self._connector = config, context, connection, connector
+        self.options = options = Options.parse(config)
+        self.context = context
+        self.connection = connection
+        self._connector = connector
         self.server = Server(connection)
         self.charsets = Charsets(connection)
         self.names = names = Names(config, has_schemas=False)
@@ -32,29 +36,29 @@ class Capture:
         self.filter = TableFilter(config, "database")
         self.queue = SnapshotQueue(context, names.prefix)
         self.history = History(context, names.prefix, self.server.charset, is_mariadb=connection.is_mariadb)
-        self.signal_tables = {name.replace("`", "") for name in config["signal.data.collection"]}
         own_fields = {"table": optional(STRING), "server_id": INT64, "gtid": optional(STRING), "file": STRING}
         own_fields |= {"pos": INT64, "row": INT32, "thread": optional(INT64), "query": optional(STRING)}
         source = source_schema(connector, **own_fields)
-        self.schema_changes = SchemaChanges(config, self.events, source, connector)
+        self.schema_changes = SchemaChanges(options, self.events, names.prefix, source, connector)
         self._databases = NameFilter(config, "database")
+        self.included_databases = self._databases.included
+        self.included_tables = NameFilter(config, "table").included
         self._schemas = TableSchemas(config, names, source)
-        self._snapshot_types = ColumnTypes(config, is_streamed=False)
-        self._stream_types = ColumnTypes(config, is_streamed=True)
+        self._snapshot_types = ColumnTypes(options, is_streamed=False)
+        self._stream_types = ColumnTypes(options, is_streamed=True)
 
     def is_captured(self, table: TableId) -> bool:
         return table.namespace not in SYSTEM_DATABASES and table in self.filter
 
     def is_needed(self, table: TableId) -> bool:
-        return self.is_captured(table) or str(table) in self.signal_tables
+        return self.is_captured(table) or str(table) in self.options.signal_tables
 
     def tracks_database(self, database: str) -> bool:
         return database not in SYSTEM_DATABASES and database in self._databases
 
     def is_tracked(self, table: TableId) -> bool:
         """Return True if the history has a table. One that is not captured may be renamed to one that is."""
-        tracks_all = not self.config["schema.history.internal.store.only.captured.tables.ddl"]
-        return (tracks_all and self.tracks_database(table.namespace)) or self.is_needed(table)
+        return (self.options.tracks_all_tables and self.tracks_database(table.namespace)) or self.is_needed(table)
 
     def captured(self) -> list[TableId]:
         return list(filter(self.is_captured, self.server.tables()))
@@ -73,7 +77,7 @@ class Capture:
         return TableSchema(self._schemas, table, columns, definition.key)
 
     def dump(self, server_id: int, start: Coordinates | Gtids) -> Dump:
-        return Dump(Connection(self.config), server_id, start, self.config["connect.keep.alive.interval.ms"] / 1000)
+        return Dump(Connection(self.options.connection), server_id, start, self.options.silence_seconds_max)
 
     def source(self, micros: int, coordinates: Coordinates, **fields: object) -> Row:
         """Return a `source` block."""

@@ -13,13 +13,14 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ottla.connect.api import DataType, Default, Values, array_of
+from ottla.connect.api import DataType, Default, array_of
 from ottla.connect.connectors.debezium import temporal_types, value_types
-from ottla.connect.connectors.debezium.filters import Patterns, TableId
+from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.geometry_types import GEOMETRY, POINT
 from ottla.connect.connectors.debezium.tables import Column
 from ottla.connect.connectors.debezium.value_types import FLOAT64, INT64, ValueType, semantic, text_type
 from ottla.connect.connectors.mysql.ddl.model import BINARIES, GEOMETRIES, INTEGER_BYTES, ColumnDefinition
+from ottla.connect.connectors.mysql.options import Options
 from ottla.connect.connectors.mysql.text_values import default_value
 from ottla.formats.java.numbers import shortest_float32
 from ottla.formats.types.model import Kind
@@ -65,16 +66,14 @@ def described_length(column: ColumnDefinition) -> int | None:
 class ColumnTypes:
     """Applies the handling modes."""
 
-    def __init__(self, config: Values, *, is_streamed: bool) -> None:
-        self._config = config
+    def __init__(self, options: Options, *, is_streamed: bool) -> None:
+        self._options = options
         self._pads_fractions = is_streamed  # As in Debezium, a TIMESTAMP has trailing zeros only in the stream.
-        self._time_mode: str = config["time.precision.mode"]
-        self._booleans = Patterns(config["boolean.selector"] or ".*") if config["converters"] else Patterns(None)
 
     def column(self, table: TableId, column: ColumnDefinition, parse: Callable[[Any], Any] | None) -> Column:
         """``parse`` precedes the conversion of each value."""
         value_type = _BOOLEAN if self._is_boolean(table, column) else self._type(column)
-        comment = column.comment if self._config["include.schema.comments"] else None
+        comment = column.comment if self._options.includes_comments else None
         if comment:
             value_type = replace(value_type, schema=replace(value_type.schema, doc=comment))
         return Column(
@@ -91,16 +90,17 @@ class ColumnTypes:
     def _is_boolean(self, table: TableId, column: ColumnDefinition) -> bool:
         if column.declared_type in ("BOOL", "BOOLEAN") or (column.type, column.length) == ("bit", 1):
             return True
-        has_length = column.length == 1 or not self._config["boolean.length.checker"]
-        return column.type == "tinyint" and has_length and f"{table}.{column.name}" in self._booleans
+        has_length = column.length == 1 or not self._options.checks_boolean_length
+        return column.type == "tinyint" and has_length and f"{table}.{column.name}" in self._options.boolean_columns
 
     def _type(self, column: ColumnDefinition) -> ValueType:
-        length, mode = column.length or 0, self._time_mode
+        length = column.length or 0
+        mode = self._options.time_mode
         allowed = ",".join(label.replace(",", "\\,") for label in column.labels)
         types: dict[str, Callable[[], ValueType]] = {
             **dict.fromkeys(INTEGER_BYTES, lambda: self._integer(column)),
-            **dict.fromkeys(BINARIES, lambda: value_types.binary_type(self._config["binary.handling.mode"])),
-            "decimal": lambda: value_types.decimal_type(self._config["decimal.handling.mode"], length, column.scale),
+            **dict.fromkeys(BINARIES, lambda: value_types.binary_type(self._options.binary_mode)),
+            "decimal": lambda: value_types.decimal_type(self._options.decimal_mode, length, column.scale),
             "float": lambda: ValueType(DataType("float32") if column.scale is None else FLOAT64, shortest_float32),
             "bit": lambda: _bits(length),
             "enum": lambda: ValueType(semantic("string", "data.Enum", allowed=allowed)),
@@ -116,13 +116,13 @@ class ColumnTypes:
     def _integer(self, column: ColumnDefinition) -> ValueType:
         if kind := _INTEGER_KINDS.get(INTEGER_BYTES[column.type] + column.unsigned):
             return ValueType(DataType(kind), zero=0)
-        if self._config["bigint.unsigned.handling.mode"] == "precise":
+        if self._options.has_precise_unsigned:
             return ValueType(DataType("decimal", precision=20, scale=0), Decimal, Decimal(0))
         return ValueType(INT64, lambda number: number - (number >> 63 << 64), 0)
 
     def _time(self) -> ValueType:
-        value_type = temporal_types.time_type(self._time_mode, 6)
-        return value_type.after(_time_of_day) if self._time_mode in ("connect", "isostring") else value_type
+        value_type = temporal_types.time_type(self._options.time_mode, 6)
+        return value_type.after(_time_of_day) if self._options.time_mode in ("connect", "isostring") else value_type
 
 
 def _bits(length: int) -> ValueType:

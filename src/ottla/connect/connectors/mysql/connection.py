@@ -8,17 +8,30 @@ from typing import Any, Final, Self
 import pymysql
 from pymysql.cursors import SSCursor
 
-from ottla.connect.api import PermanentError, Values
+from ottla.connect.api import PermanentError
 from ottla.connect.connectors.jdbc.databases.mysql import tls_arguments
+from ottla.connect.connectors.mysql.options import ConnectionOptions
 
 BATCH_BYTES_MAX: Final = 8 << 20
 WAIT_SECONDS: Final = 0.1
 NO_SUCH_TABLE: Final = (1049, 1146)
+ACCESS_DENIED: Final = (1044, 1045, 1142, 1143, 1227)
 _SESSION: Final = (
     "SET time_zone = '+00:00', sql_mode = '', sql_quote_show_create = 1",
     "SET net_write_timeout = 86400, wait_timeout = 2147483",  # The client may be busy with Kafka, or idle.
+    "SET sql_select_limit = 18446744073709551615",  # A global limit would silently shorten a snapshot.
     "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
 )
+_SESSION_WHERE_KNOWN: Final = {
+    # A server's limits for its applications would end a snapshot.
+    "max_execution_time": 0,
+    "max_statement_time": 0,
+    "idle_transaction_timeout": 0,
+    "idle_readonly_transaction_timeout": 0,
+    "sql_big_selects": 1,
+    # The binlog has a generated primary key even if the catalog hides it.
+    "show_gipk_in_create_table_and_information_schema": 1,
+}
 _CLIENT_ERRORS: Final = range(2000, 3000)
 
 
@@ -39,33 +52,30 @@ class RefusedError(Exception):
 
 
 class Connection:
-    def __init__(self, config: Values) -> None:
+    def __init__(self, options: ConnectionOptions) -> None:
         self.received_bytes = 0
-        mode = config["database.ssl.mode"].replace("-", "_")
-        mode = {"disable": "disabled", "trust": "required", "verify_full": "verify_identity"}.get(mode, mode)
-        mode = "disabled" if mode == "preferred" and not config["database.useSSL"] else mode
-        files = {"ca": config["database.ssl.truststore"], "certificate": config["database.ssl.keystore"]}
         try:
-            tls = tls_arguments("required" if mode == "preferred" and any(files.values()) else mode, **files)
+            tls = tls_arguments(options.ssl_mode, ca=options.truststore, certificate=options.keystore)
         except OSError as error:
             raise PermanentError(f"database.ssl.truststore and .keystore must be PEM files: {error}") from None
         self.driver = pymysql.connect(
-            host=config["database.hostname"],
-            port=config["database.port"],
-            user=config["database.user"],
-            password=(config["database.password"] or "").encode(),
+            host=options.host,
+            port=options.port,
+            user=options.user,
+            password=options.password.encode(),
             charset="utf8mb4",
             use_unicode=False,
             conv={},
             autocommit=True,
-            connect_timeout=config["connect.timeout.ms"] / 1000,
+            connect_timeout=options.timeout_seconds,
             **tls,
         )
         try:
-            statements = re.findall(r"(?:[^;]|;;)+", config["database.initial.statements"] or "")
-            for statement in (*filter(str.strip, statements), *_SESSION):
-                self.query(statement.replace(";;", ";"))
+            for statement in (*options.initial_statements, *_SESSION):
+                self.query(statement)
             [(version,)] = self.query("SELECT version()")
+            known = self.variables(*_SESSION_WHERE_KNOWN)
+            self.query("SET " + ", ".join(f"{name} = {_SESSION_WHERE_KNOWN[name]}" for name in known))
         except BaseException:
             self.close()
             raise

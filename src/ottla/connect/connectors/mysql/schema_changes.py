@@ -2,15 +2,18 @@
 
 from typing import Final
 
-from ottla.connect.api import DataType, SourceRecord, Values, array_of
+from ottla.connect.api import DataType, SourceRecord, array_of
 from ottla.connect.connectors.debezium.events import Events, now_ms
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.tables import Row
 from ottla.connect.connectors.debezium.value_types import INT32, INT64, STRING, named_struct, optional
 from ottla.connect.connectors.mysql.column_types import described_length
 from ottla.connect.connectors.mysql.ddl.model import BINARIES, TEXTS, ColumnDefinition, TableDefinition
+from ottla.connect.connectors.mysql.options import Options
 
-_TEXT, _NUMBER, _FLAG = optional(STRING), optional(INT32), optional(DataType("boolean"))
+_TEXT: Final = optional(STRING)
+_NUMBER: Final = optional(INT32)
+_FLAG: Final = optional(DataType("boolean"))
 _COLUMN: Final = named_struct(
     "io.debezium.connector.schema.Column",
     name=STRING,
@@ -61,8 +64,10 @@ _JDBC_OTHER: Final = 1111
 
 
 class SchemaChanges:
-    def __init__(self, config: Values, events: Events, source: DataType, connector: str) -> None:
-        self._config, self._events = config, events
+    def __init__(self, options: Options, events: Events, topic: str, source: DataType, connector: str) -> None:
+        self._options = options
+        self._events = events
+        self._topic = topic
         package = f"io.debezium.connector.{connector}"
         self._key_schema = named_struct(f"{package}.SchemaChangeKey", databaseName=STRING)
         self._schema = named_struct(
@@ -76,12 +81,12 @@ class SchemaChanges:
         )
 
     def of_database(self, database: str, ddl: str, source: Row, *changes: Row) -> None:
-        if not self._config["include.schema.changes"]:
+        if not self._options.emits_schema_changes:
             return
         key = {"databaseName": database}
         value = {"source": source | {"db": database}, "ts_ms": now_ms(), **key, "schemaName": None, "ddl": ddl}
         record = SourceRecord(
-            topic=self._config["topic.prefix"],
+            topic=self._topic,
             partition=0,
             key=key,
             key_schema=self._key_schema,
@@ -101,7 +106,7 @@ class SchemaChanges:
             "defaultCharsetName": definition.charset,
             "primaryKeyColumnNames": definition.key,
             "columns": [self._column(column, position) for position, column in enumerate(definition.columns, 1)],
-            "comment": definition.comment if self._config["include.schema.comments"] else None,
+            "comment": definition.comment if self._options.includes_comments else None,
         }
 
     def _column(self, column: ColumnDefinition, position: int) -> Row:
@@ -118,7 +123,7 @@ class SchemaChanges:
             "optional": column.nullable,
             "autoIncremented": column.auto_increment,
             "generated": column.auto_increment,
-            "comment": column.comment if self._config["include.schema.comments"] else None,
+            "comment": column.comment if self._options.includes_comments else None,
             "defaultValueExpression": column.default,
             "enumValues": ["'" + label.replace("'", "''") + "'" for label in column.labels] or None,
         }

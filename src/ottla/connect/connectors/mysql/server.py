@@ -2,18 +2,17 @@
 
 from typing import Final
 
-from ottla.connect.api import Values
-from ottla.connect.connectors.debezium.filters import Patterns, TableId
+from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.mysql.binlog.gtids import Gtids, MysqlGtids, parse_gtids
-from ottla.connect.connectors.mysql.connection import Connection, identifier, literal
+from ottla.connect.connectors.mysql.connection import Connection, RefusedError, identifier, literal
 from ottla.connect.connectors.mysql.ddl.model import TableDefinition
 from ottla.connect.connectors.mysql.ddl.statements import StatementParser, TableChange
 from ottla.connect.connectors.mysql.ddl.tables import TableEditor
 from ottla.connect.connectors.mysql.ddl.tokens import tokenize
+from ottla.connect.connectors.mysql.options import SourceFilter
 from ottla.connect.connectors.mysql.position import Coordinates, GapError, Position
 
 SYSTEM_DATABASES: Final = ("information_schema", "mysql", "performance_schema", "sys")
-_REQUIRED: Final = {"log_bin": "ON", "binlog_format": "ROW", "binlog_row_image": "FULL", "binlog_row_value_options": ""}
 _TABLES: Final = """
 SELECT table_schema, table_name FROM information_schema.tables WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')
 """
@@ -23,24 +22,11 @@ class SetupError(Exception):
     """The server needs a change. The task restarts until it has been made."""
 
 
-class SourceFilter:
-    """Applies ``gtid.source.includes`` and ``gtid.source.excludes`` to a UUID, or to MariaDB's `DOMAIN-SERVER`."""
-
-    def __init__(self, config: Values) -> None:
-        self._included, self._excluded = (Patterns(config[f"gtid.source.{kind}cludes"]) for kind in ("in", "ex"))
-
-    def __call__(self, source: str) -> bool:
-        return source in self._included if self._included else source not in self._excluded
-
-    def has(self, gtid: str) -> bool:
-        return self(gtid.partition(":")[0] if ":" in gtid else gtid.rpartition("-")[0])
-
-
 class Server:
     def __init__(self, connection: Connection) -> None:
-        self._connection, self._is_mariadb = connection, connection.is_mariadb
+        self._connection = connection
+        self._is_mariadb = connection.is_mariadb
         self.variables = variables = connection.variables(
-            *_REQUIRED,
             *("server_uuid", "server_id", "gtid_mode", "lower_case_table_names"),
             *("character_set_server", "collation_server"),
         )
@@ -48,10 +34,36 @@ class Server:
         self.has_gtids = self._is_mariadb or variables.get("gtid_mode") == "ON"
         self.fold = str if variables["lower_case_table_names"] == "0" else str.lower
 
-    def check_settings(self) -> None:
-        for name, required in _REQUIRED.items():
-            if (actual := self.variables.get(name, required)).upper() != required:
-                raise SetupError(f"the server has {name}={actual}: set {name}={required or repr('')} in it")
+    def account(self) -> str:
+        """Return the session's account, quoted for GRANT."""
+        [(account,)] = self._connection.query("SELECT current_user()")
+        user, _, host = account.rpartition("@")
+        return f"{identifier(user)}@{identifier(host)}"
+
+    def binlog_filters(self) -> tuple[set[str], set[str]]:
+        """Return the databases of ``binlog-do-db`` and those of ``binlog-ignore-db``."""
+        status = self._binlog_status()
+        if status is None:
+            return set(), set()
+        _, _, logged, ignored, *_ = status
+        return set(filter(None, self.fold(logged).split(","))), set(filter(None, self.fold(ignored).split(",")))
+
+    def unlogged_replication(self) -> str | None:
+        """Return the setting that is off, if this is a replica that does not log what it applies."""
+        connection = self._connection
+        variables = connection.variables("log_replica_updates", "log_slave_updates")
+        if "OFF" not in variables.values():
+            return None
+        setting = min(variables)  # The newer name, if the server has it.
+        if not self._is_mariadb:
+            statement = "SHOW REPLICA STATUS" if setting == "log_replica_updates" else "SHOW SLAVE STATUS"
+            return setting if connection.query(statement) else None
+        try:
+            is_replica = bool(connection.query("SHOW ALL SLAVES STATUS"))
+        except RefusedError:  # It takes SLAVE MONITOR. Without that, only a running replica can be recognized.
+            [(_, running)] = connection.query("SHOW GLOBAL STATUS LIKE 'Slaves_running'")
+            is_replica = running != "0"
+        return setting if is_replica else None
 
     def tables(self) -> list[TableId]:
         tables = (TableId(self.fold(database), self.fold(name)) for database, name in self._connection.query(_TABLES))
@@ -76,11 +88,10 @@ class Server:
 
     def end(self) -> Position:
         """Return the end of the binlog."""
-        is_renamed = not self._is_mariadb and self._connection.version >= (8, 2)
-        status = self._connection.query("SHOW BINARY LOG STATUS" if is_renamed else "SHOW MASTER STATUS")
-        if not status:
+        status = self._binlog_status()
+        if status is None:
             return Position(Coordinates("", 0), None, self.identity)
-        file, pos, *_, executed = status[0]
+        file, pos, *_, executed = status
         gtids = MysqlGtids(executed) if self.has_gtids and not self._is_mariadb else None
         return Position(Coordinates(file, int(pos)), gtids, self.identity)
 
@@ -110,13 +121,13 @@ class Server:
         [(text,)] = self._connection.query(f"SELECT binlog_gtid_pos({literal(coordinates.file)}, {coordinates.pos})")
         return None if text is None else parse_gtids(text, is_mariadb=True)
 
-    def resume_point(self, position: Position, is_followed: SourceFilter) -> Coordinates | Gtids:
+    def resume_point(self, position: Position, sources: SourceFilter) -> Coordinates | Gtids:
         """Return what to ask the server for, to get the changes after a position. Raises ``GapError``."""
         coordinates, gtids, files = position.coordinates, position.gtids, self._files()
         if isinstance(gtids, MysqlGtids) and self.has_gtids:
             purged = MysqlGtids(str(self._gtids("purged")))
-            gtids.add(str(purged.of_sources(lambda source: not is_followed(source))))
-            self._check_executed(gtids.of_sources(is_followed), self._gtids("executed"))
+            gtids.add(str(purged.of_sources(lambda source: not sources.has_source(source))))
+            self._check_executed(gtids.of_sources(sources.has_source), self._gtids("executed"))
             if not gtids.covers(purged):
                 raise GapError(f"the server has purged the binlog up to {purged}, and the offset is at {gtids}")
             return gtids
@@ -131,6 +142,11 @@ class Server:
         if coordinates.file not in files:
             raise GapError(f"the server does not have the binlog file {coordinates.file} any more")
         return coordinates
+
+    def _binlog_status(self) -> tuple[str, ...] | None:
+        is_renamed = not self._is_mariadb and self._connection.version >= (8, 2)
+        rows = self._connection.query("SHOW BINARY LOG STATUS" if is_renamed else "SHOW MASTER STATUS")
+        return rows[0] if rows else None
 
     def _check_executed(self, stored: Gtids, executed: Gtids) -> None:
         if not executed.covers(stored):

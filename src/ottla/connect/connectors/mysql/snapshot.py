@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import Chunk, UnreadableTableError
-from ottla.connect.connectors.debezium.settings import select_overrides, snapshot_mode
 from ottla.connect.connectors.debezium.snapshot_queue import Request
 from ottla.connect.connectors.debezium.tables import Row
 from ottla.connect.connectors.mysql.binlog.dump import Dump
@@ -45,20 +44,20 @@ class Snapshots:
         """The task sets it while it streams."""
         self._capture, self._queue = capture, capture.queue
         self._connection, self._server = capture.connection, capture.server
-        self._overrides = select_overrides(capture.config)
-        self._batch_size: int = capture.config["max.batch.size"]
-        self._chunk_size: int = capture.config["incremental.snapshot.chunk.size"]
+        self._overrides = capture.options.select_overrides
+        self._batch_size = capture.options.batch_size
+        self._chunk_size = capture.options.chunk_size
 
     @contextmanager
     def first(self) -> Iterator[Position]:
         """Start the history anew, and open a transaction that sees the tables as they are at the yielded position."""
-        capture, mode = self._capture, self._capture.config["snapshot.locking.mode"]
+        capture, mode = self._capture, self._capture.options.locking
         with ExitStack() as locks:
             if mode != "none":
-                self._lock(locks.enter_context(Connection(capture.config)))
+                self._lock(locks.enter_context(Connection(capture.options.connection)))
             position = self._server.begin_snapshot()
             statements = self._read_definitions()
-            if mode == "none" and snapshot_mode(capture.config) != "initial_only":
+            if mode == "none" and capture.options.snapshot_mode != "initial_only":
                 Recovery(capture).doubt_later_definitions(position.gtids or position.coordinates)
             if self._connection.is_mariadb and position.coordinates.file:
                 position.gtids = self._server.gtids_at(position.coordinates)
@@ -107,7 +106,7 @@ class Snapshots:
 
     def _lock(self, connection: Connection) -> None:
         """Keep out writes until a connection is closed."""
-        connection.query(f"SET lock_wait_timeout = {max(self._capture.config['snapshot.lock.timeout.ms'] // 1000, 1)}")
+        connection.query(f"SET lock_wait_timeout = {max(int(self._capture.options.lock_timeout_seconds), 1)}")
         try:
             try:
                 connection.query("FLUSH TABLES WITH READ LOCK")

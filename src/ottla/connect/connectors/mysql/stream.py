@@ -25,7 +25,6 @@ from ottla.connect.connectors.mysql.connection import identifier
 from ottla.connect.connectors.mysql.ddl.statements import DatabaseChange, TableChange
 from ottla.connect.connectors.mysql.position import Coordinates, GapError, Position
 from ottla.connect.connectors.mysql.recovery import Recovery, parse_statement
-from ottla.connect.connectors.mysql.server import SourceFilter
 from ottla.runtime.logging import get_logger
 
 _STARTS: Final = (events.GTID, events.ANONYMOUS_GTID, events.TAGGED_GTID, events.MARIADB_GTID)
@@ -76,8 +75,8 @@ class Stream:
         self._capture, self._dump, self._position = capture, dump, position
         self._events, self._snapshot, self._signals = capture.events, snapshot, signals
         self._recovery = Recovery(capture)
-        self._is_followed = SourceFilter(capture.config)
-        self._batch_size: int = capture.config["max.batch.size"]
+        self._options = capture.options
+        self._batch_size = capture.options.batch_size
         self._transaction: _Transaction | None = None
         self._tables: dict[TableId, tuple[bytes, _Table | None]] = {}
         # A dump that starts at GTIDs passes earlier positions first.
@@ -115,9 +114,9 @@ class Stream:
             for inner in events.payload_events(event):
                 yield from self._handle(inner)
         elif kind in (events.ROWS_QUERY, events.ANNOTATE_ROWS):
-            if self._capture.config["include.query"]:
+            if self._options.includes_query:
                 self._current(event).query = event.body[kind == events.ROWS_QUERY :].decode(errors="replace")
-        elif kind not in events.WITHOUT_CHANGES:
+        elif kind not in events.WITHOUT_CHANGES and not event.flags & events.IGNORABLE:
             self._unsupported(event)
 
     def _unsupported(self, event: Event) -> None:
@@ -134,8 +133,8 @@ class Stream:
 
     def _begin(self, event: Event, start: TransactionStart) -> _Transaction:
         transaction = self._transaction = _Transaction(start, self._coordinates(event), self._position)
-        if start.gtid and self._capture.config["gtid.source.filter.dml.events"]:
-            transaction.is_followed = self._is_followed.has(start.gtid)
+        if start.gtid and self._options.drops_other_sources:
+            transaction.is_followed = self._options.gtid_sources.has_gtid(start.gtid)
         return transaction
 
     def _current(self, event: Event) -> _Transaction:
@@ -182,7 +181,7 @@ class Stream:
         return _Table(str(table), reader, schema, is_captured)
 
     def _inconsistent(self, problem: str) -> None:
-        if (mode := self._capture.config["inconsistent.schema.handling.mode"]) == "fail":
+        if (mode := self._options.on_unknown_columns) == "fail":
             raise PermanentError(
                 f"{problem}. Reset the offsets for a new snapshot, or set inconsistent.schema.handling.mode=warn to "
                 "skip these rows"
@@ -207,7 +206,7 @@ class Stream:
             new_values = next(rows) if operation == "u" else values
             if not transaction.is_new(table.name):
                 continue
-            if operation == "c" and table.name in self._capture.signal_tables:
+            if operation == "c" and table.name in self._options.signal_tables:
                 _, kind, data, *_ = *values, None, None
                 self._signals.handle((kind or b"").decode(errors="replace"), data)
                 self.has_effects = True

@@ -1,24 +1,24 @@
 """The task: checks where it can resume, takes the snapshots that are due, then streams."""
 
 import random
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
 from typing import Any, Final
 
-from ottla.connect.api import PermanentError, SourceContext, SourceRecord, SourceTask, Values
+from ottla.connect.api import Finding, PermanentError, SourceContext, SourceRecord, SourceTask, Values
 from ottla.connect.connectors.debezium.filters import TableId
-from ottla.connect.connectors.debezium.settings import snapshot_mode
 from ottla.connect.connectors.debezium.snapshot_queue import Request, has_completed_snapshot
 from ottla.connect.connectors.debezium.task import CaptureLoop
 from ottla.connect.connectors.mysql.binlog.gtids import Gtids
 from ottla.connect.connectors.mysql.capture import Capture
 from ottla.connect.connectors.mysql.connection import Connection
+from ottla.connect.connectors.mysql.options import ConnectionOptions
 from ottla.connect.connectors.mysql.position import Coordinates, GapError, Position
 from ottla.connect.connectors.mysql.recovery import Recovery
-from ottla.connect.connectors.mysql.server import SourceFilter
-from ottla.connect.connectors.mysql.settings import RECOVERY_MODES
+from ottla.connect.connectors.mysql.server import SetupError
 from ottla.connect.connectors.mysql.snapshot import Snapshots
 from ottla.connect.connectors.mysql.stream import Stream
+from ottla.connect.connectors.mysql.unlogged import checks
 from ottla.runtime.logging import get_logger
 
 IDLE_COMMIT_SECONDS: Final = 10.0
@@ -29,15 +29,15 @@ class BinlogTask(SourceTask):
     """Also implements ``debezium.task.Database``."""
 
     def __init__(self, config: Values, context: SourceContext, connector: str) -> None:
-        self._config = config
         self._context = context
-        self._mode = "no_data" if config["snapshot.mode"] in RECOVERY_MODES else snapshot_mode(config)
-        connection = Connection(config)
+        connection = Connection(ConnectionOptions.parse(config))
         try:
             self._capture = capture = Capture(config, context, connection, connector)
         except BaseException:
             connection.close()
             raise
+        self._options = capture.options
+        self._mode = capture.options.snapshot_mode
         self._events = capture.events
         self._queue = capture.queue
         self._snapshots = Snapshots(capture)
@@ -62,7 +62,7 @@ class BinlogTask(SourceTask):
 
     def run(self) -> Generator[bool, None, None]:
         if self._mode != "initial_only":
-            self._capture.server.check_settings()
+            _refuse(checks.wrong_settings(self._capture))
         position = self._restore()
         while True:
             try:
@@ -114,8 +114,8 @@ class BinlogTask(SourceTask):
         capture = self._capture
         stored = self._loop.stored
         is_ours = "table_filter" in stored
-        if not stored and self._config["snapshot.mode"] in RECOVERY_MODES:
-            raise PermanentError(f"snapshot.mode={self._config['snapshot.mode']} needs an offset, and there is none")
+        if not stored and self._options.needs_offset:
+            raise PermanentError("snapshot.mode=recovery needs an offset, and there is none")
         if not (is_ours or (stored and has_completed_snapshot(stored))):
             return None
         self._position = Position.restore(stored, is_mariadb=capture.connection.is_mariadb)
@@ -141,7 +141,7 @@ class BinlogTask(SourceTask):
 
     def _start(self) -> Generator[bool, None, Position]:
         yield from self._loop.sleep("snapshot.delay.ms")
-        if self._config["snapshot.mode"] == "never":
+        if self._options.starts_at_oldest_binlog:
             self._capture.history.reset()
             self._position = position = self._capture.server.beginning()
             self._queue_all_tables()
@@ -161,16 +161,16 @@ class BinlogTask(SourceTask):
         if self._queue.requests("blocking"):
             yield from self._snapshots.read_again(position.coordinates)
         # A dry run must not displace the connector that has the configured ID.
-        server_id = not self._context.dry_run and self._config["database.server.id"]
+        server_id = not self._context.dry_run and self._options.server_id
         with closing(self._capture.dump(server_id or random.randrange(1 << 24, 1 << 31), start)) as dump:
             self._snapshots.streamed = dump, position
             self._stream = Stream(self._capture, dump, position, self._loop.incremental, self._loop.signals)
             yield from self._loop.follow(self._stream)
 
     def _resume_point(self, position: Position) -> Coordinates | Gtids:
-        if self._config["gtid.ignore.on.recovery"]:
+        if self._options.ignores_gtids:
             position.gtids = None
-        return self._capture.server.resume_point(position, SourceFilter(self._config))
+        return self._capture.server.resume_point(position, self._options.gtid_sources)
 
     def _queue_all_tables(self) -> None:
         captured = self._capture.captured()
@@ -180,3 +180,8 @@ class BinlogTask(SourceTask):
                 self._queue.put(Request(table, "blocking"))
             else:
                 self._queue.complete(table)
+
+
+def _refuse(findings: Iterable[Finding]) -> None:
+    if problems := [checks.with_fix(finding) for finding in findings]:
+        raise SetupError("; ".join(problems))

@@ -14,9 +14,12 @@ from ottla.connect.connectors.mysql.binlog.gtids import Gtids, MariadbGtids
 from ottla.connect.connectors.mysql.connection import Connection
 from ottla.connect.connectors.mysql.position import Coordinates, GapError
 
-_DUMP, _DUMP_GTID = 0x12, 0x1E
-_ANNOTATE, _THROUGH_GTID = 2, 4
-_END, _ERROR = 0xFE, 0xFF
+_DUMP: Final = 0x12
+_DUMP_GTID: Final = 0x1E
+_ANNOTATE: Final = 2
+_THROUGH_GTID: Final = 4
+_END: Final = 0xFE
+_ERROR: Final = 0xFF
 _CANNOT_READ_BINLOG: Final = 1236
 _PACKET_BYTES_MAX: Final = 0xFF_FFFF
 _RECEIVE_BYTES: Final = 1 << 18
@@ -31,8 +34,11 @@ class Dump:
         """The end of the last event."""
         self.has_ended = False
         self.received_bytes = 0
-        self._connection, self._timeout, self._is_finite = connection, timeout, server_id == 0
-        self._buffer, self._at = bytearray(), 0
+        self._connection = connection
+        self._timeout = timeout
+        self._is_finite = server_id == 0
+        self._buffer = bytearray()
+        self._at = 0
         self._parts: list[bytes] = []
         self._has_checksums = False
         driver: Any = connection.driver
@@ -55,7 +61,8 @@ class Dump:
             self._at = start + size
             self._parts.append(bytes(buffer[start : self._at]))
             if size < _PACKET_BYTES_MAX:
-                packet, self._parts = b"".join(self._parts), []
+                packet = b"".join(self._parts)
+                self._parts = []
                 if packet[0] == _END and self._is_finite:
                     self.has_ended = True
                 else:
@@ -101,7 +108,7 @@ class Dump:
     def _event(self, packet: bytes) -> Event:
         if packet[0] in (_END, _ERROR):
             raise _failure(packet)
-        seconds, kind, server_id, size, end, _ = HEADER.unpack_from(packet, 1)
+        seconds, kind, server_id, size, end, flags = HEADER.unpack_from(packet, 1)
         body = packet[1 + HEADER.size : -4 if self._has_checksums else None]
         if kind == events.FORMAT_DESCRIPTION:
             self._has_checksums = packet[-5] == 1
@@ -112,13 +119,14 @@ class Dump:
             self.cursor = Coordinates(body[8:].decode(), int.from_bytes(body[:8], "little"))
         elif end > self.cursor.pos:  # It is 0 in events that are not in the file, and within MariaDB 11's transactions.
             self.cursor = Coordinates(self.cursor.file, end)
-        return Event(kind, seconds, server_id, start, body)
+        return Event(kind, seconds, server_id, start, body, flags)
 
 
 def _failure(packet: bytes) -> Exception:
     if packet[0] == _END:
         return ConnectionError("the server has ended the binlog stream")
-    code, message = int.from_bytes(packet[1:3], "little"), packet[9:].decode(errors="replace")
+    code = int.from_bytes(packet[1:3], "little")
+    message = packet[9:].decode(errors="replace")
     if "same server_uuid/server_id" in message:
         return PermanentError("another replica or connector has the same database.server.id: give each its own")
     if code == _CANNOT_READ_BINLOG:

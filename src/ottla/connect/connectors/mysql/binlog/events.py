@@ -30,12 +30,17 @@ COMPRESSED_QUERY: Final = 165
 WITHOUT_CHANGES: Final = frozenset({3, 5, 13, 14, 35, 36, 37, 161, 163, 164, ROTATE, FORMAT_DESCRIPTION, HEARTBEAT})
 """Also: a shutdown, the context of a statement, lists of earlier GTIDs, group membership, checkpoints, encryption."""
 
+IGNORABLE: Final = 0x80
+"""The flag of an event that a replica may skip if it does not know its type. Amazon Aurora writes such events."""
+
 HEADER: Final = struct.Struct("<IBIIIH")
 UNCOMPRESSED_BYTES_MAX: Final = 1 << 30
 _STATUS_BYTES: Final = {0: 4, 1: 8, 3: 4, 4: 6}
 """The status variables of a query up to its character sets, except the catalog: flags, sql_mode, auto_increment."""
 _CATALOG: Final = 6
-_STANDALONE, _HAS_COMMIT_ID, _XA = 1, 2, 64 | 128
+_STANDALONE: Final = 1
+_HAS_COMMIT_ID: Final = 2
+_XA: Final = 64 | 128
 _ALTER_NOT_COMMITTED: Final = 2 | 8
 
 
@@ -46,6 +51,7 @@ class Event(NamedTuple):
     start: int
     """Its position in the file."""
     body: bytes
+    flags: int
 
 
 class Query(NamedTuple):
@@ -76,7 +82,8 @@ def packed_integer(data: bytes, at: int) -> tuple[int, int]:
 def parse_query(event: Event) -> Query:
     body = event.body
     thread, _, name_length, _, status_length = struct.unpack_from("<IIBHH", body)
-    at, end = 13, 13 + status_length
+    at = 13
+    end = at + status_length
     status: dict[int, bytes] = {}
     while at < end and (body[at] in _STATUS_BYTES or body[at] == _CATALOG):
         size = _STATUS_BYTES.get(body[at]) or 1 + body[at + 1]
@@ -113,11 +120,13 @@ def inflate(data: bytes) -> bytes:
 
 def payload_events(event: Event) -> Iterator[Event]:
     """Yield the events of one of MySQL's compressed transactions."""
-    body, at = event.body, 0
+    body = event.body
+    at = 0
     fields: dict[int, int] = {}
     while field := body[at]:
         length, at = packed_integer(body, at + 1)
-        fields[field], at = packed_integer(body, at)[0], at + length
+        fields[field], _ = packed_integer(body, at)
+        at += length
     data = memoryview(body)[at + 1 :]
     if (algorithm := fields.get(2)) == 0:
         size = _checked_size(fields[3])
@@ -126,8 +135,8 @@ def payload_events(event: Event) -> Iterator[Event]:
     elif algorithm != 255:
         raise PermanentError(f"a transaction in the binlog is compressed with the unknown algorithm {algorithm}")
     while data:
-        seconds, kind, server_id, size, _, _ = HEADER.unpack_from(data)
-        yield Event(kind, seconds, server_id, event.start, bytes(data[HEADER.size : size]))
+        seconds, kind, server_id, size, _, flags = HEADER.unpack_from(data)
+        yield Event(kind, seconds, server_id, event.start, bytes(data[HEADER.size : size]), flags)
         data = data[max(size, HEADER.size) :]
 
 
