@@ -1,0 +1,17 @@
+"""Seeded histories of a database under change data capture, and the judge of their copies.
+
+A history is DML, DDL, administration and faults. After it, each target must equal the source, or the connector must
+have named the cause; and every statement of the application must have succeeded. Only the steps in
+`history.EXCUSES` are a reason to fail.
+
+    python -m tests.harness.histories --help
+
+| module | job |
+|---|---|
+| `history` | steps and settings as values, and their text |
+| `generator`, `steps` | the choice of settings and steps from a seed; the kinds of steps |
+| `servers`, `databases` | one server for each release; a database that is read with the plain driver |
+| `tasks`, `sinks`, `clock`, `topics` | tasks in this process, their clock, and their records in partitions |
+| `decoding`, `targets`, `comparison` | a topic read without Ottla's converters; the sinks' recipes; equal rows |
+| `run`, `outcome`, `shrinking` | one history from start to verdict, and a shorter one with the same verdict |
+"""

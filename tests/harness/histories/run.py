@@ -1,0 +1,284 @@
+"""Runs one history with all tasks in this process, and judges it."""
+
+import itertools
+import re
+import time
+from collections.abc import Collection, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack, closing
+from random import Random
+from typing import assert_never
+
+from harness.histories.clock import SkippingClock
+from harness.histories.comparison import difference
+from harness.histories.databases import DRIVER_ERRORS, Database, SourceTable, new_database
+from harness.histories.decoding import decode, fold
+from harness.histories.generator import CAPTURED
+from harness.histories.history import EXCUSES, SINK_EXCUSES, History, Step
+from harness.histories.outcome import CounterexampleError, Outcome, generalized
+from harness.histories.servers import Servers, database_server
+from harness.histories.sinks import Sink
+from harness.histories.steps.table_ddl import KEYLESS_PREFIX
+from harness.histories.targets import TargetName, empty_target
+from harness.histories.tasks import Source
+from harness.histories.topics import Topics
+
+HANG_SECONDS = 60.0
+"""Only ends a hang. Every verdict that a working connector can get follows from counting polls and markers."""
+INSPECTION_SECONDS = 61
+"""Longer than any interval or backoff of the connectors."""
+QUIET_ROUNDS = 3
+ERRORS_MAX = 8
+"""After so many failures in a row, restarts do not help."""
+_numbers = itertools.count(1)
+
+
+def run(history: History, servers: Servers, clock: SkippingClock, targets: Collection[TargetName]) -> Outcome:
+    with ExitStack() as stack:
+        if "promotion" in history.kinds:
+            server = stack.enter_context(database_server(history.release))
+        else:
+            server = servers.database(history.release)
+        database = stack.enter_context(closing(new_database(server)))
+        trial = stack.enter_context(closing(Trial(history, database, servers, clock)))
+        try:
+            for step in history.steps:
+                trial.perform(step)
+            trial.judge(targets)
+        except CounterexampleError as counterexample:
+            return Outcome(history, tuple(trial.causes), counterexample)
+        return Outcome(history, tuple(trial.causes))
+
+
+class Trial:
+    """One run of a history."""
+
+    def __init__(self, history: History, database: Database, servers: Servers, clock: SkippingClock) -> None:
+        self.causes: list[str] = []
+        self._history = history
+        self._database = database
+        self._servers = servers
+        self._clock = clock
+        self._registry_url = servers.registry_url if history.setup.format == "avro" else None
+        self._prefix = f"main{next(_numbers)}"
+        self._topics = Topics(history.setup.partitions)
+        self._source = Source(self._source_config(self._prefix), self._topics)
+        self._second: Source | None = None
+        self._application = ThreadPoolExecutor(1)
+        self._markers = itertools.count(1)
+        database.prepare(history.setup)
+
+    def close(self) -> None:
+        self._source.close()
+        if self._second is not None:
+            self._second.close()
+        self._application.shutdown()
+
+    def perform(self, step: Step) -> None:  # noqa: C901  # one case for each action
+        match step.action:
+            case "sql":
+                self._execute(*step.statements)
+            case "start the connector":
+                self._source.is_started = True
+            case "stop the connector":
+                self._source.stop()
+            case "poll":
+                for _ in range(step.count):
+                    self._poll()
+            case "catch up":
+                self._catch_up()
+            case "let seconds pass":
+                self._clock.skip(step.count)
+            case "kill the task":
+                self._source.kill()
+            case "kill the database":
+                self._database.restart()
+            case "start a second connector":
+                self._start_second_connector()
+            case "create a standby":
+                self._database.create_standby()
+            case "disconnect the standby":
+                self._database.disconnect_standby(self._confirm if self._catch_up() else None)
+            case "promote the standby":
+                self._database.promote_standby()
+            case _:
+                assert_never(step.action)
+
+    def judge(self, targets: Collection[TargetName]) -> None:
+        """Raise `CounterexampleError`, or note the causes that the connectors have named."""
+        self._source.is_started = True
+        if not self._settle():
+            self._excuse("the source failed", self._source.status, EXCUSES)
+            return
+        tables = [table for table in self._captured_tables() if self._is_in_its_topic(table)]
+        # A sink that writes by key cannot take the records of a table that has had none.
+        keyed = [table for table in tables if not table.name.startswith(KEYLESS_PREFIX)]
+        for name in targets:
+            self._judge_sink(name, keyed)
+
+    def _source_config(self, name: str) -> dict[str, str]:
+        return {
+            "name": name,
+            "topic.prefix": name,
+            "database.hostname": "127.0.0.1",
+            "database.port": str(self._database.server.port),
+            "poll.interval.ms": "5",
+            **self._database.source_config(self._history.setup, name),
+            **self._converters(),
+            **self._history.setup.settings,
+        }
+
+    def _converters(self) -> dict[str, str]:
+        if self._registry_url is None:
+            return {}
+        settings = {"": "io.confluent.connect.avro.AvroConverter", ".schema.registry.url": self._registry_url}
+        return {f"{part}.converter{name}": value for part in ("key", "value") for name, value in settings.items()}
+
+    def _start_second_connector(self) -> None:
+        config = self._source_config(f"second{next(_numbers)}") | {"table.include.list": r"\w+\.marker"}
+        if "slot.name" in config and self._history.setup.role != "reader":
+            config["publication.autocreate.mode"] = "filtered"
+        self._second = Source(config, Topics(1))
+        self._second.is_started = True
+        for _ in range(3):
+            self._second.poll()
+
+    def _execute(self, *statements: str) -> None:
+        """Run the application's statements. The connectors work while these wait, because they may hold the lock."""
+        running = self._application.submit(self._database.sql, *statements)
+        deadline = time.monotonic() + HANG_SECONDS
+        while not wait([running], timeout=0.3).done:
+            if time.monotonic() > deadline:
+                raise CounterexampleError("the application is blocked", "; ".join(statements))
+            self._poll()
+        if isinstance(error := running.exception(), DRIVER_ERRORS):
+            signature = f"the application failed: {generalized(str(error))}"
+            raise CounterexampleError(signature, f"{error} in {'; '.join(statements):.300}")
+        running.result()
+
+    def _poll(self) -> int:
+        if self._second is not None:
+            self._second.poll()
+        return self._source.poll()
+
+    def _confirm(self) -> None:
+        """Make the connector report its position to the server."""
+        self._clock.skip(11)
+        self._catch_up()
+
+    def _catch_up(self) -> bool:
+        """Poll until a new marker row is in its topic. Return False if the connector is stopped or keeps failing."""
+        source = self._source
+        if not source.is_started or source.has_failed:
+            return False
+        marker = next(self._markers)
+        self._execute(f"INSERT INTO marker VALUES ({marker})")
+        deadline = time.monotonic() + HANG_SECONDS
+        error_count = 0
+        for poll_count in itertools.count(1):
+            self._poll()
+            if self._has_marker(marker):
+                return True
+            if source.error is not None:
+                error_count += 1
+                self._clock.skip(INSPECTION_SECONDS)
+            if source.has_failed or error_count == ERRORS_MAX:
+                break
+            if poll_count % 20 == 0:
+                self._clock.skip(2)
+            if poll_count > 200 and _names(source.status, "marker") and not EXCUSES.isdisjoint(self._history.kinds):
+                break
+            if time.monotonic() > deadline:
+                raise CounterexampleError("the source is stalled", f"status: {source.status!r}")
+        return False
+
+    def _has_marker(self, marker: int) -> bool:
+        topic = self._topic("marker")
+        logs = (log for partition, log in self._topics.logs.items() if partition.topic == topic)
+        latest = (record for log in logs for record in log[-100:][::-1] if record.value is not None)
+        return any(decode(record.key, self._registry_url) == {"id": marker} for record in latest)
+
+    def _settle(self) -> bool:
+        """Poll until intervals and markers pass without any other effect. Return False if the connector has failed."""
+        source = self._source
+        deadline = time.monotonic() + HANG_SECONDS
+        quiet_rounds = 0
+        # A snapshot that is pending gets more time, before it counts as one that cannot proceed.
+        while quiet_rounds < (5 * QUIET_ROUNDS if source.pending else QUIET_ROUNDS):
+            if time.monotonic() > deadline:
+                raise CounterexampleError("the source never rests", f"{source.pending}; status: {source.status!r}")
+            before = self._progress()
+            self._clock.skip(INSPECTION_SECONDS)
+            if not self._catch_up():
+                return False
+            while self._poll():
+                pass
+            quiet_rounds = quiet_rounds + 1 if self._progress() == before and source.error is None else 0
+        return True
+
+    def _progress(self) -> object:
+        counts = {topic: self._topics.count(topic) for topic in self._table_topics()}
+        return counts, self._source.table_offsets
+
+    def _topic(self, table: str) -> str:
+        return f"{self._prefix}.{self._database.namespace}.{table}"
+
+    def _table_topics(self) -> set[str]:
+        topics = {partition.topic for partition in self._topics.logs}
+        return {topic for topic in topics if topic.startswith(self._topic("")) and topic != self._topic("marker")}
+
+    def _captured_tables(self) -> Iterator[SourceTable]:
+        """Yield the tables that have a topic. The rows of partitions are in their own topics, or in their root's."""
+        settings = self._history.setup.settings
+        has_include_list = "table.include.list" in settings
+        for table in self._database.tables():
+            root = table.name if table.is_partitioned else table.root
+            if root is not None:
+                is_via_root = "publish.via.partition.root" in settings or self._topic(root) in self._table_topics()
+                if table.is_partitioned != (is_via_root or has_include_list):
+                    continue
+            if table.name != "marker" and (not has_include_list or re.fullmatch(CAPTURED, table.name)):
+                yield table
+
+    def _is_in_its_topic(self, table: SourceTable) -> bool:
+        """Return True if a table equals its topic, and False if it does not for a reason that the status names."""
+        starts = {partition: 0 for partition in self._topics.logs if partition.topic == self._topic(table.name)}
+        batches = self._topics.batches(Random(self._history.seed), starts, range(1, 2))
+        records = [record for batch in batches for record in batch]
+        found = difference(table, fold(records, self._registry_url, has_key=bool(table.key)))
+        if found is None:
+            return True
+        status = self._source.status
+        if not _names(status, table.name):
+            raise CounterexampleError(f"the topic {found.kind}", f"{found.details}; status: {status!r}")
+        entry = next(entry for entry in status.split("; ") if _names(entry, table.name))
+        self._excuse("the source reports", entry, EXCUSES if table.key else {"keyless_table"})
+        return False
+
+    def _judge_sink(self, name: TargetName, tables: Sequence[SourceTable]) -> None:
+        place = f"the {name} sink"
+        # The topics of tables that are gone are consumed too: they must not stop the others.
+        subscribed = {topic for topic in self._table_topics() if not topic.startswith(self._topic(KEYLESS_PREFIX))}
+        rng = Random(f"{self._history.seed} {name}")
+        # Each batch is a commit to several Iceberg tables, which takes long.
+        batch_sizes = range(20, 80) if name == "iceberg" else range(1, rng.choice([10, 40]))
+        with empty_target(name, self._history, self._servers) as target:
+            config = {"name": name, "topics.regex": ".*", **target.config, **self._converters()}
+            problem = Sink(config, self._topics, subscribed, rng).consume(self._clock, batch_sizes, place)
+            if problem is not None:
+                self._excuse(f"{place} failed", problem, SINK_EXCUSES)
+                return
+            for table in tables:
+                if (found := difference(table, target.rows(table.name))) is not None:
+                    raise CounterexampleError(f"the {name} target {found.kind}", found.details)
+
+    def _excuse(self, event: str, cause: str, excuses: Collection[str]) -> None:
+        if not cause:
+            raise CounterexampleError(f"{event} without a cause", "its status is empty")
+        if self._history.kinds.isdisjoint(excuses):
+            raise CounterexampleError(f"{event} after ordinary steps: {generalized(cause)}", cause)
+        self.causes.append(f"{event}: {cause}")
+
+
+def _names(status: str, table: str) -> bool:
+    return re.search(rf"\b{table}\b", status) is not None

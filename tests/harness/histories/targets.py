@@ -1,0 +1,122 @@
+"""The systems that sinks write to, each with the recipe for change events from its connector's page."""
+
+import json
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from decimal import Decimal
+from pathlib import Path
+from typing import Literal
+from urllib.request import urlopen
+
+from msgspec import Struct
+
+from harness.histories.databases import Row, new_database
+from harness.histories.history import History, is_postgres
+from harness.histories.servers import Server, Servers
+from harness.iceberg_lake import Lake
+from harness.jdbc_databases import CONFLUENT_SINK, DEBEZIUM_SINK
+from harness.opensearch import OpenSearch
+
+TargetName = Literal["postgresql", "mysql", "iceberg", "elasticsearch"]
+TARGETS: tuple[TargetName, ...] = ("postgresql", "mysql", "iceberg", "elasticsearch")
+UNWRAP = {"transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState"}
+ROUTE = {
+    "transforms.route.type": "org.apache.kafka.connect.transforms.RegexRouter",
+    "transforms.route.regex": r".*\.(.*)",
+    "transforms.route.replacement": "$1",
+}
+
+
+class Target(Struct, frozen=True):
+    config: dict[str, str]
+    """The sink's settings, without its topics and converters."""
+    rows: Callable[[str], list[Row]]
+    """Returns the copy of a table."""
+
+
+@contextmanager
+def empty_target(name: TargetName, history: History, servers: Servers) -> Iterator[Target]:
+    """A JDBC sink writes to the history's release if that is of its kind."""
+    if name == "iceberg":
+        target = _iceberg()
+    elif name == "elasticsearch":
+        target = _elasticsearch(servers.search)
+    elif is_postgres(history.release) == (name == "postgresql"):
+        target = _jdbc(servers.database(history.release), unwraps=history.setup.unwraps)
+    else:
+        release = "postgresql-15" if name == "postgresql" else "mariadb"
+        target = _jdbc(servers.database(release), unwraps=history.setup.unwraps)
+    with target as opened:
+        yield opened
+
+
+@contextmanager
+def _jdbc(server: Server, *, unwraps: bool) -> Iterator[Target]:
+    if unwraps:
+        recipe = {
+            "connector.class": CONFLUENT_SINK,
+            "pk.mode": "record_key",
+            "auto.create": "true",
+            "auto.evolve": "true",
+            "transforms": "unwrap,route",
+            **UNWRAP,
+            **ROUTE,
+        }
+    else:
+        recipe = {
+            "connector.class": DEBEZIUM_SINK,
+            "primary.key.mode": "record_key",
+            "schema.evolution": "basic",
+            "quote.identifiers": "true",
+            "collection.name.format": "${source.table}",
+        }
+    with closing(new_database(server)) as database:
+        shared = {"connection.url": database.jdbc_url, "insert.mode": "upsert", "delete.enabled": "true"}
+        yield Target(recipe | shared, database.rows)
+
+
+@contextmanager
+def _iceberg() -> Iterator[Target]:
+    recipe = {
+        "transforms": "cdc",
+        "transforms.cdc.type": "org.apache.iceberg.connect.transforms.DebeziumTransform",
+        "transforms.cdc.cdc.target.pattern": "lake.{table}",
+        "iceberg.tables.dynamic-enabled": "true",
+        "iceberg.tables.route-field": "_cdc.target",
+        "iceberg.tables.cdc-field": "_cdc.op",
+        "iceberg.tables.evolve-schema-enabled": "true",
+    }
+    with tempfile.TemporaryDirectory(prefix="ottla-lake-") as home:
+        lake = Lake(Path(home))
+        config = lake.config(recipe)
+        del config["iceberg.tables"], config["topics"]
+
+        def rows(table: str) -> list[Row]:
+            if not lake.catalog.table_exists(f"lake.{table}"):
+                return []
+            return lake.table(f"lake.{table}").scan().to_arrow().to_pylist()
+
+        with closing(lake.catalog):
+            yield Target(config, rows)
+
+
+@contextmanager
+def _elasticsearch(server: OpenSearch) -> Iterator[Target]:
+    recipe = {
+        "connector.class": "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
+        "connection.url": server.url,
+        "behavior.on.null.values": "delete",
+        "transforms": "unwrap",
+        **UNWRAP,
+    }
+
+    def rows(table: str) -> list[Row]:
+        server.call("POST", f"/*.{table}/_refresh")
+        with urlopen(f"{server.url}/*.{table}/_search?size=1000", timeout=60) as response:
+            return [hit["_source"] for hit in json.load(response, parse_float=Decimal)["hits"]["hits"]]
+
+    try:
+        yield Target(recipe, rows)
+    finally:
+        server.call("DELETE", "/*")
