@@ -1,7 +1,7 @@
 """Murmur2 with Kafka's seed, the hash by which keys are mapped to partitions."""
 
 from collections.abc import Sequence
-from struct import unpack
+from struct import Struct, unpack
 from typing import Final
 
 _SEED: Final = 0x9747B28C
@@ -33,7 +33,8 @@ def murmur2_all(keys: Sequence[bytes], length: int) -> Sequence[int]:
     count = len(keys)
     lanes = int.from_bytes(b"\1\0\0\0\0\0\0\0" * count, "little")
     low = lanes * _MASK
-    columns = unpack("<" + (f"{length >> 2}I{length & 3}s" * count), b"".join(keys))
+    # Not ``unpack``, which would cache a hundred of these formats, each as long as its batch.
+    columns = Struct("<" + (f"{length >> 2}I{length & 3}s" * count)).unpack(b"".join(keys))
     stride = (length >> 2) + 1
     state = lanes * (_SEED ^ length)
     for position in range(length >> 2):
