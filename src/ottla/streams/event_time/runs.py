@@ -18,13 +18,13 @@ Row = tuple[int, int, bytes | None, bytes | None, int, Headers]
 Rank = tuple[float, int]
 """An order time and an offset. It sorts just before the row that has them."""
 
-MEMORY_BYTES_MAX: Final = 8 * 1024 * 1024
+MEMORY_BYTES_MAX: Final = 4 * 1024 * 1024
 """Of one partition."""
 ROW_OVERHEAD_BYTES: Final = 250
 RUN_ROWS: Final = 1024
 RUN_BYTES: Final = 1024 * 1024
 """Rows are collected into a run until it reaches one of these sizes."""
-TAKE_BYTES: Final = 2 * 1024 * 1024
+TAKE_BYTES: Final = 1024 * 1024
 """``take`` returns about this much at a time."""
 FILE_BYTES: Final = 64 * 1024 * 1024
 """A file is deleted when all its runs are read, so a new one is begun at this size."""

@@ -19,7 +19,7 @@ from ottla.streams.event_time.watermark import Promise
 from ottla.streams.runtime.watermarks.upstream import Progress
 from ottla.streams.task import Task
 
-QUEUED_RECORDS_MAX: Final = 50_000
+QUEUED_RECORDS_MAX: Final = 25_000
 QUEUED_BYTES_MAX: Final = 16 * 1024 * 1024
 """An input is paused when its queue exceeds one of these limits, and resumed below half of both."""
 NO_IDLING: Final = -1

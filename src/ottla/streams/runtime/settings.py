@@ -30,6 +30,8 @@ SESSION_TIMEOUT_MS: Final = 10_000
 """The default of ``session.timeout.ms``: how long the tasks of a killed process wait for another one."""
 TRANSACTION_TIMEOUT_MS: Final = 10_000
 """The default of ``transaction.timeout.ms``: how long the transaction of a killed process holds up readers."""
+PARTITION_FETCH_BYTES: Final = 256 * 1024
+"""The default of ``max.partition.fetch.bytes``. A fetch is queued whole, and small records then take ten times that."""
 PREFETCH_BYTES: Final = 8 * 1024 * 1024
 """The default of the main consumer's ``prefetch_bytes``. It is lower than a consumer's, because tasks have queues."""
 TOPIC_PREFIX: Final = "topic."
@@ -281,6 +283,7 @@ def _main_consumer(app: Program, arguments: Mapping[str, Any]) -> Mapping[str, A
         "session_timeout_ms": SESSION_TIMEOUT_MS,
         "auto_offset_reset": "earliest",
         "prefetch_bytes": PREFETCH_BYTES,
+        "max_partition_fetch_bytes": PARTITION_FETCH_BYTES,
     }
     return {**defaults, **arguments, **{argument: value for _, argument, value, _ in required}}
 
