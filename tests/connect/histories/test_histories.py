@@ -9,15 +9,31 @@ pytest.importorskip("pyiceberg", reason="the iceberg extra is not installed")
 from harness import seeds
 from harness.histories.clock import SkippingClock
 from harness.histories.generator import generate
-from harness.histories.history import Release
-from harness.histories.outcome import summary
+from harness.histories.history import RELEASES, Release
+from harness.histories.outcome import Outcome, summary
 from harness.histories.run import run
 from harness.histories.servers import Servers
+from harness.histories.targets import TargetName
 
 
-@pytest.mark.parametrize("release", ["mariadb"])
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_copy_survives_kills_and_stops(release: Release, servers: Servers, clock: SkippingClock) -> None:
+    kinds = ["kill_task", "stop", "add_column", "maintenance"]
+    histories = [generate(release, seeds.seed(number), kinds) for number in (0, 2)]
+    assert_no_counterexample([run(history, servers, clock, ["postgresql"]) for history in histories])
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("release", RELEASES)
 def test_every_copy_equals_its_table(release: Release, servers: Servers, clock: SkippingClock) -> None:
-    outcomes = [run(generate(release, seed, ()), servers, clock, ["postgresql"]) for seed in seeds.several(3)]
+    histories = [generate(release, seed) for seed in seeds.several(4)]
+    targets: list[TargetName] = ["postgresql", "mysql", "iceberg"]
+    assert_no_counterexample([run(history, servers, clock, targets) for history in histories])
+
+
+def assert_no_counterexample(outcomes: list[Outcome]) -> None:
     print(summary(outcomes))
     for outcome in outcomes:
         assert outcome.counterexample is None, f"{outcome.counterexample}\n{outcome.history}"

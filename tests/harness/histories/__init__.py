@@ -10,8 +10,9 @@ have named the cause; and every statement of the application must have succeeded
 |---|---|
 | `history` | steps and settings as values, and their text |
 | `generator`, `steps` | the choice of settings and steps from a seed; the kinds of steps |
-| `servers`, `databases` | one server for each release; a database that is read with the plain driver |
+| `servers`, `databases`, `capture` | one server for each release; a database and its plain driver; its connector |
 | `tasks`, `sinks`, `clock`, `topics` | tasks in this process, their clock, and their records in partitions |
 | `decoding`, `targets`, `comparison` | a topic read without Ottla's converters; the sinks' recipes; equal rows |
 | `run`, `outcome`, `shrinking` | one history from start to verdict, and a shorter one with the same verdict |
+| `deployed` | one history through `ottla start` |
 """

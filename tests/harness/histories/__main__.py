@@ -46,6 +46,7 @@ def main() -> int:
                 print(shortest.history, f"-- {shortest.counterexample}", "", sep="\n", flush=True)
             outcomes.append(outcome)
     print(summary(outcomes))
+    print(f"--seed {options.seed} --count {options.count} repeats this run")
     return int(any(outcome.counterexample for outcome in outcomes))
 
 

@@ -72,18 +72,22 @@ class Database(ABC):
 
     def restart(self) -> None:
         """Kill the server, and start it again."""
-        self._connection.close()
         self.server.restart()
-        self._connection = self.server.connect(self.name)
+        self._reconnect()
 
     def rows(self, table: str) -> list[Row]:
         """Return the rows of a target's table, which a sink only creates for its first row."""
+        self._reconnect()  # The server may be that of the source, and have been killed.
         return self.sql(f"SELECT * FROM {table}") if table in self.table_names() else []
 
     def close(self) -> None:
         self._connection.close()
         self._drop()
         self._standby_stack.close()
+
+    def _reconnect(self) -> None:
+        self._connection.close()
+        self._connection = self.server.connect(self.name)
 
     def _take_over(self, standby: Server) -> None:
         """Give the primary's address to a promoted standby."""

@@ -94,7 +94,7 @@ def _choose_setup(rng: Random, release: Release, kinds: Collection[str]) -> Setu
         settings["table.include.list"] = rf"\w+\.({CAPTURED})"
     if "promotion" in kinds and release == "postgresql-18":
         settings["slot.failover"] = "true"
-    if not EXCUSES.isdisjoint(kinds) and rng.random() < 0.4:
+    if any(kind in EXCUSES for kind in kinds) and rng.random() < 0.4:
         settings["snapshot.mode"] = "when_needed"
     roles = ["owner", "reader"] if is_postgres(release) else ["reader"]
     if "privilege" not in kinds and "row_security" not in kinds:

@@ -23,10 +23,22 @@ Action = Literal[
 ]
 Role = Literal["superuser", "owner", "reader"]
 
-SINK_EXCUSES = frozenset({"retype", "change_key"})
-"""The kinds of steps after which a sink may fail with a named cause."""
-EXCUSES = SINK_EXCUSES | {"publication", "privilege", "row_security", "promotion", "cascade"}
-"""The kinds of steps after which the source may fail, or name a table in its status. All others are ordinary."""
+EXCUSES = {
+    "retype": ".",
+    "change_key": "key|replica identity",
+    "publication": "publication",
+    "privilege": "permission denied|command denied|SELECT",
+    "row_security": "row.level security",
+    "promotion": "snapshot.mode=when_needed",
+    "cascade": "cascad|foreign key",
+}
+"""The kinds of steps that are not ordinary. After one, the source may fail or name a table in its status, with a
+message that matches the pattern."""
+SINK_EXCUSES = {"retype": ".", "change_key": "key|unique|identifier"}
+KEYLESS_EXCUSES = {"keyless_table": "key|replica identity"}
+"""The topic of a table without a key cannot always converge."""
+TYPE_CHANGES = frozenset({"widen", "widen_key", "rewrite", "rename_column", "retype", "change_key"})
+"""After these a field may have another type, which a schema registry refuses until its user allows that."""
 
 
 class Step(Struct, frozen=True):
@@ -65,6 +77,10 @@ class History(Struct, frozen=True, kw_only=True):
     @property
     def kinds(self) -> set[str]:
         return {step.kind for step in self.steps}
+
+    @property
+    def is_ordinary(self) -> bool:
+        return self.kinds.isdisjoint(EXCUSES)
 
     def __str__(self) -> str:
         return "\n".join([f"-- {self.release}, seed {self.seed}: {self.setup}", *map(str, self.steps)])

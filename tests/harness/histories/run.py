@@ -1,20 +1,22 @@
 """Runs one history with all tasks in this process, and judges it."""
 
 import itertools
+import json
 import re
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing
 from random import Random
 from typing import assert_never
+from urllib.request import Request, urlopen
 
+from harness.histories.capture import captured_tables, converters, second_source_config, source_config
 from harness.histories.clock import SkippingClock
 from harness.histories.comparison import difference
 from harness.histories.databases import DRIVER_ERRORS, Database, SourceTable, new_database
 from harness.histories.decoding import decode, fold
-from harness.histories.generator import CAPTURED
-from harness.histories.history import EXCUSES, SINK_EXCUSES, History, Step
+from harness.histories.history import EXCUSES, KEYLESS_EXCUSES, SINK_EXCUSES, TYPE_CHANGES, History, Step
 from harness.histories.outcome import CounterexampleError, Outcome, generalized
 from harness.histories.servers import Servers, database_server
 from harness.histories.sinks import Sink
@@ -62,7 +64,7 @@ class Trial:
         self._registry_url = servers.registry_url if history.setup.format == "avro" else None
         self._prefix = f"main{next(_numbers)}"
         self._topics = Topics(history.setup.partitions)
-        self._source = Source(self._source_config(self._prefix), self._topics)
+        self._source = self._new_source(source_config(history.setup, database, self._prefix), self._topics)
         self._second: Source | None = None
         self._application = ThreadPoolExecutor(1)
         self._markers = itertools.count(1)
@@ -110,35 +112,22 @@ class Trial:
         if not self._settle():
             self._excuse("the source failed", self._source.status, EXCUSES)
             return
-        tables = [table for table in self._captured_tables() if self._is_in_its_topic(table)]
+        if self._second is not None and self._second.has_failed:
+            self._excuse("the second source failed", self._second.status, EXCUSES)
+        with_topics = [topic.removeprefix(self._topic("")) for topic in self._table_topics()]
+        captured = captured_tables(self._history.setup, self._database, with_topics)
+        tables = [table for table in captured if self._is_in_its_topic(table)]
         # A sink that writes by key cannot take the records of a table that has had none.
         keyed = [table for table in tables if not table.name.startswith(KEYLESS_PREFIX)]
         for name in targets:
             self._judge_sink(name, keyed)
 
-    def _source_config(self, name: str) -> dict[str, str]:
-        return {
-            "name": name,
-            "topic.prefix": name,
-            "database.hostname": "127.0.0.1",
-            "database.port": str(self._database.server.port),
-            "poll.interval.ms": "5",
-            **self._database.source_config(self._history.setup, name),
-            **self._converters(),
-            **self._history.setup.settings,
-        }
-
-    def _converters(self) -> dict[str, str]:
-        if self._registry_url is None:
-            return {}
-        settings = {"": "io.confluent.connect.avro.AvroConverter", ".schema.registry.url": self._registry_url}
-        return {f"{part}.converter{name}": value for part in ("key", "value") for name, value in settings.items()}
+    def _new_source(self, config: dict[str, str], topics: Topics) -> Source:
+        return Source(config | converters(self._registry_url) | {"poll.interval.ms": "5"}, topics)
 
     def _start_second_connector(self) -> None:
-        config = self._source_config(f"second{next(_numbers)}") | {"table.include.list": r"\w+\.marker"}
-        if "slot.name" in config and self._history.setup.role != "reader":
-            config["publication.autocreate.mode"] = "filtered"
-        self._second = Source(config, Topics(1))
+        config = second_source_config(self._history.setup, self._database, f"second{next(_numbers)}")
+        self._second = self._new_source(config, Topics(1))
         self._second.is_started = True
         for _ in range(3):
             self._second.poll()
@@ -159,7 +148,21 @@ class Trial:
     def _poll(self) -> int:
         if self._second is not None:
             self._second.poll()
-        return self._source.poll()
+        count = self._source.poll()
+        if self._source.has_failed and not TYPE_CHANGES.isdisjoint(self._history.kinds):
+            self._allow_refused_schema()
+        return count
+
+    def _allow_refused_schema(self) -> None:
+        """If the registry has refused a schema, do as the error advises, so that the rest of the history is judged."""
+        status = self._source.status
+        subject = re.search(rf"{self._prefix}\.[\w.]+-(key|value)", status)
+        if subject is not None and "incompatible" in status:
+            self.causes.append(f"the source failed until the registry allowed a field's new type: {status}")
+            body = json.dumps({"compatibility": "NONE"}).encode()
+            url = f"{self._registry_url}/config/{subject[0]}"
+            urlopen(Request(url, body, {"Content-Type": "application/json"}, method="PUT"), timeout=60).close()
+            self._source.error = None
 
     def _confirm(self) -> None:
         """Make the connector report its position to the server."""
@@ -186,7 +189,7 @@ class Trial:
                 break
             if poll_count % 20 == 0:
                 self._clock.skip(2)
-            if poll_count > 200 and _names(source.status, "marker") and not EXCUSES.isdisjoint(self._history.kinds):
+            if poll_count > 200 and _names(source.status, "marker") and not self._history.is_ordinary:
                 break
             if time.monotonic() > deadline:
                 raise CounterexampleError("the source is stalled", f"status: {source.status!r}")
@@ -227,19 +230,6 @@ class Trial:
         topics = {partition.topic for partition in self._topics.logs}
         return {topic for topic in topics if topic.startswith(self._topic("")) and topic != self._topic("marker")}
 
-    def _captured_tables(self) -> Iterator[SourceTable]:
-        """Yield the tables that have a topic. The rows of partitions are in their own topics, or in their root's."""
-        settings = self._history.setup.settings
-        has_include_list = "table.include.list" in settings
-        for table in self._database.tables():
-            root = table.name if table.is_partitioned else table.root
-            if root is not None:
-                is_via_root = "publish.via.partition.root" in settings or self._topic(root) in self._table_topics()
-                if table.is_partitioned != (is_via_root or has_include_list):
-                    continue
-            if table.name != "marker" and (not has_include_list or re.fullmatch(CAPTURED, table.name)):
-                yield table
-
     def _is_in_its_topic(self, table: SourceTable) -> bool:
         """Return True if a table equals its topic, and False if it does not for a reason that the status names."""
         starts = {partition: 0 for partition in self._topics.logs if partition.topic == self._topic(table.name)}
@@ -251,8 +241,8 @@ class Trial:
         status = self._source.status
         if not _names(status, table.name):
             raise CounterexampleError(f"the topic {found.kind}", f"{found.details}; status: {status!r}")
-        entry = next(entry for entry in status.split("; ") if _names(entry, table.name))
-        self._excuse("the source reports", entry, EXCUSES if table.key else {"keyless_table"})
+        entries = "; ".join(entry for entry in status.split("; ") if _names(entry, table.name))
+        self._excuse("the source reports", entries, EXCUSES if table.key else EXCUSES | KEYLESS_EXCUSES)
         return False
 
     def _judge_sink(self, name: TargetName, tables: Sequence[SourceTable]) -> None:
@@ -263,7 +253,7 @@ class Trial:
         # Each batch is a commit to several Iceberg tables, which takes long.
         batch_sizes = range(20, 80) if name == "iceberg" else range(1, rng.choice([10, 40]))
         with empty_target(name, self._history, self._servers) as target:
-            config = {"name": name, "topics.regex": ".*", **target.config, **self._converters()}
+            config = {**target.config, "name": name, "topics.regex": ".*", **converters(self._registry_url)}
             problem = Sink(config, self._topics, subscribed, rng).consume(self._clock, batch_sizes, place)
             if problem is not None:
                 self._excuse(f"{place} failed", problem, SINK_EXCUSES)
@@ -272,11 +262,12 @@ class Trial:
                 if (found := difference(table, target.rows(table.name))) is not None:
                     raise CounterexampleError(f"the {name} target {found.kind}", found.details)
 
-    def _excuse(self, event: str, cause: str, excuses: Collection[str]) -> None:
+    def _excuse(self, event: str, cause: str, excuses: Mapping[str, str]) -> None:
         if not cause:
             raise CounterexampleError(f"{event} without a cause", "its status is empty")
-        if self._history.kinds.isdisjoint(excuses):
-            raise CounterexampleError(f"{event} after ordinary steps: {generalized(cause)}", cause)
+        patterns = [pattern for kind, pattern in excuses.items() if kind in self._history.kinds]
+        if not any(re.search(pattern, cause, re.IGNORECASE) for pattern in patterns):
+            raise CounterexampleError(f"{event}, which no step excuses: {generalized(cause)}", cause)
         self.causes.append(f"{event}: {cause}")
 
 
