@@ -100,7 +100,7 @@ class Connection:
 
     def query_text(self, sql: str) -> tuple[list[str], list[list[str | None]]]:
         """Run one statement. Return the names of the columns, and the rows as text."""
-        result = _checked(self.libpq.exec_params(sql.encode(), ()))
+        result = _checked(self.libpq.exec_params(sql.encode(), []))
         names = [(result.fname(column) or b"").decode() for column in range(result.nfields)]
         return names, _rows(result)
 
@@ -121,7 +121,7 @@ class Connection:
         The ``extended`` protocol refuses several statements, which a user's filter could otherwise smuggle in.
         """
         if extended:
-            self.libpq.send_query_params(command.encode(), ())
+            self.libpq.send_query_params(command.encode(), [])
         else:
             self.libpq.send_query(command.encode())
         while self.libpq.flush() or self.libpq.is_busy():
