@@ -387,7 +387,7 @@ async def measure(benchmark: Benchmark) -> bool:
     return succeeded
 
 
-async def run_benchmark(options: argparse.Namespace, scratch: Path) -> bool:
+async def run_benchmark(options: argparse.Namespace, scratch: Path, kind: type[Benchmark] = Benchmark) -> bool:
     if (binaries := programs()) is None:
         raise SystemExit("PostgreSQL is not installed")
     with running_broker(options.cluster, scratch) as node:
@@ -395,7 +395,7 @@ async def run_benchmark(options: argparse.Namespace, scratch: Path) -> bool:
         with postgres_server(binaries, settings) as database, database.connect() as connection:
             connection.execute("CREATE PUBLICATION dbz_publication FOR ALL TABLES")
             async with Admin(node.bootstrap) as admin:
-                benchmark = Benchmark(
+                benchmark = kind(
                     options=options,
                     bootstrap=node.bootstrap,
                     admin=admin,

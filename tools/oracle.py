@@ -63,6 +63,12 @@ JAR_SETS: dict[str, Artifacts] = {
         ("org.apache.flink", "flink-sql-connector-kafka", "5.0.0-2.2", ""),
         ("org.slf4j", "slf4j-simple", "1.7.36", ""),
     ),
+    "iceberg": (
+        ("org.apache.iceberg", "iceberg-kafka-connect-transforms", "1.10.0", ""),
+        ("org.apache.kafka", "connect-json", KAFKA_VERSION, ""),
+        ("org.apache.kafka", "connect-transforms", KAFKA_VERSION, ""),
+        ("org.slf4j", "slf4j-simple", "1.7.36", ""),
+    ),
     "debezium": (
         ("io.debezium", "debezium-embedded", DEBEZIUM_VERSION, ""),
         ("io.debezium", "debezium-connector-postgres", DEBEZIUM_VERSION, ""),

@@ -25,6 +25,7 @@ BUFFERING = {INTERVAL: "3600000"}
 TOLERANT = {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"}
 EVOLVING = {"iceberg.tables.evolve-schema-enabled": "true"}
 EXISTING = {"iceberg.tables.auto-create-enabled": "false"}
+_MANUAL = Path(__file__).parents[2] / "docs/connect/iceberg.md"
 
 
 def records(start: int, end: int, partition: int = 0) -> list[SinkRecord]:
@@ -60,6 +61,18 @@ class Lake:
 
     def sink(self, *settings: Mapping[str, str]) -> SinkTester:
         return SinkTester(self.config(*settings))
+
+    def recipe(self, *settings: Mapping[str, str]) -> SinkTester:
+        return SinkTester(self.recipe_config(*settings))
+
+    def recipe_config(self, *settings: Mapping[str, str]) -> dict[str, str]:
+        """Return the configuration for change data capture that the manual has, in this catalog."""
+        section = _MANUAL.read_text().partition("## Change data capture")[2]
+        config = json.loads(section.partition("```json")[2].partition("```")[0])
+        config |= {key: value for key, value in self.config().items() if key.startswith("iceberg.c") or key == "name"}
+        for more in settings:
+            config |= more
+        return config
 
     def create(self, name: str = "db.t", /, **columns: IcebergType) -> Table:
         self.catalog.create_namespace_if_not_exists("db")

@@ -21,7 +21,7 @@ from pyiceberg.io.pyarrow import PyArrowFile
 from pyiceberg.types import LongType
 
 from harness.iceberg_lake import BUFFERING, EVOLVING, EXISTING, INTERVAL, TOLERANT, Lake, records, rest_catalog
-from ottla.connect.connectors.iceberg.table_writer import RewindError
+from ottla.connect.connectors.iceberg.destination import RewindError
 
 T0 = TopicPartition("t", 0)
 TWO_TABLES = {"iceberg.tables": "db.a,db.b"}
@@ -145,6 +145,31 @@ def test_a_reset_fills_in_what_each_table_lacks_and_another_name_writes_again(la
     with lake.sink(TWO_TABLES, {"name": "other"}) as sink:
         sink.put(records(0, 1))
     assert lake.ids("db.a") == [0, 0, 1]
+
+
+@pytest.mark.parametrize("has_later_records", [False, True])
+def test_after_a_reset_an_emptied_table_gets_its_records_or_the_status_says_why_not(
+    lake: Lake, has_later_records: bool
+) -> None:
+    with lake.sink() as sink:
+        sink.put(records(0, 2))
+        lake.table().delete()
+        if has_later_records:
+            sink.put(records(2, 3))
+        sink.offsets.clear()
+        sink.restart()
+        sink.put(records(0, 4))
+        if has_later_records:
+            assert lake.ids() == [2, 3]
+            assert "db.t lacks records that are skipped" in str(sink.waiting)
+            lake.table().delete()
+            sink.offsets.clear()
+            sink.restart()
+            sink.put(records(0, 4))
+        sink.offsets.clear()
+        sink.restart()
+        sink.put(records(0, 4))
+        assert (lake.ids(), sink.waiting) == ([0, 1, 2, 3], None)
 
 
 @pytest.mark.parametrize("on_main", [0, 2])

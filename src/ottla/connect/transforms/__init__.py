@@ -8,6 +8,7 @@ from ottla.connect.transforms.functions import PluginsAndFunctions
 _APACHE: Final = "org.apache.kafka.connect.transforms"
 _DEBEZIUM: Final = "io.debezium.transforms"
 _CONFLUENT: Final = "io.confluent.connect.transforms"
+_ICEBERG: Final = "org.apache.iceberg.connect.transforms"
 _COMMUNITY: Final = "com.github.jcustenborder.kafka.connect.transform.common"
 
 
@@ -38,8 +39,12 @@ TRANSFORMS: Final = PluginsAndFunctions[Transform](
         _CONFLUENT, "confluent", "Drop$", "ExtractTopic$", "Filter$", "MessageTimestampRouter", "TombstoneHandler"
     )
     | {f"{_CONFLUENT}.ExtractTopic$Header": f"{__name__}.confluent:ExtractTopicFromHeader"}
+    | _classes(_ICEBERG, "iceberg", "DebeziumTransform")
     | _classes(_COMMUNITY, "community", "ChangeCase$", "ChangeTopicCase", "ToJSON$"),
-    {f"{_CONFLUENT}.DropHeaders": f"{_APACHE}.DropHeaders"},
+    {
+        f"{_CONFLUENT}.DropHeaders": f"{_APACHE}.DropHeaders",
+        "io.tabular.iceberg.connect.transforms.DebeziumTransform": f"{_ICEBERG}.DebeziumTransform",
+    },
 )
 PREDICATES: Final = PluginsAndFunctions[Predicate](
     "predicate",

@@ -4,15 +4,22 @@ from enum import Enum, auto
 from functools import lru_cache
 from typing import Any
 
-from ottla.connect.api import SinkRecord, Values
+from msgspec import Struct
+
+from ottla.connect.api import DataType, SinkRecord, Values
+from ottla.connect.connectors.changes.events import read_event
+from ottla.connect.connectors.changes.unchanged import Placeholders
+from ottla.connect.connectors.iceberg.cdc import CDC_STRUCT, TRUNCATE
 from ottla.connect.connectors.iceberg.settings import (
     CDC_FIELD,
     DYNAMIC,
     ROUTE_FIELD,
     TABLES,
-    UPSERT,
     check_table_name,
+    replaces_nulls,
+    replaces_rows,
     route_regex,
+    unwraps_deletes_to_tombstones,
 )
 from ottla.formats.java.regex import compile_pattern
 from ottla.formats.types.conversion import with_defaults
@@ -23,11 +30,29 @@ class UnfitRecordError(ValueError):
 
 
 class Operation(Enum):
-    """What a record does to the rows with its ID."""
+    """What a record does to a table."""
 
     INSERT = auto()
     REPLACE = auto()
+    PATCH = auto()
+    """Replace the row, except for the columns that are ``UNCHANGED``."""
     DELETE = auto()
+    TRUNCATE = auto()
+
+
+class Change(Struct, frozen=True, kw_only=True, gc=False):
+    """A record as a change to a table."""
+
+    operation: Operation
+    value: dict[str, Any] | None = None
+    """None for a truncate, and for a delete that has only the key."""
+    schema: DataType | None = None
+    key: Any = None
+    key_schema: DataType | None = None
+    is_captured: bool = False
+    """True for a row of a change event, of which the table has to keep every column."""
+    is_optional: bool = False
+    """True for a tombstone that need not identify a row, because a delete event may have preceded it."""
 
 
 class Router:
@@ -39,17 +64,77 @@ class Router:
         self._patterns = {
             table: compile_pattern(regex) for table in self._tables if (regex := route_regex(config, table)) is not None
         }
+        self._replaces_rows = replaces_rows(config)
+        self._replaces_nulls = replaces_nulls(config)
+        self._deletes_are_tombstones = unwraps_deletes_to_tombstones(config)
+        self._placeholders = Placeholders(config["unavailable.value.placeholder"])
         self._defaults = lru_cache(maxsize=256)(with_defaults)
 
-    def value(self, record: SinkRecord) -> dict[str, Any]:
-        """Return the fields of a record that is not a tombstone."""
-        if not isinstance(record.value, dict):
-            raise UnfitRecordError(f"the value is {type(record.value).__name__}, not a struct or a JSON object")
-        if record.value_schema is None or not self._config[f"{TABLES}.replace-null-with-default"]:
-            return record.value
-        return dict(self._defaults(record.value_schema)(record.value))
+    def route(self, record: SinkRecord) -> tuple[Change, list[str]] | None:
+        """Return a record's change and the names of its tables, or None if it changes nothing."""
+        value = record.value
+        if value is None:
+            return self._tombstone(record) if self._replaces_rows else None
+        if not isinstance(value, dict):
+            raise UnfitRecordError(f"the value is {type(value).__name__}, not a struct or a JSON object")
+        if self._replaces_rows:
+            change = self._replacement(record)
+            return None if change is None else (change, self._tables_of(value))
+        if _is_truncate(value):
+            return None
+        value = self._with_defaults(value, record.value_schema)
+        return Change(operation=Operation.INSERT, value=value, schema=record.value_schema), self._tables_of(value)
 
-    def tables(self, value: dict[str, Any]) -> list[str]:
+    def _tombstone(self, record: SinkRecord) -> tuple[Change, list[str]] | None:
+        if self._config[ROUTE_FIELD]:
+            if self._deletes_are_tombstones:
+                raise UnfitRecordError(
+                    f"a delete became a tombstone, which has no field {self._config[ROUTE_FIELD]} to select its table: "
+                    f"use DebeziumTransform, or unwrap with delete.tombstone.handling.mode=rewrite and set {CDC_FIELD}"
+                )
+            return None
+        is_optional = not self._deletes_are_tombstones and (record.key is None or bool(self._config[CDC_FIELD]))
+        change = Change(
+            operation=Operation.DELETE, key=record.key, key_schema=record.key_schema, is_optional=is_optional
+        )
+        return change, self._tables
+
+    def _replacement(self, record: SinkRecord) -> Change | None:
+        cdc_field = self._config[CDC_FIELD]
+        try:
+            # Without a cdc-field, a row that is marked as deleted is kept with its marker: a soft delete.
+            event = read_event(record, markers=bool(cdc_field))
+        except ValueError as error:
+            raise UnfitRecordError(str(error)) from None
+        if event is None:
+            return None
+        if event.operation == "truncate" or _is_truncate(record.value):
+            return Change(operation=Operation.TRUNCATE)
+        row = event.row
+        code = cdc_field and _text_at(record.value, cdc_field)
+        if event.operation == "delete" or (code and code.lstrip().startswith(("D", "d"))):
+            operation = Operation.DELETE
+        elif isinstance(row, dict):
+            plain = self._with_defaults(row, event.schema)
+            row = self._placeholders.mark(plain, event.schema)
+            # An insert replaces too: a snapshot that is taken again repeats rows as inserts.
+            operation = Operation.REPLACE if row is plain else Operation.PATCH
+        else:
+            raise UnfitRecordError("the change event has no row")
+        is_captured = event.source is not None or CDC_STRUCT in record.value or _is_debezium_row(event.schema)
+        return Change(
+            operation=operation,
+            value=row,
+            schema=event.schema,
+            key=record.key,
+            key_schema=record.key_schema,
+            is_captured=is_captured,
+        )
+
+    def _with_defaults(self, value: dict[str, Any], schema: DataType | None) -> dict[str, Any]:
+        return dict(self._defaults(schema)(value)) if schema is not None and self._replaces_nulls else value
+
+    def _tables_of(self, value: dict[str, Any]) -> list[str]:
         """Return the names of a record's tables. There are none if its route field is null or matches no pattern."""
         if not self._config[ROUTE_FIELD]:
             return self._tables
@@ -64,13 +149,14 @@ class Router:
             raise UnfitRecordError(f"field {self._config[ROUTE_FIELD]}: {error}") from None
         return [route.lower()]
 
-    def operation(self, value: dict[str, Any]) -> Operation:
-        """Return the operation, of which only the first letter counts."""
-        field = self._config[CDC_FIELD]
-        letter = ((field and _text_at(value, field)) or "").strip()[:1].upper()
-        if letter == "D":
-            return Operation.DELETE
-        return Operation.REPLACE if letter == "U" or self._config[UPSERT] else Operation.INSERT
+
+def _is_truncate(value: dict[str, Any]) -> bool:
+    """Return True for a truncate event after DebeziumTransform. In any other cdc-field, `T` may mean anything."""
+    return len(value) == 1 and _text_at(value, f"{CDC_STRUCT}.op") == TRUNCATE
+
+
+def _is_debezium_row(schema: DataType | None) -> bool:
+    return schema is not None and (schema.name or "").endswith(".Value")
 
 
 def _text_at(value: Any, path: str) -> str | None:

@@ -15,11 +15,12 @@ from pyiceberg import types
 from pyiceberg.io.pyarrow import schema_to_pyarrow
 from pyiceberg.types import IcebergType, ListType, MapType, NestedField, StructType
 
+from ottla.connect.connectors.changes.unchanged import UNCHANGED
 from ottla.connect.connectors.iceberg.schemas import Columns, infer
 from ottla.formats.java.numbers import to_float32
 from ottla.formats.types.arrow import arrow_writer, from_arrow
 from ottla.formats.types.conversion import Convert, each_item, expect, unchanged
-from ottla.formats.types.debezium import logical_type
+from ottla.formats.types.debezium import logical_type, with_finite_bounds
 from ottla.formats.types.model import DataType
 from ottla.formats.types.temporal import timestamp_of
 from ottla.formats.values.decimals import abbreviated, decimal_text, to_unscaled
@@ -41,6 +42,11 @@ def row_converter(columns: Columns, source: DataType | None, struct: StructType 
     return _struct(columns, source, columns.schema.as_struct() if struct is None else struct, whole=whole)
 
 
+def column_converter(columns: Columns, column: NestedField) -> Convert:
+    """Return the function that makes any value, null included, fit a column."""
+    return _column(columns, None, column)
+
+
 def _struct(columns: Columns, source: DataType | None, struct: StructType, *, whole: bool = True) -> Convert:
     fold, by_name = columns.options.fold, columns.by_name(struct)
     given = {fold(field.name): field.type for field in (source.fields if source else ())}
@@ -59,7 +65,7 @@ def _struct(columns: Columns, source: DataType | None, struct: StructType, *, wh
                 if step[0] in row:
                     raise ValueError(f"column {step[0]}: two fields match it")
                 try:
-                    row[step[0]] = step[1](item)
+                    row[step[0]] = item if item is UNCHANGED else step[1](item)
                 except (ValueError, TypeError, OverflowError) as error:
                     raise ValueError(f"column {step[0]}: {error}") from None
         for name in required:
@@ -96,7 +102,8 @@ def _converter(columns: Columns, source: DataType | None, target: IcebergType) -
     # Java's connector creates columns of the physical type for Debezium's dates and times.
     if source is None or semantic is None or (source.kind != "struct" and not isinstance(target, _TEMPORAL)):
         return primitive
-    return lambda value: primitive(semantic[1](value))
+    to_logical = with_finite_bounds(*semantic)
+    return lambda value: primitive(to_logical(value))
 
 
 def _entries(value: Any) -> Any:
@@ -124,6 +131,8 @@ def _timestamp(value: Any, *, zoned: bool) -> datetime:
     """Return an instant in UTC, or for a column without a zone the time as it was written."""
     if isinstance(value, str):
         value = datetime.fromisoformat(value)
+    elif type(value) is date:
+        value = datetime.combine(value, time())
     moment: datetime = timestamp_of(value) if type(value) is int else expect(value, datetime)
     if zoned:
         return moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC)

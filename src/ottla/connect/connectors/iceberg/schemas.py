@@ -1,8 +1,9 @@
 """The schemas of tables: made for a record, and evolved to hold another one. All functions raise ``ValueError``."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
+from functools import partial
 from itertools import count
 from typing import Any, Final
 
@@ -11,12 +12,14 @@ from msgspec.structs import replace
 from pyiceberg import types
 from pyiceberg.io.pyarrow import schema_to_pyarrow
 from pyiceberg.partitioning import PARTITION_FIELD_ID_START, PartitionField, PartitionSpec
-from pyiceberg.schema import Schema
+from pyiceberg.schema import Schema, index_by_id
 from pyiceberg.table.name_mapping import MappedField, NameMapping
 from pyiceberg.table.update.schema import UpdateSchema
 from pyiceberg.transforms import parse_transform
 from pyiceberg.types import IcebergType, ListType, MapType, NestedField, StructType
 
+from ottla.connect.connectors.changes.evolution import common_type
+from ottla.connect.connectors.changes.unchanged import UNCHANGED
 from ottla.connect.connectors.iceberg.settings import TableOptions
 from ottla.formats.types.arrow import DECIMAL128_DIGITS, arrow_type, from_arrow
 from ottla.formats.types.debezium import logical_type
@@ -37,6 +40,7 @@ _PRIMITIVES: Final[dict[Kind, IcebergType]] = {
     "date": types.DateType(),
     "time": types.TimeType(),
 }
+_WIDENABLE: Final = (types.IntegerType, types.LongType, types.FloatType, types.DecimalType, types.DateType)
 _KINDS: Final[dict[type, Kind]] = {
     bool: "boolean",
     int: "int64",
@@ -78,10 +82,12 @@ def infer(value: Any, depth: int = 0) -> DataType | None:
         for item in value:
             common = _merged(common, infer(item, depth + 1))
         return common and array_of(common, optional=True)
-    return None if value is None else DataType(_KINDS.get(type(value), "string"), optional=True)
+    if value is None or value is UNCHANGED:
+        return None
+    return DataType(_KINDS.get(type(value), "string"), optional=True)
 
 
-def new_schema(source: DataType, options: TableOptions, *, inferred: bool) -> Schema:
+def new_schema(source: DataType, options: TableOptions, id_columns: Sequence[str], *, inferred: bool) -> Schema:
     """Return the schema of a new table for records of a type."""
     if inferred:
         # JSON has no timestamps, but the partition spec shows which fields are meant to be.
@@ -93,8 +99,11 @@ def new_schema(source: DataType, options: TableOptions, *, inferred: bool) -> Sc
         source = replace(source, fields=tuple(fields))
     struct = _iceberg_type(source, options, count(1))
     assert isinstance(struct, StructType)
-    keys = set(map(options.fold, options.id_columns))
-    ids = [column.field_id for column in struct.fields if options.fold(column.name) in keys]
+    names = set(map(options.fold, id_columns))
+    keys = [column for column in struct.fields if options.fold(column.name) in names]
+    # Iceberg allows no floats as identifier fields. The sink can match them nevertheless.
+    has_floats = any(isinstance(key.field_type, types.FloatType | types.DoubleType) for key in keys)
+    ids = [] if has_floats else [key.field_id for key in keys]
     columns = [
         column.model_copy(update={"required": column.required or column.field_id in ids}) for column in struct.fields
     ]
@@ -139,7 +148,7 @@ def changes(columns: Columns, source: DataType, *, inferred: bool) -> list[Chang
             compare(path, target.element_field, given.item)
         elif isinstance(target, MapType) and given.kind == "map":
             compare(path, target.value_field, given.item)
-        elif not inferred and _is_wider(wanted := _iceberg_type(given, options, ids), target):
+        elif not inferred and _is_promotion(wanted := _holding_both(target, given, options), target):
             found.append(lambda update: update.update_column(path, wanted))
 
     def compare_fields(path: tuple[str, ...], struct: StructType, given: DataType) -> None:
@@ -149,6 +158,9 @@ def changes(columns: Columns, source: DataType, *, inferred: bool) -> list[Chang
                 compare(path, column, replace(field.type, optional=field.type.optional or field.omissible))
             else:
                 add((*path, field.name), _iceberg_type(field.type, options, ids), field.type.doc)
+        # A column that the source has dropped stays, because other partitions may still have records with it.
+        dropped = [] if inferred else _required_but_absent(columns, struct, given)
+        found.extend(partial(UpdateSchema.make_column_optional, path=(*path, name)) for name in dropped)
 
     def add(path: tuple[str, ...], column_type: IcebergType, doc: str | None) -> None:
         if columns.schema.highest_field_id + len(found) >= COLUMNS_MAX:
@@ -158,6 +170,20 @@ def changes(columns: Columns, source: DataType, *, inferred: bool) -> list[Chang
     keys = columns.schema.identifier_field_ids
     compare_fields((), columns.schema.as_struct(), source)
     return found
+
+
+def retyped_columns(columns: Columns, source: DataType) -> dict[str, IcebergType]:
+    """Return the top-level columns that need a wider type to which Iceberg cannot promote them, with that type."""
+    table = columns.schema.as_struct()
+    wanted = _retyped(columns, table, source)
+    assert isinstance(wanted, StructType)
+    return {new.name: new.field_type for old, new in zip(table.fields, wanted.fields, strict=True) if new != old}
+
+
+def date_count(column_type: IcebergType) -> int:
+    """Return how many dates a type has, at any depth."""
+    parts = index_by_id(StructType(NestedField(0, "column", column_type))).values()
+    return sum(isinstance(part.field_type, types.DateType) for part in parts)
 
 
 def arrow_schema(schema: Schema) -> Any:
@@ -208,7 +234,44 @@ def _distinct(struct: DataType, options: TableOptions) -> tuple[Field, ...]:
     return struct.fields
 
 
-def _is_wider(wanted: IcebergType, current: IcebergType) -> bool:
+def _required_but_absent(columns: Columns, struct: StructType, given: DataType) -> list[str]:
+    """Return the names of the required columns for which a type has no field, except for identifier fields."""
+    existing = columns.by_name(struct)
+    names = (columns.options.fold(field.name) for field in given.fields)
+    exempt = {existing[name].field_id for name in names if name in existing} | set(columns.schema.identifier_field_ids)
+    return [column.name for column in struct.fields if column.required and column.field_id not in exempt]
+
+
+def _retyped(columns: Columns, current: IcebergType, given: DataType) -> IcebergType:
+    """Return a type in which each part is wide enough, except for those that Iceberg can promote."""
+    if isinstance(current, StructType):
+        existing = columns.by_name(current)
+        fields = {column.field_id: column for column in current.fields}
+        for field in given.fields:
+            if (column := existing.get(columns.options.fold(field.name))) is not None:
+                field_type = _retyped(columns, column.field_type, field.type)
+                fields[column.field_id] = column.model_copy(update={"field_type": field_type})
+        return StructType(*fields.values())
+    if isinstance(current, ListType) and given.kind == "array":
+        element = _retyped(columns, current.element_type, given.item)
+        return ListType(current.element_id, element, current.element_required)
+    wanted = _holding_both(current, given, columns.options)
+    return current if _is_promotion(wanted, current) else wanted
+
+
+def _holding_both(current: IcebergType, given: DataType, options: TableOptions) -> IcebergType:
+    """Return the narrowest type for a column's values and a field's; the column's own if they are not of one family."""
+    if not isinstance(current, _WIDENABLE):
+        return current
+    stored = from_arrow(schema_to_pyarrow(current))
+    # A decimal without a precision is stored with the largest one, and needs no more.
+    if given.kind == "decimal" and given.precision is None and given.scale is not None:
+        given = replace(given, precision=DECIMAL128_DIGITS)
+    common = common_type(stored, given)
+    return current if common is None or common is stored else _iceberg_type(common, options, count(1))
+
+
+def _is_promotion(wanted: IcebergType, current: IcebergType) -> bool:
     if isinstance(wanted, types.DecimalType) and isinstance(current, types.DecimalType):
         return wanted.scale == current.scale and wanted.precision > current.precision
     return (type(current), type(wanted)) in ((types.IntegerType, types.LongType), (types.FloatType, types.DoubleType))

@@ -7,6 +7,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from ottla.connect.api import ConfigError, Definition, Setting, Type, Values
+from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
 from ottla.connect.connectors.iceberg.catalog_settings import CATALOG_SETTINGS
 from ottla.formats.java.regex import compile_pattern
 from ottla.settings.setting import group, ignored
@@ -17,7 +18,9 @@ DYNAMIC: Final = f"{TABLES}.dynamic-enabled"
 ROUTE_FIELD: Final = f"{TABLES}.route-field"
 CDC_FIELD: Final = f"{TABLES}.cdc-field"
 UPSERT: Final = f"{TABLES}.upsert-mode-enabled"
+EVOLVE: Final = f"{TABLES}.evolve-schema-enabled"
 INTERVAL: Final = "iceberg.control.commit.interval-ms"
+_REPLACE_NULL: Final = f"{TABLES}.replace-null-with-default"
 _PER_TABLE: Final = "iceberg.table."
 _TABLE_NAME: Final = re.compile(r"[\w-]{1,255}(\.[\w-]{1,255}){1,8}")
 _TERM: Final = re.compile(r"(year|month|day|hour)s?\(([^(),]+)\)|(bucket|truncate)\(([^(),]+),([^(),]+)\)|[^(),]+")
@@ -49,6 +52,8 @@ class TableOptions(Struct, frozen=True, kw_only=True):
     force_optional: bool
     case_insensitive: bool
     replaces_rows: bool
+    instructions: frozenset[str]
+    """The top-level fields that have the route or the operation. They need no column."""
 
     def fold(self, name: str) -> str:
         """Return the form in which the names of fields and columns are compared."""
@@ -104,14 +109,22 @@ SETTINGS: Final = Definition(
             "`NAME.id-columns` and `NAME.partition-by`, which replace the defaults.",
         ),
         Setting(f"{TABLES}.default-commit-branch", Type.STRING, "The branch to commit to.", default="main"),
-        Setting(f"{TABLES}.default-id-columns", Type.STRING, "The columns that identify a row.", default=""),
-        _flag(UPSERT, "Each record replaces the rows with its ID.", f"{TABLES}.upsertModeEnabled"),
+        Setting(
+            f"{TABLES}.default-id-columns",
+            Type.STRING,
+            "The columns that identify a row. Otherwise the table's identifier fields, or the fields of the key.",
+            default="",
+        ),
+        _flag(
+            UPSERT, "A record replaces the row with its ID, and a tombstone deletes it.", f"{TABLES}.upsertModeEnabled"
+        ),
         Setting(
             CDC_FIELD,
             Type.STRING,
-            "The field with the operation: `I` inserts, `U` replaces and `D` deletes.",
+            "The field with the operation: `D` deletes the row with the record's ID, and any other replaces it.",
             aliases=(f"{TABLES}.cdcField",),
         ),
+        PLACEHOLDER,
         Setting(f"{TABLES}.write-props.*", Type.STRING, "Table properties to override while writing."),
         Setting(
             INTERVAL,
@@ -135,13 +148,18 @@ SETTINGS: Final = Definition(
             validator=partition_terms,
         ),
         _flag(
-            f"{TABLES}.evolve-schema-enabled",
-            "Add columns, widen them and make them optional. Otherwise fields without a column are left out.",
+            EVOLVE,
+            "Add columns, widen them and make them optional. Otherwise a field without a column is left out, or in a "
+            "change event is an error.",
             f"{TABLES}.evolveSchemaEnabled",
         ),
         _flag(f"{TABLES}.schema-force-optional", "Create all columns as optional, except for ID columns."),
         _flag(f"{TABLES}.schema-case-insensitive", "Match fields to columns in any case."),
-        _flag(f"{TABLES}.replace-null-with-default", "Write a field's default instead of null.", default=True),
+        _flag(
+            _REPLACE_NULL,
+            "Write a field's default instead of null. With upserts or a cdc-field, only if it is set explicitly.",
+            default=True,
+        ),
     ),
     *CATALOG_SETTINGS,
     *ignored(
@@ -166,11 +184,34 @@ def table_options(config: Values, table: str) -> TableOptions:
         auto_create=config[f"{TABLES}.auto-create-enabled"],
         create_properties=config[f"{TABLES}.auto-create-props.*"],
         write_properties=config[f"{TABLES}.write-props.*"],
-        evolve=config[f"{TABLES}.evolve-schema-enabled"],
+        evolve=config[EVOLVE],
         force_optional=config[f"{TABLES}.schema-force-optional"],
         case_insensitive=config[f"{TABLES}.schema-case-insensitive"],
-        replaces_rows=bool(config[UPSERT] or config[CDC_FIELD]),
+        replaces_rows=replaces_rows(config),
+        instructions=frozenset(config[name].partition(".")[0] for name in (ROUTE_FIELD, CDC_FIELD) if config[name]),
     )
+
+
+def replaces_rows(config: Values) -> bool:
+    """Return True if the tables have one row for each ID, instead of one for each record."""
+    return bool(config[UPSERT] or config[CDC_FIELD])
+
+
+def replaces_nulls(config: Values) -> bool:
+    """Return True if a field's default is written instead of null. In a copy of a table, that null is SQL's NULL."""
+    return bool(config[_REPLACE_NULL]) and (_REPLACE_NULL in config or not replaces_rows(config))
+
+
+def unwraps_deletes_to_tombstones(config: Values) -> bool:
+    """Return True if an unwrap transform leaves no other notice of a delete than a tombstone."""
+    for alias in config["transforms"]:
+        prefix = f"{alias}."
+        settings = config["transforms.*"].items()
+        given = {name.removeprefix(prefix): value for name, value in settings if name.startswith(prefix)}
+        if str(given.get("type")).strip().endswith(("ExtractNewRecordState", "UnwrapFromEnvelope")):
+            mode = given.get("delete.tombstone.handling.mode") or given.get("delete.handling.mode") or ""
+            return not mode.strip().lower().startswith("rewrite")
+    return False
 
 
 def route_regex(config: Values, table: str) -> str | None:

@@ -13,18 +13,25 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.client import TopicMetadata
 from ottla.client.sync import Admin
 from ottla.connect.api import BadRecordError, RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition, Values
 from ottla.connect.connectors.iceberg.catalog import open_catalog
+from ottla.connect.connectors.iceberg.destination import MissingTableError, RewindError
+from ottla.connect.connectors.iceberg.keys import KeyHashes
 from ottla.connect.connectors.iceberg.offsets import Offsets
 from ottla.connect.connectors.iceberg.routing import Router, UnfitRecordError
 from ottla.connect.connectors.iceberg.settings import DYNAMIC, INTERVAL, TABLES, table_options
-from ottla.connect.connectors.iceberg.table_writer import MissingTableError, RewindError, TableWriter
+from ottla.connect.connectors.iceberg.table_writer import TableWriter, TaskResources
+from ottla.runtime.logging import get_logger
 from ottla.services.errors import describe
 
 BUFFER_BYTES_MAX: Final = 64 * 1024 * 1024
 """For all tables of a task together."""
 RETRY_SECONDS: Final = 5.0
+_WARNINGS_MAX: Final = 20
+
+log = get_logger(__name__)
 
 
 class _Blockage(Struct):
@@ -40,10 +47,22 @@ class _Blockage(Struct):
 class IcebergSinkTask(SinkTask):
     """Buffers records by table, and commits all tables when the oldest record has waited for the commit interval."""
 
+    records_max: int | None = 2000
+    """A change event takes kilobytes as Python objects, and the worker would otherwise hold two large batches."""
+
     def __init__(self, config: Values, context: SinkContext) -> None:
-        self._config, self._context = config, context
+        self._config = config
+        self._context = context
         self._router = Router(config)
         self._catalog = open_catalog(config, context.directories)
+        self._resources = TaskResources(
+            connector=context.name,
+            catalog=self._catalog,
+            hashes=KeyHashes(),
+            warn=self._warn,
+            has_siblings=self._has_siblings,
+        )
+        self._warnings: list[str] = []
         self._partitions: dict[TopicPartition, str] = {}
         self._writers: dict[str, TableWriter] = {}
         self._blocked: dict[str, _Blockage] = {}
@@ -51,7 +70,8 @@ class IcebergSinkTask(SinkTask):
         self._has_unsent_reports = False
 
     def assigned(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
-        topic_ids = _topic_ids(self._context, {partition.topic for partition in offsets})
+        topics = _describe(self._context, {partition.topic for partition in offsets})
+        topic_ids = {topic.name: topic.topic_id for topic in topics}
         for partition in offsets:
             self._partitions[partition] = (
                 f"{partition.topic}:{partition.partition}:{topic_ids.get(partition.topic, '')}"
@@ -64,7 +84,7 @@ class IcebergSinkTask(SinkTask):
             raise RetriableError(self._reasons())
         missing: dict[str, UnfitRecordError] = {}
         for record in records:
-            if record.value is not None and (error := self._write(record, missing)) is not None:
+            if (error := self._write(record, missing)) is not None:
                 self._report(record, error)
         if self._commit_at is None:
             self._commit_at = time.monotonic() + self._config[INTERVAL] / 1000
@@ -90,18 +110,19 @@ class IcebergSinkTask(SinkTask):
     def _write(self, record: SinkRecord, missing: dict[str, UnfitRecordError]) -> UnfitRecordError | None:
         """Buffer a record for each of its tables, and return the first reason why it does not fit one."""
         try:
-            value = self._router.value(record)
-            tables, operation = self._router.tables(value), self._router.operation(value)
+            routed = self._router.route(record)
         except UnfitRecordError as error:
             return error
-        partition, unfit = self._partitions[record.topic_partition], None
+        if routed is None:
+            return None
+        change, tables = routed
+        partition = self._partitions[record.topic_partition]
+        unfit = None
         for table in tables:
             if table in missing:
                 return missing[table]
             if table not in self._blocked:
-                write = partial(
-                    self._writer(table).write, partition, record.offset, value, record.value_schema, operation
-                )
+                write = partial(self._writer(table).write, partition, record.offset, change)
                 try:
                     write()
                 except UnfitRecordError as error:
@@ -117,10 +138,19 @@ class IcebergSinkTask(SinkTask):
 
     def _writer(self, table: str) -> TableWriter:
         if table not in self._writers:
-            self._writers[table] = TableWriter(
-                self._catalog, table, table_options(self._config, table), self._context.name
-            )
+            self._writers[table] = TableWriter(table, table_options(self._config, table), self._resources)
         return self._writers[table]
+
+    def _has_siblings(self, partition: str) -> bool:
+        topic = partition.partition(":")[0]
+        assigned = [known for known in self._partitions if known.topic == topic]
+        return len(assigned) > 1 or any(len(found.partitions) > 1 for found in _describe(self._context, {topic}))
+
+    def _warn(self, warning: str) -> None:
+        if warning not in self._warnings and len(self._warnings) < _WARNINGS_MAX:
+            self._warnings.append(warning)
+            log.warning("an Iceberg table may differ from its topics", connector=self._context.name, reason=warning)
+            self._context.waiting(self._reasons())
 
     def _report(self, record: SinkRecord, error: UnfitRecordError) -> None:
         try:
@@ -195,12 +225,13 @@ class IcebergSinkTask(SinkTask):
         return blockage
 
     def _reasons(self) -> str:
-        return "; ".join(f"cannot write {table}: {blockage.reason}" for table, blockage in self._blocked.items())
+        blocked = [f"cannot write {table}: {blockage.reason}" for table, blockage in self._blocked.items()]
+        return "; ".join(blocked + self._warnings)
 
 
-def _topic_ids(context: SinkContext, topics: set[str]) -> dict[str, object]:
-    """Return the IDs of topics; none if the task runs without a cluster, in a ``SinkTester``."""
+def _describe(context: SinkContext, topics: set[str]) -> Sequence[TopicMetadata]:
+    """Return the descriptions of topics; none if the task runs without a cluster, in a ``SinkTester``."""
     if not context.kafka:
-        return {}
+        return []
     with Admin.from_config(context.kafka) as admin:
-        return {topic.name: topic.topic_id for topic in admin.describe_topics(topics)}
+        return admin.describe_topics(topics)
