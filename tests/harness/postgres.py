@@ -71,7 +71,7 @@ class Postgres:
             # It becomes the program, which gets the signals.
             self._user = ("setpriv", f"--reuid={ORDINARY_USER}", "--regid=nogroup", "--clear-groups")
         if primary is None:
-            self._check("initdb", "-U", "test", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", "data")
+            self._initialize()
         else:
             self._databases = primary._databases
             # Slots are synchronized only through a physical slot, and over a connection that names a database.
@@ -190,6 +190,39 @@ class Postgres:
         """Make this standby a primary, on a new timeline. To take over an address, set `port` and `restart`."""
         assert self.value(f"SELECT pg_promote(true, {START_SECONDS:.0f})")
         self._primary = None
+
+    @contextmanager
+    def backup(self) -> Iterator[Callable[[], None]]:
+        """Copy the data directory during a restart. The function restarts the server with that copy, once."""
+        data = self._home / "data"
+        copy = self._home / "backup"
+
+        def restore() -> None:
+            self.kill()
+            shutil.rmtree(data)
+            copy.rename(data)
+            self.start()
+
+        self.stop()
+        subprocess.run(["cp", "-a", data, copy], check=True)
+        self.start()
+        try:
+            yield restore
+        finally:
+            shutil.rmtree(copy, ignore_errors=True)
+
+    def upgrade(self) -> None:
+        """Restart as a new cluster of the same version, which `pg_upgrade` fills."""
+        self.stop()
+        (self._home / "data").rename(self._home / "old")
+        self._initialize()
+        options = " ".join(f"-c {name}={value}" for name, value in self.settings.items())
+        places = ("-b", str(self._binaries), "-d", "old", "-D", "data", "-p", str(self.port), "-P", str(self.port))
+        self._check("pg_upgrade", *places, "-U", "test", "-o", options, "-O", options, "--no-sync")
+        self.start()
+
+    def _initialize(self) -> None:
+        self._check("initdb", "-U", "test", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", "data")
 
     def _drop_physical_slot(self, name: str) -> None:
         slot = f"FROM pg_replication_slots WHERE slot_name = '{name}'"

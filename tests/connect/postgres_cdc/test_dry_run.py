@@ -42,4 +42,4 @@ def test_slots_publications_and_tables_stay_as_they_are(
 def test_it_finds_a_table_that_cannot_be_published(database: CdcDatabase) -> None:
     database.sql("CREATE TABLE keyless (n int)")
     with pytest.raises(SetupError, match="no replica identity"):
-        database.source(dry_run=True).poll()
+        database.source({"publication.autocreate.mode": "all_tables"}, dry_run=True).poll()

@@ -143,10 +143,9 @@ def test_it_resumes_after_a_crash_of_the_server(database: CdcDatabase) -> None:
     assert changes(database.drain(source)) == [("c", {"id": 2, "v": None})]
 
 
-@pytest.mark.parametrize("mode", ["all_tables", "filtered"])
-def test_a_table_without_a_replica_identity_is_not_published(database: CdcDatabase, mode: str) -> None:
+def test_all_tables_are_not_published_while_one_has_no_replica_identity(database: CdcDatabase) -> None:
     database.sql("CREATE TABLE log (line text); INSERT INTO log VALUES ('a')")
-    source = database.source({"publication.autocreate.mode": mode})
+    source = database.source({"publication.autocreate.mode": "all_tables"})
     with pytest.raises(SetupError, match=r'ALTER TABLE "public"\."log" REPLICA IDENTITY FULL'):
         source.read(1)
     assert database.sql("UPDATE log SET line = 'b' RETURNING line") == [("b",)]
@@ -206,7 +205,7 @@ def test_large_rows_end_a_batch_early(database: CdcDatabase) -> None:
 
 def test_a_filter_on_a_partitioned_table_warns_unless_changes_carry_its_name(database: CdcDatabase) -> None:
     database.sql(PARTITIONED)
-    source = database.streaming({"table.include.list": "public.t"})
+    source = database.streaming({"table.include.list": "public.t", "publish.via.partition.root": "false"})
     read_until(source, lambda _: source.waiting)
     assert "the changes of public.t are published as those of public.low" in str(source.waiting)
     assert "SET (publish_via_partition_root = true)" in str(source.waiting)

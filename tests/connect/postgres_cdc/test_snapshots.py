@@ -124,7 +124,7 @@ def test_a_keyless_table_is_backfilled_once_and_a_new_table_not_at_all(database:
         table("a", 1)
         + "CREATE TABLE log (id int); ALTER TABLE log REPLICA IDENTITY FULL; INSERT INTO log VALUES (5), (5)"
     )
-    source = database.streaming({"table.exclude.list": "public.log"})
+    source = database.streaming({"table.exclude.list": "public.log", "publication.autocreate.mode": "all_tables"})
     source.restart({"table.exclude.list": ""})
     assert changes(database.drain(source)) == [("r", {"id": 5})] * 2
     source.close()

@@ -58,7 +58,7 @@ def test_another_encoding_and_any_identifier(server: Postgres) -> None:
 
 def test_each_change_has_the_schema_of_its_time_although_the_connector_lags(database: CdcDatabase) -> None:
     database.sql("CREATE TABLE t (id int PRIMARY KEY, a int, b text)")
-    source = database.streaming()
+    source = database.streaming({"publication.autocreate.mode": "all_tables"})
     source.close()
     for statements in (
         "INSERT INTO t VALUES (1, NULL, 'x')",

@@ -82,7 +82,9 @@ class CdcDatabase:
             "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database = current_database()"
         )
         self.sql(f"DROP SCHEMA public CASCADE; CREATE SCHEMA public; ALTER DATABASE {self.name} RESET ALL")
-        self.sql("GRANT USAGE ON SCHEMA public TO public; DROP PUBLICATION IF EXISTS dbz_publication")
+        self.sql("GRANT USAGE ON SCHEMA public TO public")
+        for (name,) in self.sql("SELECT quote_ident(pubname) FROM pg_publication"):
+            self.sql(f"DROP PUBLICATION {name}")
         self._connection.close()
 
 

@@ -153,11 +153,15 @@ class Connection:
         """Wait for input. Return True if there is some."""
         return bool(self._selector.select(seconds))
 
+    def cancel(self) -> None:
+        """Ask the server to end the current command. Any thread may call it."""
+        with suppress(psycopg.Error):
+            self._connection.cancel_safe(timeout=2)
+
     def close(self) -> None:
         self._selector.close()
         if self.libpq.transaction_status == pq.TransactionStatus.ACTIVE:
-            with suppress(psycopg.Error):  # The server would not notice the disconnect while it waits for a lock.
-                self._connection.cancel_safe(timeout=2)
+            self.cancel()  # The server would not notice the disconnect while it waits for a lock.
         self._connection.close()
 
     def _configure(self, statements: str) -> None:

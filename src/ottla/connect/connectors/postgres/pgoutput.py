@@ -50,10 +50,10 @@ class Message(Struct, frozen=True):
     content: bytes
 
 
-def parse_begin(data: bytes) -> tuple[int, int]:
-    """Return the commit time in microseconds since 1970, and the transaction ID."""
-    micros, xid = struct.unpack_from(">8xqI", data, BODY)
-    return micros + EPOCH_MICROSECONDS, xid
+def parse_begin(data: bytes) -> tuple[int, int, int]:
+    """Return the LSN of the commit record, the commit time in microseconds since 1970, and the transaction ID."""
+    final_lsn, micros, xid = struct.unpack_from(">QqI", data, BODY)
+    return final_lsn, micros + EPOCH_MICROSECONDS, xid
 
 
 def parse_commit(data: bytes) -> int:

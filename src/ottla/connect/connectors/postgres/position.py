@@ -26,6 +26,10 @@ class Position:
         """Every transaction that committed before this LSN is done. Streaming resumes here."""
         self.last_commit: int | None = None
         """Unlike ``complete``, this does not move while nothing is streamed."""
+        self.final_lsn: int | None = None
+        """Where the commit record of the latest transaction begins. Debezium and earlier releases do not store it."""
+        self.read_lsn = complete
+        """The rows of snapshots may reflect the commits before this LSN."""
         self.xid: int | None = None
         self.commit_micros = 0
         self.change_lsn = 0
@@ -44,6 +48,8 @@ class Position:
             position.change_lsn = int(offset["lsn_proc"])
             position.changes_at_lsn = int(offset.get("lsn_events_processed", 1))
             position._may_resume = True
+        position.final_lsn = offset.get("lsn_final")
+        position.read_lsn = offset.get("lsn_read", position.furthest)
         return position
 
     @property
@@ -51,17 +57,30 @@ class Position:
         """A slot that is not beyond this LSN has every change that is still needed."""
         return max(self.complete, self.change_lsn)
 
+    @property
+    def horizon(self) -> int:
+        """The records depend on no WAL from this LSN on. While other tables are busy, ``complete`` is beyond it."""
+        if self.final_lsn is None:
+            return self.read_lsn
+        return max(self.read_lsn, self.final_lsn + 1)
+
     def offset(self) -> dict[str, Any]:
         offset: dict[str, Any] = {"lsn": self.change_lsn or self.complete, "lsn_commit": self.complete}
+        offset["lsn_read"] = self.read_lsn
+        if self.final_lsn is not None:
+            offset["lsn_final"] = self.final_lsn
         if self.xid is not None:
             offset |= {"lsn_proc": self.change_lsn, "lsn_events_processed": self.changes_at_lsn}
             offset |= {"txId": self.xid, "ts_usec": self.commit_micros}
         return offset
 
-    def begin(self, xid: int, lsn: int, commit_micros: int) -> bool:
+    def begin(self, xid: int, lsn: int, final_lsn: int, commit_micros: int) -> bool:
         """Start a transaction. Return False if an earlier task has already started it."""
-        is_resumed, self._may_resume = self._may_resume and xid == self.xid, False
-        self.xid, self.commit_micros = xid, commit_micros
+        is_resumed = self._may_resume and xid == self.xid
+        self._may_resume = False
+        self.xid = xid
+        self.final_lsn = final_lsn
+        self.commit_micros = commit_micros
         if is_resumed:
             self._replayed = (0, 0)
         else:

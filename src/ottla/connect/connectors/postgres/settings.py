@@ -2,7 +2,9 @@
 
 import re
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Literal, Self
+
+from msgspec import Struct
 
 from ottla.connect.api import ConfigError, Definition, Setting, Type, Values
 from ottla.connect.connectors.debezium.filters import Patterns, any_case
@@ -10,6 +12,7 @@ from ottla.connect.connectors.debezium.settings import COMMON, choice, name_list
 from ottla.formats.java.regex import Regex
 from ottla.settings.setting import group, ignored
 
+DEFAULT_PUBLICATION: Final = "dbz_publication"
 FILES: Final = ("database.sslrootcert", "database.sslcert", "database.sslkey")
 _RESELECT: Final = "io.debezium.processors.reselect.ReselectColumnsPostProcessor"
 _IDENTITY: Final = re.compile(r"(.+):\s*(DEFAULT|FULL|NOTHING|INDEX\s+\S+)\s*", re.IGNORECASE)
@@ -17,6 +20,52 @@ _IDENTITY: Final = re.compile(r"(.+):\s*(DEFAULT|FULL|NOTHING|INDEX\s+\S+)\s*", 
 
 class SetupError(Exception):
     """The database does not fit the settings. The task restarts with backoff, and proceeds once it does."""
+
+
+class Options(Struct, frozen=True, kw_only=True):
+    """PostgreSQL's own settings. Those that all of Debezium's connectors have are read by ``debezium``."""
+
+    user: str
+    database: str
+
+    slot: str
+    is_slot_named: bool
+    """False if ``slot`` is the default, which any other connector may have too."""
+    is_failover_slot: bool
+    drops_slot_on_stop: bool
+    advances_slot: bool
+    trusts_slot: bool
+    """A slot that is ahead of the offset is not a gap."""
+    origin: str | None
+    idle_commit_seconds: float
+
+    publication: str | None
+    """None if the connector chooses the name."""
+    publication_mode: Literal["auto", "all_tables", "filtered", "no_tables", "disabled"]
+    publishes_via_root: bool
+    identities: list[tuple[Regex, str]]
+    """Table patterns, and the replica identities to set."""
+
+    @classmethod
+    def parse(cls, config: Values) -> Self:
+        """Read a valid configuration."""
+        is_publication_named = "publication.name" in config
+        return cls(
+            user=config["database.user"],
+            database=config["database.dbname"],
+            slot=config["slot.name"],
+            is_slot_named="slot.name" in config,
+            is_failover_slot=config["slot.failover"],
+            drops_slot_on_stop=config["slot.drop.on.stop"],
+            advances_slot=config["flush.lsn.source"] and config["lsn.flush.mode"] != "manual",
+            trusts_slot=config["offset.mismatch.strategy"] in ("trust_slot", "trust_greater_lsn"),
+            origin=(config["slot.stream.params"] or "").removeprefix("origin=") or None,
+            idle_commit_seconds=config["status.update.interval.ms"] / 1000,
+            publication=config["publication.name"] if is_publication_named else None,
+            publication_mode=config["publication.autocreate.mode"],
+            publishes_via_root=config["publish.via.partition.root"],
+            identities=replica_identities(config["replica.identity.autoset.values"]),
+        )
 
 
 def replica_identities(text: str | None) -> list[tuple[Regex, str]]:
@@ -121,13 +170,25 @@ _REPLICATION: Final = group(
         "If the slot is ahead of the offset: stop, or with `trust_slot` and `trust_greater_lsn` accept the gap.",
         *("trust_offset", "no_validation", "trust_slot", "trust_greater_lsn"),
     ),
-    Setting("publication.name", Type.STRING, "The publication.", "dbz_publication"),
+    Setting(
+        "publication.name",
+        Type.STRING,
+        "The publication. If another connector has the default one, the slot's name is appended.",
+        DEFAULT_PUBLICATION,
+        validator=_matches(r"(?s).+", "it is empty"),
+    ),
     choice(
         "publication.autocreate.mode",
-        "The tables of a missing publication. `filtered` also keeps it in step with the captured tables.",
-        *("all_tables", "filtered", "no_tables", "disabled"),
+        "`filtered` keeps the publication in step with the captured tables. So does `auto`, but it leaves alone one "
+        "that was made by hand. `all_tables` and `no_tables` only create a missing one.",
+        *("auto", "all_tables", "filtered", "no_tables", "disabled"),
     ),
-    Setting("publish.via.partition.root", Type.BOOLEAN, "Whether changes carry the partitioned table's name.", False),
+    Setting(
+        "publish.via.partition.root",
+        Type.BOOLEAN,
+        "Whether changes carry the partitioned table's name, in a publication that the connector creates.",
+        True,
+    ),
     Setting(
         "replica.identity.autoset.values",
         Type.STRING,

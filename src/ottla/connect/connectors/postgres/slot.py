@@ -1,23 +1,34 @@
-"""The replication slot and its connection: creation, the check for a gap, and the stream with its feedback."""
+"""The replication slot and its connection: creation, the server's history, and the stream with its feedback."""
 
+import re
 import struct
 import threading
 import time
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 from uuid import uuid4
 
 import psycopg
+from psycopg import pq
 
 from ottla.connect.api import PermanentError, SourceContext, Values
 from ottla.connect.connectors.postgres.connection import Connection, identifier, literal
 from ottla.connect.connectors.postgres.pgoutput import EPOCH_MICROSECONDS
-from ottla.connect.connectors.postgres.position import Position, format_lsn, parse_lsn
+from ottla.connect.connectors.postgres.position import format_lsn, parse_lsn
+from ottla.connect.connectors.postgres.settings import Options, SetupError
 
 _STATUS: Final = struct.Struct(">cQQQq?")
+_HISTORY_ENTRY: Final = re.compile(rb"^\s*(\d+)\s+([0-9A-F]+/[0-9A-F]+)", re.MULTILINE)
 _RELEASE_SECONDS: Final = 5.0
 """The server needs a moment to notice that the slot's previous client has gone."""
+
+
+class System(NamedTuple):
+    id: str
+    """The identifier of the cluster, which its standbys and backups share."""
+    timeline: int
+    wal_end: int
 
 
 class SlotState(NamedTuple):
@@ -31,10 +42,19 @@ class Slot:
     """While it streams, a thread sends status updates, so that the server does not time out if the task is blocked."""
 
     def __init__(self, config: Values, context: SourceContext, queries: Connection) -> None:
-        self.name: str = config["slot.name"]
-        self._config, self._queries = config, queries
-        self._connection = Connection(config, context, replication=True)
-        self._confirms = config["flush.lsn.source"] and config["lsn.flush.mode"] != "manual"
+        self._options = Options.parse(config)
+        self.name = self._options.slot
+        self._queries = queries
+        try:
+            self._connection = Connection(config, context, replication=True)
+        except psycopg.OperationalError as error:
+            # Hosted servers grant the right in other ways, so the attribute only explains a failure.
+            if queries.value("SELECT rolsuper OR rolreplication FROM pg_roles WHERE rolname = session_user"):
+                raise
+            role = self._options.user
+            raise SetupError(
+                f"the role {role} lacks the attribute REPLICATION ({error}): ALTER ROLE {identifier(role)} REPLICATION"
+            ) from error
         self._confirmed = 0
         self._temporary: str | None = None
         self._lock = threading.Lock()
@@ -45,10 +65,20 @@ class Slot:
     def received_bytes(self) -> int:
         return self._connection.received_bytes
 
-    def identify(self) -> tuple[str, int]:
-        """Return the identifier of the cluster, which its standbys share, and the end of its WAL."""
-        system, _, lsn, _ = self._connection.query("IDENTIFY_SYSTEM")[0]
-        return system, parse_lsn(lsn)
+    def identify(self) -> System:
+        system_id, timeline, lsn, _ = self._connection.query("IDENTIFY_SYSTEM")[0]
+        return System(system_id, int(timeline), parse_lsn(lsn))
+
+    def timeline_ends(self, timeline: int) -> dict[int, int]:
+        """Return the earlier timelines that led to one, each with the LSN at which the server left it."""
+        if timeline == 1:
+            return {}
+        # The column is `bytea` in some versions, but never escaped. A reason may be in any encoding.
+        result = self._connection.libpq.exec_(f"TIMELINE_HISTORY {timeline}".encode())
+        if result.status != pq.ExecStatus.TUPLES_OK:
+            raise psycopg.errors.error_from_result(result)
+        entries = _HISTORY_ENTRY.findall(result.get_value(0, 1) or b"")
+        return {int(parent): parse_lsn(lsn.decode()) for parent, lsn in entries}
 
     def state(self) -> SlotState | None:
         """Return None if the slot does not exist."""
@@ -57,7 +87,7 @@ class Slot:
         )
         if slot is None:
             return None
-        if (slot["plugin"], slot["database"]) != ("pgoutput", self._config["database.dbname"]):
+        if (slot["plugin"], slot["database"]) != ("pgoutput", self._options.database):
             raise PermanentError(
                 f"the slot {self.name} is for the plugin {slot['plugin']} and the database {slot['database']}, but "
                 "this connector needs one for pgoutput and its own database: set another slot.name"
@@ -76,23 +106,6 @@ class Slot:
             yield False
         return state
 
-    def gap(self, state: SlotState | None, position: Position, system: str | None) -> str | None:
-        """Return why the changes after a stored position cannot be streamed, if that is so."""
-        stored = format_lsn(position.furthest)
-        current_system, end = self.identify()
-        if system not in (None, current_system):
-            return f"the offset {stored} is from another PostgreSQL cluster"
-        if state is None:
-            return f"the slot {self.name} no longer exists, so the changes after {stored} are lost"
-        if state.is_lost:
-            return f"the server has invalidated the slot {self.name}, so the changes after {stored} are lost"
-        if position.furthest > end:
-            return f"the offset {stored} is beyond the server's WAL, as after a restore or a failover that lost commits"
-        accepts_gap = self._config["offset.mismatch.strategy"] in ("trust_slot", "trust_greater_lsn")
-        if state.confirmed > position.furthest and not accepts_gap:
-            return f"the slot {self.name} is at {format_lsn(state.confirmed)}, so the changes after {stored} are lost"
-        return None
-
     def create(self, *, temporary: bool = False) -> Generator[bool, None, tuple[int, str]]:
         """Create the slot, or a temporary one that lasts until this connection closes.
 
@@ -100,7 +113,7 @@ class Slot:
         """
         name = f"ottla_{uuid4().hex} TEMPORARY" if temporary else identifier(self.name)
         # Debezium also creates an ordinary slot on earlier versions.
-        failover = self._config["slot.failover"] and self._connection.version >= 17 and not temporary
+        failover = self._options.is_failover_slot and self._connection.version >= 17 and not temporary
         options = "(SNAPSHOT 'export', FAILOVER)" if failover else "EXPORT_SNAPSHOT"
         rows = yield from self._connection.run(
             f"CREATE_REPLICATION_SLOT {name} LOGICAL pgoutput {options}", extended=False
@@ -116,14 +129,15 @@ class Slot:
     def drop(self) -> None:
         self._queries.query(f"SELECT pg_drop_replication_slot({literal(self.name)})")
 
-    def start(self, lsn: int) -> Generator[bool, None, None]:
+    def start(self, lsn: int, publications: Sequence[str]) -> Generator[bool, None, None]:
         """Stream the transactions that commit at or after an LSN."""
         timeout_ms = self._connection.value("SELECT setting::int FROM pg_settings WHERE name = 'wal_sender_timeout'")
-        options = ["proto_version '1'", f"publication_names {literal(identifier(self._config['publication.name']))}"]
+        names = ",".join(map(identifier, publications))
+        options = ["proto_version '1'", f"publication_names {literal(names)}"]
         if self._connection.version >= 14:
             options.append("messages 'true'")
-        if origin := self._config["slot.stream.params"]:
-            options.append(f"origin {literal(origin.removeprefix('origin='))}")
+        if self._options.origin is not None:
+            options.append(f"origin {literal(self._options.origin)}")
         command = f"START_REPLICATION SLOT {identifier(self.name)} LOGICAL {format_lsn(lsn)} ({', '.join(options)})"
         yield from self._connection.run(command, extended=False)
         seconds = min(timeout_ms / 4 or 10_000, 10_000) / 1000
@@ -142,7 +156,7 @@ class Slot:
 
     def confirm(self, lsn: int) -> None:
         """Let the server discard the WAL before an LSN. Only call it with a position that Kafka has committed."""
-        if self._confirms and lsn > self._confirmed:
+        if self._options.advances_slot and lsn > self._confirmed:
             self._confirmed = lsn
             if self._feedback is not None:
                 with suppress(psycopg.Error):  # The next poll reports it.

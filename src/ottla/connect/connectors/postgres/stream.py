@@ -96,11 +96,12 @@ class Stream:
             self.has_effects = True  # A server that is shutting down waits until this position is confirmed.
 
     def _begin(self, data: bytes) -> None:
-        (micros, xid), (lsn,) = pgoutput.parse_begin(data), unpack_lsn(data)
+        final_lsn, micros, xid = pgoutput.parse_begin(data)
+        (lsn,) = unpack_lsn(data)
         self.in_transaction = True
         self._database.streamed.append(xid)
         self._transaction_source = self._database.source(_NO_TABLE, micros, txId=xid)
-        if self._position.begin(xid, lsn, micros) and self._events.tracks_transactions:
+        if self._position.begin(xid, lsn, final_lsn, micros) and self._events.tracks_transactions:
             self._events.begin(f"{xid}:{lsn}", micros // 1000)
 
     def _commit(self, data: bytes) -> None:

@@ -23,13 +23,16 @@ from ottla.connect.api import (
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.settings import snapshot_mode
 from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue, has_completed_snapshot
-from ottla.connect.connectors.debezium.task import CaptureLoop
+from ottla.connect.connectors.debezium.task import WAIT_SECONDS, CaptureLoop
 from ottla.connect.connectors.postgres.connection import literal
 from ottla.connect.connectors.postgres.database import Database
 from ottla.connect.connectors.postgres.position import Position
 from ottla.connect.connectors.postgres.publication import Publication
-from ottla.connect.connectors.postgres.settings import SetupError
-from ottla.connect.connectors.postgres.slot import Slot, wal_end
+from ottla.connect.connectors.postgres.replication.continuity import Continuity, GapError
+from ottla.connect.connectors.postgres.replication.keeper import Keeper
+from ottla.connect.connectors.postgres.replication.setup import Setup, plan_setup, slot_partition
+from ottla.connect.connectors.postgres.settings import Options, SetupError
+from ottla.connect.connectors.postgres.slot import Slot, SlotState, wal_end
 from ottla.connect.connectors.postgres.snapshot import Snapshots
 from ottla.connect.connectors.postgres.snapshot_plan import SnapshotPlan
 from ottla.connect.connectors.postgres.stream import Stream
@@ -37,6 +40,7 @@ from ottla.runtime.logging import get_logger
 
 RETAINED_BYTES_REPORTED: Final = 1 << 30
 _VERSION_MIN: Final = 12
+_MARK_SECONDS_MAX: Final = 5.0
 _WATERMARK_SECONDS: Final = 0.005
 _log = get_logger(__name__)
 
@@ -46,17 +50,20 @@ class PostgresTask(SourceTask):
 
     def __init__(self, config: Values, context: SourceContext) -> None:
         self._config = config
+        self._options = Options.parse(config)
         self._context = context
         self._mode = snapshot_mode(config)
         self._queue = SnapshotQueue(context, config["topic.prefix"])
         self._database = database = Database(config, context)
-        self._publication = Publication(config, database.connection, database.catalog)
-        self._plan = SnapshotPlan(database, self._publication, self._queue)
+        self._plan = SnapshotPlan(database, Publication(database), self._queue)
         self._snapshots = Snapshots(database, self._queue, self._has_streamed)
         self._slot: Slot | None = None
         self._stream: Stream | None = None
         self._position: Position | None = None
-        self._system: str | None = None
+        self._keeper: Keeper | None = None
+        self._continuity: Continuity | None = None
+        self._problems: list[str] = []
+        self._is_slot_marked = context.offset(slot_partition(config)) is not None
         self._next_watermark = 0.0
         self._loop = CaptureLoop(
             config,
@@ -65,23 +72,31 @@ class PostgresTask(SourceTask):
             events=database.events,
             queue=self._queue,
             reader=self._snapshots,
-            idle_commit_seconds=config["status.update.interval.ms"] / 1000,
+            idle_commit_seconds=self._options.idle_commit_seconds,
         )
 
     def poll(self) -> list[SourceRecord]:
+        if self._keeper is not None:
+            self._keeper.check()
+            if self._keeper.problems != self._problems:
+                self._loop.inspect_soon()
         return self._loop.poll()
 
     def committed(self, offsets: Sequence[tuple[SourcePartition, SourceOffset]]) -> None:
         for partition, offset in offsets:
             if partition == self._loop.partition and self._slot is not None:
                 self._slot.confirm(offset["lsn_commit"])
+            elif partition == slot_partition(self._config):
+                self._is_slot_marked = True
 
     def close(self) -> None:
         with suppress(psycopg.Error):
             self._loop.close()
+        if self._keeper is not None:
+            self._keeper.close()
         if self._slot is not None:
             self._slot.close()
-            if self._config["slot.drop.on.stop"] and self._position is not None:
+            if self._options.drops_slot_on_stop and self._position is not None:
                 self._drop_slot(self._slot)
         self._database.connection.close()
 
@@ -94,16 +109,17 @@ class PostgresTask(SourceTask):
             yield from self._snapshot_only("the snapshot is complete")
         if self._database.connection.value("SHOW wal_level") != "logical":
             raise SetupError("the server's wal_level must be logical: change it, and restart the server")
+        setup = plan_setup(self._config, self._context, self._database.connection)
+        setup.raise_errors()
         if self._context.dry_run:
-            self._publication.check(set(filter(self._is_needed, self._database.catalog.tables())))
             yield from self._snapshot_only("a dry run shows only the snapshot, because streaming needs a slot")
-        slot = self._slot = Slot(self._config, self._context, self._database.connection)
-        position = yield from self._establish(slot)
+        slot = self._slot = self._connect_slot()
+        position = yield from self._establish(slot, setup)
         while self._queue.requests("blocking"):
             yield from self.read_blocking()
         if is_first_start:
             yield from self._loop.sleep("streaming.delay.ms")
-        yield from slot.start(position.complete)
+        yield from slot.start(position.complete, setup.publication_names)
         self._stream = Stream(
             self._database,
             slot,
@@ -120,8 +136,8 @@ class PostgresTask(SourceTask):
             return None
         offset: dict[str, Any] = dict(self._position.offset())
         offset["table_filter"] = self._database.filter.fingerprint
-        if self._system is not None:
-            offset["system_id"] = self._system
+        if self._continuity is not None and self._keeper is not None:
+            offset |= self._continuity.offset() | self._keeper.offset()
         return offset
 
     def captured(self) -> list[TableId]:
@@ -131,6 +147,7 @@ class PostgresTask(SourceTask):
         assert self._position is not None
         self._database.wait_for_streamed_changes()
         with self._database.connection.transaction():
+            self._position.read_lsn = wal_end(self._database.connection)
             yield from self._read_tables(self._position.complete)
 
     def read_stream(self, seconds: float) -> Iterator[bool]:
@@ -139,12 +156,13 @@ class PostgresTask(SourceTask):
 
     def inspect(self) -> Iterator[str]:
         assert self._slot is not None
-        database = self._database
-        needed = dict.fromkeys(table for table in database.catalog.tables() if self._is_needed(table))
+        assert self._keeper is not None
+        assert self._continuity is not None
+        self._continuity.follow_timeline()
+        self._keeper.look()
+        self._problems = self._keeper.problems
+        yield from self._problems
         self._plan.forget_uncaptured()
-        yield from self._publication.mismatches(needed)
-        if not any(table in database.filter for table in needed):
-            yield "no table matches the include and exclude lists, which name a table as SCHEMA.TABLE"
         state = self._slot.state()
         if state is not None and state.retained_bytes >= RETAINED_BYTES_REPORTED:
             yield f"the slot {self._slot.name} retains {state.retained_bytes:,} bytes of WAL"
@@ -156,36 +174,66 @@ class PostgresTask(SourceTask):
         streamed = 0 if self._slot is None else self._slot.received_bytes
         return self._database.connection.received_bytes + streamed
 
-    def _establish(self, slot: Slot) -> Generator[bool, None, Position]:
-        """Prepare the publication and the slot, queue the snapshots that are due, and return where to stream from."""
+    def _connect_slot(self) -> Slot:
+        return Slot(self._config, self._context, self._database.connection)
+
+    def _establish(self, slot: Slot, setup: Setup) -> Generator[bool, None, Position]:
+        """Prepare publications and slot, queue the snapshots that are due, and return where to stream from."""
         database = self._database
         stored = self._loop.stored
         state = yield from slot.wait_until_released()
-        self._system = slot.identify()[0]
-        # Debezium does not record how far its snapshot got.
-        is_resumed = bool(stored) and ("table_filter" in stored or has_completed_snapshot(stored))
-        position = Position.restore(stored)
-        if is_resumed and (gap := slot.gap(state, position, stored.get("system_id")) or self._publication_gap()):
-            if self._mode != "when_needed" and not (state is None and self._config["slot.drop.on.stop"]):
-                raise PermanentError(f"{gap}: set snapshot.mode=when_needed for a new snapshot, or reset the offsets")
-            _log.warning("starting over after a gap in the WAL", connector=self._context.name, reason=gap)
-            is_resumed = False
-        if state is not None and not is_resumed and (state.is_lost or self._publication_gap()):
-            slot.drop()  # It could not decode the WAL from before the publication.
+        self._continuity = Continuity(slot, database.connection, setup)
+        resumed = yield from self._resume(self._continuity, state)
+        if state is not None and state.is_lost:
+            slot.drop()
             state = None
-        needed = [table for table in database.catalog.tables() if self._is_needed(table)]
-        self._publication.prepare(set(needed))
-        if is_resumed:
+        self._keeper = Keeper(self._config, self._context, setup)
+        self._keeper.start()
+        database.publication_names = setup.publication_names
+        if state is None and not setup.is_slot_identifiable:
+            yield from self._mark_slot()
+        if resumed is not None:
             database.events.restore_transaction(stored)
             self._plan.queue_added(stored.get("table_filter"))
-            self._position = position
-        elif state is not None and self._mode == "no_data":
+            self._begin_at(resumed)
+        elif state is not None and self._mode == "no_data" and not setup.creates_publication:
             self._plan.queue_all()
-            self._position = Position(state.confirmed)
+            self._begin_at(Position(state.confirmed))
         else:
+            # A slot that exists skips to the snapshot: it could not decode the WAL from before a publication.
             yield from self._first_snapshot(slot, is_new=state is None)
         assert self._position is not None
         return self._position
+
+    def _resume(self, continuity: Continuity, state: SlotState | None) -> Generator[bool, None, Position | None]:
+        """Return the stored position, or None in order to start over. Raises ``PermanentError`` at a gap."""
+        stored = self._loop.stored
+        # Debezium does not record how far its snapshot got.
+        if not stored or not ("table_filter" in stored or has_completed_snapshot(stored)):
+            return None
+        try:
+            return (yield from continuity.resume(stored, state, self._connect_slot))
+        except GapError as gap:
+            if self._mode != "when_needed" and not (state is None and self._options.drops_slot_on_stop):
+                fix = "set snapshot.mode=when_needed for a new snapshot, or reset the offsets"
+                raise PermanentError(f"{gap}: {fix}") from None
+            _log.warning("starting over after a gap in the WAL", connector=self._context.name, reason=str(gap))
+            return None
+
+    def _mark_slot(self) -> Iterator[bool]:
+        """Commit that the slot will be this connector's, in case the task fails before it has a position."""
+        self._context.advance(slot_partition(self._config), {"creating": True})
+        # With another `transaction.boundary` than `poll`, the commit can be far off.
+        deadline = time.monotonic() + _MARK_SECONDS_MAX
+        while not self._is_slot_marked and time.monotonic() < deadline:
+            time.sleep(WAIT_SECONDS / 10)
+            yield False
+        self._is_slot_marked = True
+
+    def _begin_at(self, position: Position) -> None:
+        self._position = position
+        if self._is_slot_marked:
+            self._context.advance(slot_partition(self._config), None)
 
     def _first_snapshot(self, slot: Slot, *, is_new: bool) -> Iterator[bool]:
         """Read the tables exactly as they were where the stream begins."""
@@ -195,7 +243,7 @@ class PostgresTask(SourceTask):
         with self._database.connection.transaction():
             self._database.connection.query(f"SET TRANSACTION SNAPSHOT {literal(snapshot)}")
             slot.release_snapshot()
-            self._position = Position(lsn)
+            self._begin_at(Position(lsn))
             self._plan.queue_all()
             if self._queue.pending:
                 yield from self._read_tables(lsn)
@@ -220,14 +268,6 @@ class PostgresTask(SourceTask):
             self._next_watermark = time.monotonic() + _WATERMARK_SECONDS
             self._slot.send_status(reply=True)
         return False
-
-    def _is_needed(self, table: TableId) -> bool:
-        return table in self._database.filter or str(table) in self._database.signal_tables
-
-    def _publication_gap(self) -> str | None:
-        if self._publication.is_for_all_tables() is None:
-            return f"the publication {self._publication.name} does not exist, so the slot's changes cannot be decoded"
-        return None
 
     def _drop_slot(self, slot: Slot) -> None:
         try:
