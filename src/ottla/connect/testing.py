@@ -10,26 +10,103 @@ The configuration is validated as the REST API does it. Errors are raised, not r
 import time
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Generator, Iterable, Mapping, Sequence
 from typing import Any, Self, cast
+from uuid import uuid4
 
 import msgspec
 
-from ottla.client import ConsumerRecord, OffsetAndMetadata, ProducerRecord, TopicPartition
+from ottla.client import ConsumerRecord, OffsetAndMetadata, ProducerRecord, TopicPartition, murmur2
 from ottla.connect.api.connector import SinkConnector, SinkTask, SourceConnector, SourceTask
+from ottla.connect.api.output import StoredRecord, TopicExtent
 from ottla.connect.api.records import SinkRecord, SourceOffset, SourcePartition, SourceRecord
 from ottla.connect.config.connector_config import ConnectorConfig, ConnectorPlugin, Restrictions
 from ottla.connect.plugins import Plugin
 from ottla.connect.tasks.contexts import SinkTaskContext, SourceTaskContext
 from ottla.connect.tasks.error_policy import ErrorPolicy
 from ottla.connect.tasks.offsets import partition_key
+from ottla.connect.tasks.output import TaskOutput
 from ottla.connect.tasks.pipeline import Pipeline
 from ottla.connect.tasks.sink_offsets import Commit, SinkOffsets
 from ottla.formats.types.model import DataType
 
-__all__ = ["SinkTester", "SourceTester"]
+__all__ = ["MemoryTopics", "SinkTester", "SourceTester"]
 
 _POLL_PAUSE_SECONDS = 0.01
+_READ_RECORDS = 500
+
+
+class MemoryTopics:
+    """Stands in for the cluster of a ``SourceTester``. Each topic has ``partitions``; keys are hashed as in Java."""
+
+    def __init__(self, partitions: int = 1) -> None:
+        self.partitions = partitions
+        self._ids: dict[str, str] = {}
+        self._records: dict[str, list[StoredRecord]] = {}
+        self._starts: dict[str, Counter[int]] = {}
+        self._ends: dict[str, Counter[int]] = {}
+
+    @property
+    def names(self) -> list[str]:
+        return list(self._records)
+
+    def records(self, topic: str) -> list[StoredRecord]:
+        """Return the records of a topic in the order in which they were written."""
+        return list(self._records.get(topic, ()))
+
+    def append(self, record: ProducerRecord) -> None:
+        topic = record.topic
+        if topic not in self._records:
+            self._ids[topic] = str(uuid4())
+            self._records[topic] = []
+            self._starts[topic] = Counter()
+            self._ends[topic] = Counter()
+        partition = record.partition
+        if partition is None:
+            is_hashed = record.key is not None and self.partitions > 1
+            partition = (murmur2(record.key) & 0x7FFF_FFFF) % self.partitions if is_hashed else 0
+        offset = self._ends[topic][partition]
+        self._ends[topic][partition] += 1
+        timestamp = time.time_ns() // 1_000_000 if record.timestamp_ms is None else record.timestamp_ms
+        headers = record.headers.items() if isinstance(record.headers, Mapping) else record.headers
+        stored = ConsumerRecord(topic, partition, offset, timestamp, record.key, record.value, tuple(headers))
+        self._records[topic].append(stored)
+
+    def expire(self, topic: str) -> None:
+        """Delete the records of a topic, as retention does."""
+        self._records[topic] = []
+        self._starts[topic] = self._ends[topic].copy()
+
+    def delete(self, topic: str) -> None:
+        del self._records[topic]
+
+    def extent(self, topic: str) -> TopicExtent | None:
+        if topic not in self._records:
+            return None
+        numbers = sorted({*range(self.partitions), *self._ends[topic]})
+        return TopicExtent(
+            topic_id=self._ids[topic],
+            starts={number: self._starts[topic][number] for number in numbers},
+            ends={number: self._ends[topic][number] for number in numbers},
+        )
+
+    def keeps_all_keys(self, topic: str) -> bool:
+        del topic
+        return False
+
+    def read(
+        self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
+    ) -> Generator[list[StoredRecord], None, None]:
+        records = [
+            record
+            for record in self._records.get(topic, ())
+            if starts.get(record.partition, 0) <= record.offset < ends.get(record.partition, 0)
+        ]
+        for index in range(0, len(records), _READ_RECORDS):
+            yield records[index : index + _READ_RECORDS]
+
+    def release(self) -> None:
+        """There is nothing to close."""
 
 
 class _TaskTester(ABC):
@@ -97,10 +174,13 @@ class SourceTester(_TaskTester):
         kafka: Mapping[str, Any] | None = None,
         restrictions: Restrictions | None = None,
         dry_run: bool = False,
+        topics: MemoryTopics | None = None,
     ) -> None:
         """Raises ``ConfigError``. A ``connector`` that is given need not be installed. ``kafka`` is for connectors that
         use the cluster themselves."""
         self._dry_run = dry_run
+        self.topics = topics or MemoryTopics()
+        """The committed records. Give them to another tester for a connector whose offsets were reset."""
         self.produced: list[ProducerRecord] = []
         """The serialized records of the last poll."""
         self._offsets = {partition_key(partition): (partition, offset) for partition, offset in offsets}
@@ -118,6 +198,8 @@ class SourceTester(_TaskTester):
         updates, _ = self._context.end_poll(polled)
         outgoing = self._pipeline.outgoing(polled)
         self.produced = [record.serialized for record in outgoing]
+        for record in self.produced if commit else ():
+            self.topics.append(record)
         if commit and updates:
             for key, (partition, offset) in updates.items():
                 self._offsets.pop(key, None)
@@ -141,6 +223,7 @@ class SourceTester(_TaskTester):
     def _open(self) -> None:
         self._context = SourceTaskContext(self.config, self._policy, *self._identity)
         self._context.dry_run = self._dry_run
+        self._context.output = TaskOutput(self._pipeline, self.topics)
         self._context.restore(self.offsets)
         self.task = cast(SourceConnector, self.config.connector).open(self.config.values, self._context)
 

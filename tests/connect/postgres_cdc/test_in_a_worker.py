@@ -12,6 +12,7 @@ from harness.postgres_cdc.database import SECONDS, CdcDatabase
 from harness.processes import wait_until
 from ottla.client import NewTopic, TopicPartition
 from ottla.client.sync import Admin, Consumer, Producer
+from ottla.testing import KafkaBroker
 
 pytestmark = [pytest.mark.apache, pytest.mark.timeout(240)]
 
@@ -68,3 +69,43 @@ def test_each_row_change_and_kafka_signal_takes_effect_once_although_the_worker_
         assert worker.stop() == 0
     numbers = range(1, ROWS + 1)
     assert events == [*(("r", n) for n in numbers), *(("u", n) for n in numbers), ("r", 1), ("r", 2), ("c", 0)]
+
+
+def test_stale_avro_keys_are_deleted_in_each_partition_after_a_truncate_although_the_worker_is_killed(
+    database: CdcDatabase, cluster: Cluster, unique: Callable[[str], str], tmp_path: Path
+) -> None:
+    prefix = unique("shop")
+    topic = f"{prefix}.public.t"
+    rows: dict[tuple[int, bytes], bytes | None] = {}
+    database.sql(f"CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, {ROWS}), 0")
+    with Admin(cluster.bootstrap) as admin:
+        admin.create_topics([NewTopic(topic, partitions=3, replication_factor=1)])
+
+    def wait_for_live_keys(condition: Callable[[int], bool]) -> None:
+        def holds() -> bool:
+            rows.update(((record.partition, record.key), record.value) for record in consumer.get_many(100, 0.1))
+            return condition(sum(value is not None for value in rows.values()))
+
+        wait_until(holds, seconds=SECONDS, what="the live keys", pause=0)
+
+    with (
+        KafkaBroker() as registry,
+        connect_cluster(cluster.bootstrap, tmp_path, unique("connect"), JSON) as start,
+        Consumer(cluster.bootstrap, isolation_level="read_committed") as consumer,
+    ):
+        settings = {"topic.prefix": prefix, "max.batch.size": "100", "schema.name.adjustment.mode": "avro"}
+        for part in ("key", "value"):
+            settings[f"{part}.converter"] = "io.confluent.connect.avro.AvroConverter"
+            settings[f"{part}.converter.schema.registry.url"] = registry.schema_registry_url
+        worker = start()
+        consumer.assign({TopicPartition(topic, partition): 0 for partition in range(3)})
+        assert worker.ask("PUT", "/connectors/cdc/config", database.config(settings))[0] == 201
+        wait_for_live_keys(lambda count: count == ROWS)
+        database.sql("TRUNCATE t; INSERT INTO t SELECT generate_series(1, 10), 1")
+        wait_for_live_keys(lambda count: count < ROWS)
+        worker.kill()
+        worker.start()
+        wait_for_live_keys(lambda count: count == 10)
+        assert worker.stop() == 0
+    # The id follows the magic byte and the schema's id, as a zigzag varint.
+    assert sorted(key[5] // 2 for (_, key), value in rows.items() if value is not None) == list(range(1, 11))

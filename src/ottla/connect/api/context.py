@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Protocol
 
+from ottla.connect.api.output import SourceOutput
 from ottla.connect.api.records import SinkRecord, SourceOffset, SourcePartition
 from ottla.connect.config.allowed_directories import AllowedDirectories
 
@@ -36,6 +37,11 @@ class SourceContext(TaskContext, Protocol):
 
     dry_run: bool
     """True if nothing will be committed. The task must then leave nothing behind in the other system."""
+
+    @property
+    def output(self) -> SourceOutput:
+        """Reads back what the connector has written."""
+        ...
 
     def offset(self, partition: SourcePartition) -> SourceOffset | None:
         """Return the offset that was committed before this task started."""

@@ -27,6 +27,13 @@ class Header(NamedTuple):
     schema: DataType | None = None
 
 
+class StoredKey(NamedTuple):
+    """A key as it is in a topic. Another schema or number of partitions would give the same key another place."""
+
+    partition: int
+    data: bytes
+
+
 class SourceRecord(Struct, frozen=True, kw_only=True, gc=False):
     """A record that a source has read."""
 
@@ -42,6 +49,8 @@ class SourceRecord(Struct, frozen=True, kw_only=True, gc=False):
     source_partition: SourcePartition | None = None
     source_offset: SourceOffset | None = None
     """Where the source resumes once this record is committed. ``SourceContext.advance`` sets it for a whole batch."""
+    stored_key: StoredKey | None = None
+    """Replaces the key and the partition after the transforms, for a record that supersedes one in the topic."""
 
 
 class SinkRecord(Struct, frozen=True, kw_only=True, gc=False):

@@ -9,6 +9,7 @@ from ottla.connect.api.records import SinkRecord, SourceOffset, SourcePartition,
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.tasks.error_policy import ErrorPolicy, Failure
 from ottla.connect.tasks.offsets import partition_key
+from ottla.connect.tasks.output import TaskOutput
 
 OffsetUpdates = dict[bytes, tuple[SourcePartition, SourceOffset | None]]
 """By ``partition_key``. None deletes an offset."""
@@ -47,6 +48,9 @@ class Context:
 
 class SourceTaskContext(Context):
     """Implements ``SourceContext``."""
+
+    output: TaskOutput
+    """The worker or the tester sets it before the task is opened."""
 
     def __init__(
         self, config: ConnectorConfig, policy: ErrorPolicy, kafka: Mapping[str, Any], task: int, task_count: int

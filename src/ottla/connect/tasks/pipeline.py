@@ -53,9 +53,14 @@ class _StageError(Exception):
     def error(self) -> Exception:
         """The exception of the stage. Raises it if it is not the record's fault."""
         assert isinstance(self.__cause__, Exception)
+        self.raise_outage()
+        return self.__cause__
+
+    def raise_outage(self) -> None:
+        """Raise the exception of the stage if it is not the record's fault."""
+        assert self.__cause__ is not None
         if not is_bad_record(self.__cause__):
             raise self.__cause__ from self.__cause__.__cause__
-        return self.__cause__
 
 
 class Pipeline:
@@ -64,6 +69,8 @@ class Pipeline:
     def __init__(self, config: ConnectorConfig, policy: ErrorPolicy) -> None:
         self._config = config
         self._policy = policy
+        self.has_transforms = bool(config.transforms)
+        self.skips_bad_records = policy.tolerant
         self._key, self._value, self._header = (config.converters[part].converter() for part in _STAGES)
         self._read_key = self._key.from_record if isinstance(self._key, _RecordConverter) else None
         self._read_value = self._value.from_record if isinstance(self._value, _RecordConverter) else None
@@ -115,6 +122,36 @@ class Pipeline:
             return None
         return converted
 
+    def transformed(self, record: SourceRecord) -> SourceRecord | None:
+        """Apply only the transforms, without the error policy. Raises ``ValueError`` for a bad record."""
+        try:
+            return self._transform(record)
+        except _StageError as failed:
+            raise ValueError(f"it {failed}") from failed.error
+
+    def destination(self, record: SourceRecord) -> str | None:
+        """Return the topic that ``outgoing`` would write a record to, if any."""
+        try:
+            transformed = self._transform(record)
+            if transformed is not None and self.skips_bad_records:
+                self._serialize(transformed)
+        except _StageError as failed:
+            failed.raise_outage()
+            return None
+        return None if transformed is None else transformed.topic
+
+    def decode_key(self, record: "ConsumerRecord[bytes, bytes]") -> tuple[Any, DataType | None]:
+        if record.headers and self._read_key is not None:
+            return self._read_key(record.topic, record.key, record.headers)
+        return self._key.from_bytes(record.topic, record.key)
+
+    def decode(self, record: "ConsumerRecord[bytes, bytes]") -> SinkRecord:
+        """Apply only the converters, without the error policy. Raises ``ValueError`` for a bad record."""
+        try:
+            return self._deserialize(record)
+        except _StageError as failed:
+            raise ValueError(f"it {failed}") from failed.error
+
     def _transform(self, record: Record) -> Record | None:
         for stage in self._config.transforms:
             try:
@@ -129,8 +166,13 @@ class Pipeline:
 
     def _serialize(self, record: SourceRecord) -> ProducerRecord:
         topic, part = record.topic, "key"
+        partition = record.partition
+        key: bytes | None
         try:
-            key = None if record.key is None else self._key.to_bytes(topic, record.key, record.key_schema)
+            if record.stored_key is not None:
+                partition, key = record.stored_key
+            else:
+                key = None if record.key is None else self._key.to_bytes(topic, record.key, record.key_schema)
             part = "value"
             value = self._value.to_bytes(topic, record.value, record.value_schema)
             part = "header"
@@ -139,7 +181,7 @@ class Pipeline:
             raise self._conversion_error(part, error) from error
         if self._policy.tolerant:
             self._check_producible(topic, record_bytes(key, value, headers))
-        return ProducerRecord(topic, value, key, record.partition, headers, record.timestamp_ms)
+        return ProducerRecord(topic, value, key, partition, headers, record.timestamp_ms)
 
     def _serialize_headers(self, topic: str, headers: tuple[Header, ...]) -> tuple[tuple[str, bytes | None], ...]:
         """Convert headers, unless they are those of the previous record: change events all have the same."""

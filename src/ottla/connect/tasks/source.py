@@ -21,6 +21,7 @@ from ottla.connect.api.records import SourceRecord
 from ottla.connect.tasks.background import BackgroundWrite
 from ottla.connect.tasks.contexts import OffsetUpdates, SourceTaskContext
 from ottla.connect.tasks.offsets import offset_record, transactional_id
+from ottla.connect.tasks.output import KafkaTopics, TaskOutput
 from ottla.connect.tasks.pipeline import Outgoing, Pipeline
 from ottla.connect.tasks.run import IDLE_SECONDS, Run
 from ottla.connect.tasks.topic_creation import TopicCreation
@@ -63,10 +64,18 @@ async def run_source(run: Run) -> None:
     # From its start on, no other process can write for this task.
     async with producer:
         context = SourceTaskContext(run.config, run.policy, run.clients.admin, given.task, given.task_count)
+        context.output = TaskOutput(pipeline, KafkaTopics(run.clients))
         context.restore(await run.owner.source_offsets())
         task = await run.thread.call(lambda: connector.open(values, context))
-        async with run.running(context, task.close):
+        async with run.running(context, lambda: _close(task, context)):
             await _Source(run, task, context, pipeline, _Transactions(run, producer, task)).run()
+
+
+def _close(task: SourceTask, context: SourceTaskContext) -> None:
+    try:
+        task.close()
+    finally:
+        context.output.topics.release()
 
 
 async def _check_cluster(run: Run) -> None:
@@ -89,16 +98,22 @@ class _Batch(Struct, frozen=True, kw_only=True):
     dead_letters: list[ProducerRecord]
     offsets: OffsetUpdates
     ends_transaction: bool
+    is_flush: bool
+    """The task waits for the commit of all its records."""
+    written: int
+    """The number of the task's records up to the end of this batch."""
 
     def __bool__(self) -> bool:
         return bool(self.records or self.dead_letters or self.offsets)
 
 
-class _Commit(Struct, frozen=True):
+class _Commit(Struct):
     """What a transaction holds."""
 
     offsets: OffsetUpdates = {}
     receipts: list[tuple[SourceRecord, Receipt]] = []
+    written: int = 0
+    """That of its last batch."""
 
 
 class _Source:
@@ -118,7 +133,7 @@ class _Source:
                 await self._finish_write()
                 if batch or self._transactions.is_due(batch):
                     self._writing.start(self._transactions.write(batch))
-                elif (seconds := idle_until - loop.time()) > 0:
+                elif not batch.is_flush and (seconds := idle_until - loop.time()) > 0:
                     await wait_for(stopping, seconds)
             await self._finish_write()
             self._writing.start(self._transactions.finish())
@@ -130,7 +145,16 @@ class _Source:
         offsets, ends_transaction = self._context.end_poll(polled)
         records = await self._run.convert(lambda: self._pipeline.outgoing(polled)) if polled else []
         dead_letters = self._run.policy.take_dead_letters()
-        return _Batch(records=records, dead_letters=dead_letters, offsets=offsets, ends_transaction=ends_transaction)
+        output = self._context.output
+        output.written += len(records)
+        return _Batch(
+            records=records,
+            dead_letters=dead_letters,
+            offsets=offsets,
+            ends_transaction=ends_transaction,
+            is_flush=output.take_flush(),
+            written=output.written,
+        )
 
     async def _finish_write(self) -> None:
         """Wait for the write in flight, and tell the task what it has committed."""
@@ -138,6 +162,7 @@ class _Source:
             return
         await self._run.wait_for_kafka(self._writing.pending, lambda: self._run.call(self._task.keep_alive))
         if (commit := await self._writing.finish()) is not None:
+            self._context.output.committed = commit.written
             if commit.receipts:
                 written = [(record, receipt.result()) for record, receipt in commit.receipts]
                 await self._run.call(lambda: self._task.acknowledged(written))
@@ -160,6 +185,8 @@ class _Transactions:
         """Return True if a transaction is open, and ends with this batch."""
         if self._open is None:
             return False
+        if batch.is_flush:
+            return True
         if self._boundary == "connector":
             return batch.ends_transaction
         return self._boundary == "poll" or asyncio.get_running_loop().time() >= self._deadline
@@ -186,6 +213,7 @@ class _Transactions:
             await send(self._producer, record)
         self._run.counts.written += len(batch.records)
         self._open.offsets.update(batch.offsets)
+        self._open.written = batch.written
         return await self._commit(self._open) if self.is_due(batch) else None
 
     async def finish(self) -> _Commit | None:

@@ -8,13 +8,19 @@ from uuid import uuid4
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Default, Field, Header, SourceContext, SourceRecord, Values, array_of, map_of
+from ottla.connect.api.records import StoredKey
+from ottla.connect.connectors.debezium.filters import TableId
+from ottla.connect.connectors.debezium.incidents import Incidents
 from ottla.connect.connectors.debezium.names import Names
+from ottla.connect.connectors.debezium.options import capture_options
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
 from ottla.connect.connectors.debezium.value_types import INT64, STRING, enum_type, named_struct, optional
 from ottla.runtime.logging import get_logger
 
 FORMAT_VERSION: Final = "3.7.1.Final"
 """The release of Debezium whose events these equal. It is the value of ``source.version``."""
+
+PREFIX_HEADER: Final = "__debezium.context.connectorLogicalName"
 
 _COMMON: Final = "io.debezium.connector.common."
 _MARKERS: Final = (
@@ -76,32 +82,36 @@ class Events:
         self.records: list[SourceRecord] = []
         self.transaction_id: str | None = None
         """The connector sets it before each event of a transaction, if ``tracks_transactions``."""
-        self.tracks_transactions: bool = config["provide.transaction.metadata"]
-        self._context, self._names = context, names
-        self._skipped = set(config["skipped.operations"])
-        if config["truncate.handling.mode"] == "include":
-            self._skipped.discard("t")
-        self._tombstones: bool = config["tombstones.on.delete"]
-        self._skips_unchanged: bool = config["skip.messages.without.change"]
-        self._failure_mode: str = config["event.processing.failure.handling.mode"]
-        self._heartbeat_seconds: float = config["heartbeat.interval.ms"] / 1000
+        self.options = options = capture_options(config)
+        self.names = names
+        self.tracks_transactions = options.tracks_transactions
+        self.incidents = Incidents()
+        self.snapshotted: dict[TableId, tuple[TableSchema, Row]] = {}
+        """The schema and the `source` block of each table that has rows of a snapshot among the records."""
+        self.is_change_skipped = False
+        """Whether the settings have left out the event of the latest create, update or delete."""
+        self.headers = _context_headers(names.prefix, connector) if options.has_context_headers else ()
+        self._context = context
+        self._skipped = options.skipped_operations
         self._next_heartbeat = 0.0
-        is_notified = "sink" in config["notification.enabled.channels"]
-        self._notification_topic: str | None = config["notification.sink.topic.name"] if is_notified else None
         self._counts: dict[str, int] = {}
         self._total = 0
-        facts = {"connectorLogicalName": names.prefix, "taskId": "0", "connectorName": connector, "runId": str(uuid4())}
-        headers = tuple(Header(f"__debezium.context.{name}", value, STRING) for name, value in facts.items())
-        self.headers = headers if config["extended.headers.enabled"] else ()
 
     def take(self) -> list[SourceRecord]:
-        records, self.records = self.records, []
+        records = self.records
+        self.records = []
+        self.snapshotted.clear()
         return records
 
     def read(self, table: TableSchema, rows: Sequence[tuple[Row | None, Row]], source: Row) -> None:
         """Add the events for the keys and rows of a snapshot."""
-        envelope, headers = _envelope(None, None, source, "r"), self.headers
-        topic, key_schema, schema = table.topic, table.key_schema, table.envelope_schema
+        if rows:
+            self.snapshotted[table.id] = table, source
+        envelope = _envelope(None, None, source, "r")
+        headers = self.headers
+        topic = table.topic
+        key_schema = table.key_schema
+        schema = table.envelope_schema
         self.records += [
             SourceRecord(
                 topic=topic,
@@ -119,46 +129,82 @@ class Events:
     ) -> None:
         """Like ``read``, with the `snapshot` markers of the first and the last row, which may be empty."""
         if len(rows) == 1 and starts and ends:
-            starts, ends = (starts, "") if starts == "first" and ends != "last" else ("", ends)
-        head, tail = int(bool(starts)), len(rows) - bool(ends)
-        for marker, part in ((starts, rows[:head]), ("true", rows[head:tail]), (ends, rows[tail:])):
-            self.read(table, part, source | {"snapshot": marker})
+            # The only row has one marker: `last` comes before `first`, and that before those of the table.
+            if starts == "first" and ends != "last":
+                ends = ""
+            else:
+                starts = ""
+        middle_start = 1 if starts else 0
+        middle_end = len(rows) - 1 if ends else len(rows)
+        self.read(table, rows[:middle_start], source | {"snapshot": starts})
+        self.read(table, rows[middle_start:middle_end], source | {"snapshot": "true"})
+        self.read(table, rows[middle_end:], source | {"snapshot": ends})
 
     def create(self, table: TableSchema, key: Row | None, after: Row, source: Row, *headers: Header) -> None:
         self._change(table, key, _envelope(None, after, source, "c"), headers)
 
     def update(self, table: TableSchema, key: Row | None, before: Row | None, after: Row, source: Row) -> None:
-        if not (self._skips_unchanged and before == after):
+        if self.options.skips_unchanged_rows and before == after:
+            self.is_change_skipped = True
+        else:
             self._change(table, key, _envelope(before, after, source, "u"), ())
 
     def change_key(self, table: TableSchema, old: tuple[Row, Row], new: tuple[Row, Row], source: Row) -> None:
         """Add a delete and a create for an update that changes the key. ``old`` and ``new`` are a key and a row."""
-        self.delete(table, *old, source, Header("__debezium.newkey", new[0], table.key_schema))
-        self.create(table, *new, source, Header("__debezium.oldkey", old[0], table.key_schema))
+        old_key, before = old
+        new_key, after = new
+        self.delete(table, old_key, before, source, Header("__debezium.newkey", new_key, table.key_schema))
+        self.create(table, new_key, after, source, Header("__debezium.oldkey", old_key, table.key_schema))
 
     def delete(self, table: TableSchema, key: Row | None, before: Row, source: Row, *headers: Header) -> None:
         self._change(table, key, _envelope(before, None, source, "d"), headers)
-        if self._tombstones and "d" not in self._skipped:
+        if self.options.emits_tombstones and "d" not in self._skipped:
             self.records.append(replace(self.records[-1], value=None, value_schema=None))
 
+    def delete_stale(self, table: TableSchema, key: Row, before: Row, source: Row, stored_key: StoredKey) -> None:
+        """Add the delete of a key that is only in the topic. It belongs to no transaction."""
+        event = replace(self.example(table, "d", key, before, source), stored_key=stored_key)
+        self.records.append(event)
+        if self.options.emits_tombstones:
+            self.records.append(replace(event, value=None, value_schema=None))
+
+    def example(
+        self, table: TableSchema, operation: str, key: Row | None, row: Row | None, source: Row
+    ) -> SourceRecord:
+        """Return an event without adding it."""
+        if operation == "d":
+            return self._record(table, key, _envelope(row, None, source, operation), ())
+        return self._record(table, key, _envelope(None, row, source, operation), ())
+
     def truncate(self, table: TableSchema, source: Row) -> None:
-        self._change(table, None, _envelope(None, None, source, "t"), ())
+        """Take note of a TRUNCATE. Unless its event is asked for, a backfill deletes the keys."""
+        self.incidents.truncated[table.id] = None
+        if self.options.truncate_mode == "event":
+            self._change(table, None, _envelope(None, None, source, "t"), ())
 
     def reject(self, error: Exception, data: bytes, position: Mapping[str, object]) -> None:
-        """Handle a row that cannot become an event. Raises ``BadRecordError`` unless a setting tolerates that."""
-        if self._failure_mode == "fail":
+        """Handle a row that cannot become an event. Raises ``BadRecordError`` unless a setting tolerates that.
+
+        ``position`` should have the qualified `table`, which the status then names.
+        """
+        if self.options.bad_row_mode == "fail":
             self._context.report(error, data, position)
-        elif self._failure_mode == "warn":
+        elif self.options.bad_row_mode == "warn":
             _log.warning("skipping a row", reason=str(error), **position)
+        table = position.get("table")
+        self.incidents.skipped.setdefault(None if table is None else str(table), str(error))
 
     def begin(self, transaction_id: str, commit_ms: int) -> None:
-        self._counts, self._total = {}, 0
+        self._counts = {}
+        self._total = 0
         self._boundary("BEGIN", transaction_id, commit_ms, event_count=None, data_collections=None)
 
     def end(self, transaction_id: str, commit_ms: int) -> None:
         collections = [{"data_collection": name, "event_count": count} for name, count in self._counts.items()]
         self._boundary("END", transaction_id, commit_ms, event_count=self._total, data_collections=collections)
-        self.transaction_id, self._counts, self._total = None, {}, 0
+        self.transaction_id = None
+        self._counts = {}
+        self._total = 0
 
     def transaction_block(self, collection: str) -> Row | None:
         """Count an event, and return its `transaction` field."""
@@ -179,49 +225,61 @@ class Events:
 
     def heartbeat(self) -> bool:
         """Add a heartbeat and return True if one is due."""
-        if not self._heartbeat_seconds or time.monotonic() < self._next_heartbeat:
+        if not self.options.heartbeat_seconds or time.monotonic() < self._next_heartbeat:
             return False
-        self._next_heartbeat = time.monotonic() + self._heartbeat_seconds
-        key, value = {"serverName": self._names.prefix}, {"ts_ms": now_ms()}
-        self.add(self._names.heartbeat_topic, key, _HEARTBEAT_KEY, value, _HEARTBEAT)
+        self._next_heartbeat = time.monotonic() + self.options.heartbeat_seconds
+        key = {"serverName": self.names.prefix}
+        value = {"ts_ms": now_ms()}
+        self.add(self.names.heartbeat_topic, key, _HEARTBEAT_KEY, value, _HEARTBEAT)
         return True
 
     def notify(self, subject: str, event: str, **details: str) -> None:
         """Log the progress of a snapshot, and add a notification if the `sink` channel is enabled."""
         _log.info(f"{subject}: {event}".lower(), connector=self._context.name, **details)
-        if self._notification_topic:
+        if self.options.notification_topic:
             key = {"id": str(uuid4())}
-            data = {"connector_name": self._names.prefix, **details}
+            data = {"connector_name": self.names.prefix, **details}
             value = {**key, "type": event, "aggregate_type": subject, "additional_data": data, "timestamp": now_ms()}
-            self.add(self._notification_topic, key, _NOTIFICATION_KEY, value, _NOTIFICATION)
+            self.add(self.options.notification_topic, key, _NOTIFICATION_KEY, value, _NOTIFICATION)
 
     def add(self, topic: str, key: Row, key_schema: DataType, value: Row, schema: DataType) -> None:
         """Add a record that is not about a table."""
         self.records.append(SourceRecord(topic=topic, key=key, key_schema=key_schema, value=value, value_schema=schema))
 
     def _change(self, table: TableSchema, key: Row | None, envelope: Row, headers: tuple[Header, ...]) -> None:
-        if envelope["op"] in self._skipped:
+        self.is_change_skipped = envelope["op"] in self._skipped
+        if self.is_change_skipped:
             return
         if self.transaction_id is not None:
             envelope["transaction"] = self.transaction_block(str(table.id))
-        self.records.append(
-            SourceRecord(
-                topic=table.topic,
-                key=key,
-                key_schema=None if key is None else table.key_schema,
-                value=envelope,
-                value_schema=table.envelope_schema,
-                headers=headers + self.headers,
-            )
+        self.records.append(self._record(table, key, envelope, headers))
+
+    def _record(self, table: TableSchema, key: Row | None, envelope: Row, headers: tuple[Header, ...]) -> SourceRecord:
+        return SourceRecord(
+            topic=table.topic,
+            key=key,
+            key_schema=None if key is None else table.key_schema,
+            value=envelope,
+            value_schema=table.envelope_schema,
+            headers=headers + self.headers,
         )
 
     def _boundary(self, status: str, transaction_id: str, commit_ms: int, **counts: Any) -> None:
         value = {"status": status, "id": transaction_id, **counts, "ts_ms": commit_ms}
-        self.add(self._names.transaction_topic, {"id": transaction_id}, _BOUNDARY_KEY, value, _BOUNDARY)
+        self.add(self.names.transaction_topic, {"id": transaction_id}, _BOUNDARY_KEY, value, _BOUNDARY)
 
 
 def now_ms() -> int:
     return time.time_ns() // 1_000_000
+
+
+def _context_headers(prefix: str, connector: str) -> tuple[Header, ...]:
+    return (
+        Header(PREFIX_HEADER, prefix, STRING),
+        Header("__debezium.context.taskId", "0", STRING),
+        Header("__debezium.context.connectorName", connector, STRING),
+        Header("__debezium.context.runId", str(uuid4()), STRING),
+    )
 
 
 def _envelope(before: Row | None, after: Row | None, source: Row, operation: str) -> Row:

@@ -48,6 +48,13 @@ class ChunkReader(Protocol):
         """
         ...
 
+    def describe(self, table: TableId) -> tuple[TableSchema, Row] | None:
+        """Return the current schema of a table and a `source` block for its chunks, or None if it does not exist.
+
+        Raises ``UnreadableTableError``.
+        """
+        ...
+
     def has_streamed(self, position: Any) -> bool:
         """Return True if the stream has reached the position of a chunk."""
         ...
@@ -66,7 +73,9 @@ class IncrementalSnapshot:
         self.is_paused = False
         self.table: TableId | None = None
         """Of the chunk that is held back. The connector reports the changes to it."""
-        self._queue, self._reader, self._events = queue, reader, events
+        self._queue = queue
+        self._reader = reader
+        self._events = events
         self._held: tuple[Request, Chunk] | None = None
         self._rows: dict[str, tuple[Row | None, Row]] = {}
         self._failures: dict[TableId, _Failure] = {}
@@ -85,10 +94,9 @@ class IncrementalSnapshot:
             elif self._reader.has_streamed(chunk.position):
                 self._emit(chunk)
             return True
-        now = time.monotonic()
-        waiting = {table for table, failure in self._failures.items() if failure.retry_at > now}
-        requests = () if self.is_paused else self._queue.requests("incremental")
-        due = next((request for request in requests if request.table not in waiting), None)
+        if self.is_paused:
+            return False
+        due = next(filter(self._is_due, self._queue.requests("incremental")), None)
         if due is not None:
             self._read(due)
         return due is not None
@@ -98,19 +106,29 @@ class IncrementalSnapshot:
     ) -> None:
         """Take note of a streamed change. ``absent`` are the fields of ``row`` that the log does not have."""
         assert self._held is not None
-        chunk = self._held[1]
+        _, chunk = self._held
+        # The event of a change takes the place of its row in the chunk, unless it is skipped or lacks values.
+        is_superseded = not (absent or self._events.is_change_skipped)
         if table.key_schema != chunk.table.key_schema:
             self.discard()
-        elif row is None or not absent:
+        elif is_superseded:
             self._rows.pop(repr(key), None)
-        elif not set(table.row_schema.fields) <= set(chunk.table.row_schema.fields):
-            self.discard()
+        elif row is None or not set(table.row_schema.fields) <= set(chunk.table.row_schema.fields):
+            if repr(key) in self._rows:
+                self.discard()
         elif held := self._rows.get(repr(key)):
-            # Only the chunk has the absent values, so its row is brought up to date instead of being dropped.
-            held[1].update((name, value) for name, value in row.items() if name not in absent)
+            _, held_row = held
+            held_row.update((name, value) for name, value in row.items() if name not in absent)
 
     def truncated(self) -> None:
         self._rows.clear()
+
+    def _is_due(self, request: Request) -> bool:
+        backfill = self._queue.backfills.get(request.table)
+        if backfill is not None and backfill.needs_mark:
+            return False
+        failure = self._failures.get(request.table)
+        return failure is None or failure.retry_at <= time.monotonic()
 
     def _read(self, request: Request) -> None:
         try:
@@ -123,7 +141,8 @@ class IncrementalSnapshot:
             return
         if chunk is not None:
             self._failures.pop(request.table, None)
-            self.table, self._held = request.table, (request, chunk)
+            self.table = request.table
+            self._held = request, chunk
             self._rows = {repr(key): (key, row) for key, row in chunk.rows}  # Keys can hold lists and NaN.
 
     def _emit(self, chunk: Chunk) -> None:
@@ -132,11 +151,13 @@ class IncrementalSnapshot:
         if chunk.rest is not None:
             self._queue.put(chunk.rest)
             return
-        self._queue.complete(chunk.table.id)
+        self._queue.finish_reading(chunk.table.id)
         self._events.notify(SUBJECT, "TABLE_SCAN_COMPLETED", scanned_collection=str(chunk.table.id), status="SUCCEEDED")
         if not self._queue.requests("incremental"):
             self._events.notify(SUBJECT, "COMPLETED")
 
     def discard(self) -> None:
         """Drop the held chunk, so that it is read again."""
-        self.table, self._held, self._rows = None, None, {}
+        self.table = None
+        self._held = None
+        self._rows = {}

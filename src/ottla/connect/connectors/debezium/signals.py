@@ -1,4 +1,4 @@
-"""Signals, from the signal table or from a Kafka topic. One that is not valid is logged and has no effect."""
+"""Signals, from the signal table or a Kafka topic. One that is not valid is ignored, and named in the status."""
 
 import re
 import time
@@ -10,16 +10,18 @@ from msgspec import Struct
 
 from ottla.client import KafkaError, TopicPartition
 from ottla.client.sync import Consumer
-from ottla.connect.api import SourceContext, Values
+from ottla.connect.api import SourceContext
 from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.filters import TableId, any_case
 from ottla.connect.connectors.debezium.incremental import SUBJECT, IncrementalSnapshot
+from ottla.connect.connectors.debezium.options import SignalTopic
 from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.runtime.logging import get_logger
 
 _WATERMARKS: Final = ("snapshot-window-open", "snapshot-window-close")
 """Debezium itself writes these to the signal table."""
 _QUOTED: Final = re.compile(r'"((?:[^"]|"")*)"')
+_TYPE_LENGTH_SHOWN: Final = 50
 _POLL_SECONDS: Final = 0.1
 _RETRY_SECONDS: Final = 10.0
 _log = get_logger(__name__)
@@ -53,15 +55,28 @@ class Signals:
         events: Events,
         tables: Callable[[], Iterable[TableId]],
     ) -> None:
-        self._queue, self._snapshot, self._events, self._tables = queue, snapshot, events, tables
+        self.problem: str | None = None
+        """Why the latest signal was ignored, if it was."""
+        self._queue = queue
+        self._snapshot = snapshot
+        self._events = events
+        self._tables = tables
 
     def handle(self, kind: str, data: str | bytes | None) -> None:
         """Carry out a signal, given the JSON of its data."""
+        if kind in _WATERMARKS:
+            return
         try:
-            if kind not in _WATERMARKS:
-                self._handle(kind, msgspec.json.decode(data or "{}", type=_Data | None) or _Data())
+            self._handle(kind, msgspec.json.decode(data or "{}", type=_Data | None) or _Data())
         except ValueError as error:
-            _log.warning("ignoring a signal that is not valid", type=kind, reason=str(error))
+            self.ignore(f"of the type {kind[:_TYPE_LENGTH_SHOWN]!r}", error)
+        else:
+            self.problem = None
+
+    def ignore(self, which: str, error: ValueError) -> None:
+        """Report a signal that is not valid, until a valid one arrives."""
+        self.problem = f"a signal {which} was ignored: {error}"
+        _log.warning("ignoring a signal that is not valid", signal=which, reason=str(error))
 
     def _handle(self, kind: str, data: _Data) -> None:
         match kind:
@@ -92,29 +107,31 @@ class Signals:
         }
         if data.type.lower() == "blocking":
             for table in tables:
-                self._queue.put(Request(table, "blocking", query=filters.get(table)))
+                self._queue.put(Request(table, "blocking", query=filters.get(table)), is_signalled=True)
             return
         for table in tables:
-            self._queue.put(Request(table, "incremental", condition=filters.get(table, data.additional_condition)))
+            condition = filters.get(table, data.additional_condition)
+            self._queue.put(Request(table, "incremental", condition=condition), is_signalled=True)
         self._events.notify(SUBJECT, "STARTED", data_collections=",".join(map(str, tables)))
 
 
 class KafkaSignals:
     """Reads the signal topic. Its offset is committed with the effect of the signals, so each is carried out once."""
 
-    def __init__(self, config: Values, context: SourceContext) -> None:
+    def __init__(self, prefix: str, topic: SignalTopic, context: SourceContext) -> None:
         self.problem: str | None = None
         self._next_poll = 0.0
-        self._context, self._key = context, config["topic.prefix"].encode()
-        self._topic: str = config["signal.kafka.topic"] or f"{config['topic.prefix']}-signal"
-        self._partition = {"server": config["topic.prefix"], "signal_topic": self._topic}
+        self._context = context
+        self._key = prefix.encode()
+        self._topic = topic.name
+        self._partition = {"server": prefix, "signal_topic": topic.name}
         self._offset: int = (context.offset(self._partition) or {}).get("offset", 0)
         settings = dict(context.kafka)
-        if (servers := config["signal.kafka.bootstrap.servers"]) not in (None, settings.get("bootstrap.servers")):
-            settings = {"bootstrap.servers": servers}  # The worker's credentials stay with its own cluster.
+        if topic.bootstrap_servers not in (None, settings.get("bootstrap.servers")):
+            # The worker's credentials stay with its own cluster.
+            settings = {"bootstrap.servers": topic.bootstrap_servers}
         settings |= {"auto.offset.reset": "earliest", "isolation.level": "read_committed"}
-        settings |= {name: value for name, value in config["signal.consumer.*"].items() if name != "group.id"}
-        self._settings = settings
+        self._settings = settings | dict(topic.consumer_settings)
         self._consumer: Consumer[Any, Any] | None = None
 
     def poll(self, signals: Signals) -> None:
@@ -127,7 +144,8 @@ class KafkaSignals:
                 self._consumer = Consumer.from_config(self._settings, dialect="java")
                 self._consumer.start()
                 self._consumer.assign({TopicPartition(self._topic, 0): self._offset})
-            records, self.problem = self._consumer.get_many(seconds=0), None
+            records = self._consumer.get_many(seconds=0)
+            self.problem = None
         except KafkaError as error:
             self.problem = f"the signal topic {self._topic} cannot be read: {error}"
             self._next_poll = time.monotonic() + _RETRY_SECONDS
@@ -140,7 +158,7 @@ class KafkaSignals:
                 try:
                     message = msgspec.json.decode(record.value, type=_Message)
                 except ValueError as error:
-                    _log.warning("ignoring a signal that is not valid", offset=record.offset, reason=str(error))
+                    signals.ignore(f"at offset {record.offset} of {self._topic}", error)
                 else:
                     signals.handle(message.type, bytes(message.data))
 

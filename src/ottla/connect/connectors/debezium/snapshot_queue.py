@@ -3,13 +3,17 @@
 Each table has a source partition of its own, so that progress is committed with its rows, and an offset stays small
 however many tables there are. The offset remains after the snapshot: it tells a table that the connector has captured
 all along from one that was added to the include list.
+
+A snapshot of a whole table is a backfill: besides its ``Request`` it has a ``Backfill``, which remains until the keys
+that are only in the topic have been deleted (``backfills``). The field `snapshot` of the offset is then `deleting`.
 """
 
-from collections.abc import Iterable, Sequence
-from typing import Any, Literal
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, Literal
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.connect.api import SourceContext, SourceOffset, SourcePartition
 from ottla.connect.connectors.debezium.filters import TableId
@@ -17,6 +21,7 @@ from ottla.runtime.logging import get_logger
 
 Mode = Literal["blocking", "incremental"]
 
+SIGNAL_ADVICE: Final = "send an execute-snapshot signal for it"
 _log = get_logger(__name__)
 
 
@@ -33,6 +38,46 @@ class Request(Struct, frozen=True):
     """Of the last row that was read, in the database's notation."""
     end_key: Sequence[str] | None = None
     """The highest key when an incremental snapshot began. Later rows come from the log."""
+    is_queued: bool = False
+    """The queue sets it. It tells the progress of a request, which is a changed copy, from a new request."""
+
+    @property
+    def is_whole_table(self) -> bool:
+        return not (self.condition or self.query)
+
+
+class Mark(Struct, frozen=True):
+    """Where a table's topic ended before the first row of a backfill."""
+
+    topic: str
+    topic_id: str
+    ends: dict[int, int]
+
+
+class Backfill(Struct, kw_only=True, omit_defaults=True):
+    """The progress of making a topic equal to its table. It is stored as JSON: new fields need a default."""
+
+    reason: str | None = None
+    """None for a snapshot that the plan or a signal has asked for."""
+    deletes: bool = True
+    """Whether the topic may have stale keys."""
+    needs_rows: bool = True
+    """False if the rows are only read to tell the live keys from the stale ones."""
+    is_signalled: bool = False
+    """The user has asked for it, which is also how to confirm that copies with unknown keys have been emptied."""
+    follows_truncate_event: bool = False
+    """It is only needed if that event cannot do its job."""
+    mark: Mark | None = None
+    is_read: bool = False
+    """Whether all rows have been emitted."""
+    doubt: str | None = None
+    """Why a live row may have no record after the mark. No key is deleted then."""
+    reads_again: bool = False
+    """A key was deleted that a sink may take for that of a live row."""
+
+    @property
+    def needs_mark(self) -> bool:
+        return self.deletes and self.mark is None
 
 
 class SnapshotQueue:
@@ -42,40 +87,105 @@ class SnapshotQueue:
         self.pending: dict[TableId, Request] = {}
         self.known: set[TableId] = set()
         """The tables that are pending, or whose topics are complete."""
+        self.backfills: dict[TableId, Backfill] = {}
+        """Call ``save`` after changing one."""
+        self.stale: dict[TableId, dict[str, str]] = {}
+        """Why the topic of a table may differ from it, by cause."""
+        self.refusal: Callable[[TableId], str | None] = lambda _: None
+        """Returns the setting by which the user has chosen no snapshots of a table. The task's loop sets it."""
         self._context = context
         self._server = server
         self._identities: dict[TableId, str] = {}
-        stored = (
-            (TableId(partition["namespace"], partition["table"]), offset)
+        stored = {
+            TableId(partition["namespace"], partition["table"]): offset
             for partition, offset in context.offsets()
             if partition.get("server") == server and partition.keys() == {"server", "namespace", "table"}
-        )
-        for table, offset in sorted(stored, key=lambda entry: entry[0]):
-            self.known.add(table)
-            if "identity" in offset:
-                self._identities[table] = offset["identity"]
-            if offset.get("snapshot") in ("blocking", "incremental"):
-                keys = (msgspec.json.decode(offset.get(name, "null")) for name in ("last_key", "end_key"))
-                self.pending[table] = Request(
-                    table, offset["snapshot"], offset.get("condition"), offset.get("query"), *keys
-                )
+        }
+        for table in sorted(stored):
+            self._restore(table, stored[table])
 
     def requests(self, mode: Mode) -> list[Request]:
         return [request for request in self.pending.values() if request.mode == mode]
 
-    def put(self, request: Request) -> None:
-        """Add a request, or record its progress."""
-        self.pending[request.table] = request
-        self.known.add(request.table)
-        offset: dict[str, Any] = {"snapshot": request.mode, "condition": request.condition, "query": request.query}
-        for name, key in (("last_key", request.last_key), ("end_key", request.end_key)):
-            offset[name] = key and msgspec.json.encode(key).decode()
-        self._store(request.table, offset)
+    def put(self, request: Request, *, is_signalled: bool = False) -> None:
+        """Add a request, or record the progress of one that was taken from ``pending``."""
+        table = request.table
+        if request.is_queued:
+            self.pending[table] = request
+            self.save(table)
+        elif request.is_whole_table:
+            self.begin(table, Backfill(is_signalled=is_signalled), request.mode)
+        elif (earlier := self.pending.get(table)) is not None and earlier.is_whole_table:
+            # It has perhaps passed the selected rows already, and must not lose the others.
+            self.begin(table, Backfill(deletes=False), earlier.mode)
+        else:
+            self.pending[table] = replace(request, is_queued=True)
+            self.save(table)
 
-    def backfill(self, table: TableId, reason: str) -> None:
-        """Read a table again, because its topic may differ from it. ``reason`` says why, for the log."""
-        _log.info("backfilling a table", connector=self._context.name, table=str(table), reason=reason)
-        self.put(Request(table, "incremental"))
+    def backfill(self, table: TableId, reason: str, *, keeps_keys: bool = False) -> None:
+        """Make a topic equal to its table again: emit all rows, and delete the keys that only the topic has.
+
+        ``reason`` is for the status. With ``keeps_keys`` only values have changed, so the topic need not be read. If
+        the user has chosen no snapshots of the table, the status says that the topic may differ instead.
+        """
+        setting = self.refusal(table)
+        pending = self.pending.get(table)
+        if setting is None or (pending is not None and pending.is_whole_table):
+            self.begin(table, Backfill(reason=reason, deletes=not keeps_keys))
+        else:
+            self.note_stale(table, "missed", f"{reason}, and {setting} allows no backfill: {SIGNAL_ADVICE}")
+
+    def begin(self, table: TableId, backfill: Backfill, mode: Mode = "incremental") -> None:
+        """Start a backfill, whatever the settings. One that is in progress starts over."""
+        if backfill.reason is not None:
+            _log.info("backfilling a table", connector=self._context.name, table=str(table), reason=backfill.reason)
+        if (earlier := self.backfills.get(table)) is not None:
+            backfill = _merged(earlier, backfill)
+        elif table in self.pending:
+            # The request that it replaces still needs its rows.
+            backfill.needs_rows = True
+            backfill.follows_truncate_event = False
+        if backfill.deletes and not backfill.follows_truncate_event:
+            self.stale.pop(table, None)  # The backfill repairs each cause, or meets it again.
+        self.backfills[table] = backfill
+        self.pending[table] = Request(table, mode, is_queued=True)
+        self.save(table)
+
+    def finish_reading(self, table: TableId) -> None:
+        """Record that the last row of a table's request has been emitted."""
+        request = self.pending.pop(table, None)
+        backfill = self.backfills.get(table)
+        if backfill is not None and request is not None and request.is_whole_table:
+            backfill.is_read = True
+            if not backfill.deletes:
+                del self.backfills[table]
+        self.save(table)
+
+    def complete(self, table: TableId) -> None:
+        """Record that a table needs no snapshot, or that the rest of its snapshot will not be read."""
+        self.pending.pop(table, None)
+        backfill = self.backfills.get(table)
+        if backfill is not None and not backfill.is_read:
+            del self.backfills[table]
+            if backfill.reason is not None:
+                self.note_stale(table, "missed", f"{backfill.reason}, and the backfill was stopped: {SIGNAL_ADVICE}")
+        self.save(table)
+
+    def end_backfill(self, table: TableId) -> None:
+        """Record that a table has no stale keys to delete, or no more."""
+        del self.backfills[table]
+        self.save(table)
+
+    def note_stale(self, table: TableId, cause: str, text: str) -> None:
+        """Say in the status that a topic may differ from its table, until the table's next backfill.
+
+        ``text`` has the reason and the fix. The first one for each ``cause``, which is any short name, is kept.
+        """
+        notes = self.stale.setdefault(table, {})
+        if cause not in notes:
+            _log.warning("a topic may differ from its table", connector=self._context.name, table=str(table), why=text)
+            notes[cause] = text
+            self.save(table)
 
     def identity(self, table: TableId) -> str | None:
         """Return the text of the last ``set_identity``. Offsets of earlier releases have none."""
@@ -84,31 +194,72 @@ class SnapshotQueue:
     def set_identity(self, table: TableId, identity: str) -> None:
         """Record which table of the database the topic is a copy of, in a short text that the connector compares."""
         self._identities[table] = identity
-        if (request := self.pending.get(table)) is not None:
-            self.put(request)
-        elif table in self.known:
-            self.complete(table)
-
-    def complete(self, table: TableId) -> None:
-        """Record that a table needs no snapshot."""
-        self.pending.pop(table, None)
-        self.known.add(table)
-        self._store(table, {"snapshot": "completed"})
+        if table in self.known:
+            self.save(table)
 
     def forget(self, tables: Iterable[TableId]) -> None:
         """Record that tables are not captured any more."""
         for table in list(tables):
             self.pending.pop(table, None)
             self.known.discard(table)
+            self.backfills.pop(table, None)
+            self.stale.pop(table, None)
             self._identities.pop(table, None)
             self._context.advance(self._partition(table), None)
 
-    def _store(self, table: TableId, progress: dict[str, Any]) -> None:
-        offset = progress | {"identity": self._identities.get(table)}
+    def save(self, table: TableId) -> None:
+        """Commit the state of a table, which becomes known."""
+        self.known.add(table)
+        offset: dict[str, str | None] = {"snapshot": "deleting" if table in self.backfills else "completed"}
+        if (request := self.pending.get(table)) is not None:
+            offset["snapshot"] = request.mode
+            offset["condition"] = request.condition
+            offset["query"] = request.query
+            offset["last_key"] = _json(request.last_key)
+            offset["end_key"] = _json(request.end_key)
+        offset["identity"] = self._identities.get(table)
+        offset["backfill"] = _json(self.backfills.get(table))
+        offset["stale"] = _json(self.stale.get(table))
         self._context.advance(self._partition(table), {name: value for name, value in offset.items() if value})
+
+    def _restore(self, table: TableId, offset: SourceOffset) -> None:
+        self.known.add(table)
+        if "identity" in offset:
+            self._identities[table] = offset["identity"]
+        if "stale" in offset:
+            self.stale[table] = msgspec.json.decode(offset["stale"], type=dict[str, str])
+        if offset.get("snapshot") in ("blocking", "incremental"):
+            self.pending[table] = Request(
+                table,
+                offset["snapshot"],
+                condition=offset.get("condition"),
+                query=offset.get("query"),
+                last_key=msgspec.json.decode(offset.get("last_key", "null")),
+                end_key=msgspec.json.decode(offset.get("end_key", "null")),
+                is_queued=True,
+            )
+        if "backfill" in offset:
+            backfill = msgspec.json.decode(offset["backfill"], type=Backfill)
+            if backfill.is_read or table in self.pending:  # Else the offset was set to completed by hand.
+                self.backfills[table] = backfill
 
     def _partition(self, table: TableId) -> SourcePartition:
         return {"server": self._server, "namespace": table.namespace, "table": table.name}
+
+
+def _merged(earlier: Backfill, later: Backfill) -> Backfill:
+    """Return a backfill that starts over and does the work of both."""
+    return Backfill(
+        reason=later.reason or earlier.reason,
+        deletes=earlier.deletes or later.deletes,
+        needs_rows=earlier.needs_rows or later.needs_rows or earlier.reads_again,
+        is_signalled=later.is_signalled or (earlier.is_signalled and not later.deletes),
+        follows_truncate_event=earlier.follows_truncate_event and later.follows_truncate_event,
+    )
+
+
+def _json(value: object) -> str | None:
+    return msgspec.json.encode(value).decode() if value else None
 
 
 def has_completed_snapshot(offset: SourceOffset) -> bool:

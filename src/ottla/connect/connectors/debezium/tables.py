@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Default, PermanentError, Values, struct_of
 from ottla.connect.connectors.debezium.filters import NameFilter, Patterns, TableId, table_rules
+from ottla.connect.connectors.debezium.incidents import Incidents
 from ottla.connect.connectors.debezium.masking import parse_masks
 from ottla.connect.connectors.debezium.names import Names
 from ottla.connect.connectors.debezium.value_types import INT64, STRING, Convert, ValueType, named_struct, optional
@@ -55,7 +56,10 @@ class ConversionError(ValueError):
 class TableSchemas:
     """The settings that shape the events of any table."""
 
-    def __init__(self, config: Values, names: Names, source_schema: DataType) -> None:
+    def __init__(
+        self, config: Values, names: Names, source_schema: DataType, incidents: Incidents | None = None
+    ) -> None:
+        self.incidents = Incidents() if incidents is None else incidents
         self.names = names
         self.source_schema = source_schema
         self.fails_on_conversion = config["event.converting.failure.handling.mode"] == "fail"
@@ -106,7 +110,7 @@ class TableSchema:
         self.topic = names.topic(table)
         self.columns = columns
         self._fails_on_conversion = settings.fails_on_conversion
-        self._warned: set[str] = set()
+        self._incidents = settings.incidents
         known = {column.name: (index, column) for index, column in enumerate(columns) if column is not None}
         key_names = settings.key_names(table, list(known), primary_key)
         if missing := [name for name in key_names if name not in known]:
@@ -143,6 +147,10 @@ class TableSchema:
         except _CONVERSION_ERRORS:
             return decode(self._without_invalid(values, partial=partial))
 
+    def blank(self) -> tuple[Row | None, Row]:
+        """Return a key and a row without information: null where that is allowed, else a default or zero."""
+        return self._decode_partial([None] * len(self.columns))
+
     def _without_invalid(self, values: Sequence[Any], *, partial: bool) -> list[Any]:
         """Return the values with null for those that cannot be converted, if that is allowed."""
         valid = list(values)
@@ -156,9 +164,7 @@ class TableSchema:
             except _CONVERSION_ERRORS as error:
                 if self._fails_on_conversion or not column.optional or index in self.key_indexes:
                     raise ConversionError(f"column {self.id}.{column.name}: {error}", self._shown(values)) from None
-                if column.name not in self._warned:
-                    self._warned.add(column.name)
-                    _log.warning("writing null for values", column=f"{self.id}.{column.name}", reason=str(error))
+                self._incidents.nulled.setdefault((self.id, column.name), str(error))
                 valid[index] = None
         return valid
 

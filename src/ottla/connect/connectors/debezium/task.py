@@ -9,12 +9,13 @@ import time
 from collections.abc import Generator, Iterable, Iterator
 from typing import Any, Final, Protocol
 
-from ottla.connect.api import SourceContext, SourceOffset, SourceRecord, Values
+from ottla.connect.api import SourceContext, SourceOffset, SourceRecord
+from ottla.connect.connectors.debezium.backfills import Backfills
 from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import ChunkReader, IncrementalSnapshot
 from ottla.connect.connectors.debezium.signals import KafkaSignals, Signals
-from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue
+from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.runtime.logging import get_logger
 
 WAIT_SECONDS: Final = 0.1
@@ -82,7 +83,6 @@ class CaptureLoop:
 
     def __init__(
         self,
-        config: Values,
         context: SourceContext,
         database: Database,
         *,
@@ -91,18 +91,21 @@ class CaptureLoop:
         reader: ChunkReader,
         idle_commit_seconds: float,
     ) -> None:
-        self.partition = {"server": config["topic.prefix"]}
+        self._options = options = events.options
+        self.partition = {"server": options.prefix}
         self.stored: SourceOffset = context.offset(self.partition) or {}
         """The latest offset: at first the committed one, which is empty for a new connector."""
         self.incremental = IncrementalSnapshot(queue, reader, events)
         self.signals = Signals(queue, self.incremental, events, database.captured)
-        self._config = config
+        self._backfills = Backfills(context.output, queue, events, reader, database.captured)
         self._context = context
         self._database = database
         self._events = events
         self._queue = queue
         self._idle_commit_seconds = idle_commit_seconds
-        self._kafka_signals = KafkaSignals(config, context) if "kafka" in config["signal.enabled.channels"] else None
+        self._kafka_signals: KafkaSignals | None = None
+        if options.signal_topic is not None:
+            self._kafka_signals = KafkaSignals(options.prefix, options.signal_topic, context)
         self._stream: Stream | None = None
         self._findings: list[str] = []
         self._next_commit = 0.0
@@ -112,14 +115,17 @@ class CaptureLoop:
     def poll(self) -> list[SourceRecord]:
         """Implements ``SourceTask.poll``."""
         # After a shorter empty poll the worker would pause, and a change would have to wait for that.
-        seconds = min(max(self._config["poll.interval.ms"] / 1000, WAIT_SECONDS), _POLL_SECONDS_MAX)
+        seconds = min(max(self._options.poll_seconds, WAIT_SECONDS), _POLL_SECONDS_MAX)
         deadline = time.monotonic() + seconds
         bytes_max = self._database.received_bytes() + _BATCH_BYTES_MAX
-        batch_size = self._config["max.batch.size"]
+        batch_size = self._options.batch_size
         events = self._events
         while (next(self._steps) or not events.records) and time.monotonic() < deadline:
             if len(events.records) >= batch_size or self._database.received_bytes() >= bytes_max:
                 break
+            if self._backfills.ends_poll:
+                break
+        self._backfills.end_poll()
         self._advance_offset()
         return events.take()
 
@@ -128,6 +134,7 @@ class CaptureLoop:
         try:
             self._steps.close()
         finally:
+            self._backfills.close()
             if self._kafka_signals is not None:
                 self._kafka_signals.close()
 
@@ -136,20 +143,14 @@ class CaptureLoop:
         self._stream = stream
         self.inspect_soon()
         while True:
-            is_busy = False
-            if self._queue.pending and not stream.in_transaction:
-                if self._queue.requests("blocking"):
-                    yield from self._database.read_blocking()
-                is_busy = self.incremental.step()
+            is_busy = yield from self._work_on_snapshots(is_between_transactions=not stream.in_transaction)
             self._run_periodic_work()
             yield from self._database.read_stream(self._wait_seconds(is_busy=is_busy))
 
     def snapshot_only(self, idle_reason: str) -> Iterator[bool]:
         """Read the snapshots that are requested, and then stay idle for ever, with this reason in the status."""
         while True:
-            if self._queue.requests("blocking"):
-                yield from self._database.read_blocking()
-            is_busy = self.incremental.step()
+            is_busy = yield from self._work_on_snapshots(is_between_transactions=True)
             if not is_busy:
                 self._context.waiting(self._status() or idle_reason)
                 time.sleep(self._wait_seconds(is_busy=False))
@@ -157,12 +158,25 @@ class CaptureLoop:
 
     def sleep(self, setting: str) -> Iterator[bool]:
         """Wait for as many milliseconds as a setting says."""
-        end = time.monotonic() + self._config[setting] / 1000
+        end = time.monotonic() + self._options.delay_seconds[setting]
         while (seconds := end - time.monotonic()) > 0:
             self._context.waiting(f"waiting for {setting}")
             time.sleep(min(seconds, WAIT_SECONDS))
             yield False
         self._context.waiting(None)
+
+    def recapture(self, table: TableId, condition: str | None, *, stale_keys: bool = False) -> None:
+        """Emit the rows that a condition in SQL selects, or all of them. Call it between polls.
+
+        With ``stale_keys``, or without a condition, the table is backfilled: only that can delete keys.
+        """
+        pending = self._queue.pending.get(table)
+        if stale_keys or condition is None or (pending is not None and pending.query):
+            self._queue.put(Request(table, "incremental"), is_signalled=True)
+            return
+        if pending is not None and pending.condition:
+            condition = f"({pending.condition}\n) OR ({condition}\n)"
+        self._queue.put(Request(table, "incremental", condition=condition))
 
     def inspect_soon(self) -> None:
         """Have ``Database.inspect`` called before more of the log is read."""
@@ -173,13 +187,25 @@ class CaptureLoop:
         self._stream = None
         self.incremental.discard()
 
+    def _work_on_snapshots(self, *, is_between_transactions: bool) -> Generator[bool, None, bool]:
+        """Return True if there is more to do soon."""
+        if self._events.incidents:
+            self._backfills.record_incidents()
+        if is_between_transactions and self._queue.pending and self._queue.requests("blocking"):
+            yield from self._backfills.flush()
+            yield from self._database.read_blocking()
+        if self._queue.backfills or self._backfills.is_sweeping:
+            yield from self._backfills.step()
+        is_reading = is_between_transactions and bool(self._queue.pending) and self.incremental.step()
+        return is_reading or self._backfills.is_sweeping
+
     def _wait_seconds(self, *, is_busy: bool) -> float:
         if self._events.records:
             return 0.0
         return _CHUNK_WAIT_SECONDS if is_busy else WAIT_SECONDS
 
     def _run_periodic_work(self) -> None:
-        action = self._config["heartbeat.action.query"]
+        action = self._options.heartbeat_query
         if self._events.heartbeat() and action and not self._context.dry_run:
             self._database.execute(action)
         if self._kafka_signals is not None:
@@ -190,6 +216,7 @@ class CaptureLoop:
         self._context.waiting(self._status())
 
     def _inspect(self) -> None:
+        self._backfills.forget_dropped()
         findings = list(self._database.inspect())
         for finding in findings:
             if finding not in self._findings:
@@ -201,7 +228,11 @@ class CaptureLoop:
         problems = list(self.incremental.problems)
         if self._kafka_signals is not None and self._kafka_signals.problem is not None:
             problems.append(self._kafka_signals.problem)
+        if self.signals.problem is not None:
+            problems.append(self.signals.problem)
         problems += _abridged(self._findings)
+        problems += _abridged(self._backfills.problems)
+        problems += _abridged(self._backfills.progress)
         return "; ".join(problems) or None
 
     def _advance_offset(self) -> None:

@@ -43,7 +43,7 @@ class Capture:
         self._databases = NameFilter(config, "database")
         self.included_databases = self._databases.included
         self.included_tables = NameFilter(config, "table").included
-        self._schemas = TableSchemas(config, names, source)
+        self._schemas = TableSchemas(config, names, source, self.events.incidents)
         self._snapshot_types = ColumnTypes(options, is_streamed=False)
         self._stream_types = ColumnTypes(options, is_streamed=True)
 

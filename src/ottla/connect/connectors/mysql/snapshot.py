@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import Chunk, UnreadableTableError
 from ottla.connect.connectors.debezium.snapshot_queue import Request
-from ottla.connect.connectors.debezium.tables import Row
+from ottla.connect.connectors.debezium.tables import Row, TableSchema
 from ottla.connect.connectors.mysql.binlog.dump import Dump
 from ottla.connect.connectors.mysql.capture import Capture
 from ottla.connect.connectors.mysql.connection import (
@@ -99,6 +99,21 @@ class Snapshots:
         finally:
             self._connection.query("COMMIT")
             self._connection.query("SET lock_wait_timeout = DEFAULT, innodb_lock_wait_timeout = DEFAULT")
+
+    def describe(self, table: TableId) -> tuple[TableSchema, Row] | None:
+        """Implements ``ChunkReader``."""
+        capture = self._capture
+        try:
+            definition = capture.history.tables.get(table) or self._server.describe(table)[1]
+            end = self._server.end().coordinates
+        except (RefusedError, ValueError) as error:
+            if isinstance(error, RefusedError) and error.code in NO_SUCH_TABLE:
+                return None
+            raise UnreadableTableError(str(error)) from error
+        source = capture.source(
+            time.time_ns() // 1000, end, snapshot="incremental", db=table.namespace, table=table.name
+        )
+        return capture.snapshot_schema(table, definition), source
 
     def has_streamed(self, position: Coordinates) -> bool:
         """Implements ``ChunkReader``."""
@@ -232,6 +247,6 @@ class Snapshots:
             yield True
 
     def _complete(self, table: TableId, count: int) -> None:
-        self._queue.complete(table)
+        self._queue.finish_reading(table)
         details = {"scanned_collection": str(table), "total_rows_scanned": str(count), "status": "SUCCEEDED"}
         self._capture.events.notify(SUBJECT, "TABLE_SCAN_COMPLETED", **details)

@@ -44,7 +44,6 @@ class BinlogTask(SourceTask):
         self._position: Position | None = None
         self._stream: Stream | None = None
         self._loop = CaptureLoop(
-            config,
             context,
             self,
             events=capture.events,

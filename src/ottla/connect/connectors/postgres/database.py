@@ -41,7 +41,7 @@ class Database:
         """The publications that are streamed. The task sets them before it plans snapshots."""
         self.streamed: deque[int] = deque(maxlen=_RECENT_TRANSACTIONS)
         """The IDs of the latest transactions in the stream."""
-        self._schemas = TableSchemas(config, self.names, SOURCE)
+        self._schemas = TableSchemas(config, self.names, SOURCE, self.events.incidents)
         self.connection = Connection(config, context)
         self.catalog = Catalog(self.connection)
         self._types = ColumnTypes(config, self.connection.money_digits)

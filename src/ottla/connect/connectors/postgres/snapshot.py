@@ -16,7 +16,7 @@ from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import Chunk, UnreadableTableError
 from ottla.connect.connectors.debezium.settings import select_overrides
 from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
-from ottla.connect.connectors.debezium.tables import ConversionError, Row
+from ottla.connect.connectors.debezium.tables import ConversionError, Row, TableSchema
 from ottla.connect.connectors.postgres.catalog import Table
 from ottla.connect.connectors.postgres.connection import WAIT_SECONDS, identifier, literal, row_of
 from ottla.connect.connectors.postgres.database import Database
@@ -145,6 +145,19 @@ class Snapshots:
             pass
         return None
 
+    def describe(self, table: TableId) -> tuple[TableSchema, Row] | None:
+        """Implements ``ChunkReader``."""
+        database = self._database
+        try:
+            with self._connection.transaction():
+                self._connection.query("SET LOCAL lock_timeout = '1s'")
+                if (found := database.catalog.table(table)) is None:
+                    return None
+                schema = self._scan(found, Request(table, "incremental")).schema
+        except (*_TABLE_ERRORS, psycopg.errors.LockNotAvailable) as error:
+            raise UnreadableTableError(error.diag.message_primary) from error
+        return schema, database.source(table, time.time_ns() // 1000, snapshot="incremental")
+
     def _wait_for_writers(self, table: TableId) -> None:
         """Raise while a transaction from before the snapshot is open: it may predate the table's publication.
 
@@ -225,6 +238,6 @@ class Snapshots:
                 yield True
 
     def _complete(self, table: TableId, count: int) -> None:
-        self._queue.complete(table)
+        self._queue.finish_reading(table)
         details = {"scanned_collection": str(table), "total_rows_scanned": str(count), "status": "SUCCEEDED"}
         self._database.events.notify(SUBJECT, "TABLE_SCAN_COMPLETED", **details)

@@ -66,7 +66,6 @@ class PostgresTask(SourceTask):
         self._is_slot_marked = context.offset(slot_partition(config)) is not None
         self._next_watermark = 0.0
         self._loop = CaptureLoop(
-            config,
             context,
             self,
             events=database.events,

@@ -1,0 +1,77 @@
+"""What a source has written, for one that keeps its topics equal to something else and has to delete what is gone."""
+
+from collections.abc import Generator, Mapping
+from typing import Any, Protocol
+
+from msgspec import Struct
+
+from ottla.client import ConsumerRecord
+from ottla.connect.api.records import SinkRecord, SourceRecord
+from ottla.formats.types.model import DataType
+
+StoredRecord = ConsumerRecord[bytes, bytes]
+"""A record as it is in a topic."""
+
+
+class TopicExtent(Struct, frozen=True, kw_only=True):
+    """The offsets of a topic at one moment."""
+
+    topic_id: str
+    starts: Mapping[int, int]
+    ends: Mapping[int, int]
+    """The high watermark of each partition, so every committed record is before it."""
+
+
+class Topics(Protocol):
+    """Reads the topics of the cluster that a source writes to. All methods raise ``KafkaError``."""
+
+    def extent(self, topic: str) -> TopicExtent | None:
+        """Return None if the topic does not exist."""
+        ...
+
+    def keeps_all_keys(self, topic: str) -> bool:
+        """Return True if a topic is only compacted, so that retention removes no key's last record."""
+        ...
+
+    def read(
+        self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
+    ) -> Generator[list[StoredRecord], None, None]:
+        """Yield the committed records between offsets, and an empty list after waiting briefly in vain.
+
+        A partition that is not in ``starts`` is read from its beginning. Only one range can be read at a time.
+        """
+        ...
+
+    def release(self) -> None:
+        """Close the connections until they are needed again."""
+        ...
+
+
+class SourceOutput(Protocol):
+    """The way of a task's records to Kafka and back. Transforms and converters raise their own exceptions."""
+
+    topics: Topics
+    has_transforms: bool
+    skips_bad_records: bool
+    """Whether ``errors.tolerance`` lets the worker drop a record that it cannot write."""
+
+    def flush(self) -> bool:
+        """Return True if the records of all earlier polls are committed. Otherwise the next poll should be empty: they
+        are then committed at once, whatever ``transaction.boundary`` says."""
+        ...
+
+    def transform(self, record: SourceRecord) -> SourceRecord | None:
+        """Return what the transforms make of a record, or None if they drop it."""
+        ...
+
+    def destination(self, record: SourceRecord) -> str | None:
+        """Return the topic that a record would be written to, or None if it would be dropped or skipped."""
+        ...
+
+    def decode_key(self, stored: StoredRecord) -> tuple[Any, DataType | None]:
+        """Return the key of a record and its schema."""
+        ...
+
+    def decode(self, stored: StoredRecord) -> SinkRecord:
+        """Return a record as a sink with the same converters would get it."""
+        ...

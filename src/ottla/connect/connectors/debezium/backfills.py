@@ -1,0 +1,376 @@
+"""Makes topics converge with their tables, or says in the status why they cannot.
+
+A backfill has three steps: mark the end of the table's topic, emit all rows, and ``sweep`` the keys that have no record
+after the mark. The snapshots do the second step; this module does the others.
+
+Invariant: no row of a backfill reaches Kafka before its mark is taken, and a record from before its first row is only
+after the mark if it was streamed after the backfill was requested.
+"""
+
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator
+from typing import Final
+
+from msgspec import Struct
+
+from ottla.client import KafkaError
+from ottla.connect.api.output import SourceOutput
+from ottla.connect.connectors.debezium.destination import Probe, UnknownDestinationError
+from ottla.connect.connectors.debezium.events import Events
+from ottla.connect.connectors.debezium.filters import TableId
+from ottla.connect.connectors.debezium.incremental import ChunkReader, UnreadableTableError
+from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, Backfill, Mark, SnapshotQueue
+from ottla.connect.connectors.debezium.sweep import Sweep, TopicReplacedError, Turn
+from ottla.runtime.backoff import Backoff
+from ottla.runtime.logging import get_logger
+
+_REBUILD: Final = f"empty the table's copies, and {SIGNAL_ADVICE}"
+_TURN_SECONDS: Final = 0.05
+_log = get_logger(__name__)
+
+
+class _Failure(Struct, frozen=True):
+    reason: str
+    retry_at: float
+    backoff: Backoff
+
+
+class _Running(Struct, frozen=True):
+    table: TableId
+    backfill: Backfill
+    sweep: Sweep
+    turns: Generator[Turn, None, None]
+
+
+class Backfills:
+    """Works on the backfills of a queue, one sweep at a time. ``tables`` returns the captured tables."""
+
+    def __init__(
+        self,
+        output: SourceOutput,
+        queue: SnapshotQueue,
+        events: Events,
+        reader: ChunkReader,
+        tables: Callable[[], Iterable[TableId]],
+    ) -> None:
+        self.ends_poll = False
+        """Whether the poll must end at once, so that its records are committed."""
+        self._output = output
+        self._queue = queue
+        self._events = events
+        self._options = events.options
+        self._reader = reader
+        self._tables = tables
+        self._running: _Running | None = None
+        self._next_turn = 0.0
+        self._failures: dict[TableId, _Failure] = {}
+        self._skipped_row: str | None = None
+        """The problem of a row whose table is not known."""
+        queue.refusal = events.options.snapshot_refusal
+
+    @property
+    def is_sweeping(self) -> bool:
+        return self._running is not None
+
+    @property
+    def progress(self) -> list[str]:
+        """Which tables are being backfilled, and why."""
+        lines = []
+        for table, backfill in self._queue.backfills.items():
+            if (failure := self._failures.get(table)) is not None:
+                lines.append(f"the backfill of {table} cannot proceed: {failure.reason}")
+            elif backfill.reason is not None:
+                lines.append(f"{table} is being backfilled: {backfill.reason}")
+            elif backfill.mark is not None:
+                lines.append(f"{table} is being backfilled: its topic has records from before this snapshot")
+        return lines
+
+    @property
+    def problems(self) -> list[str]:
+        """Which topics do not converge, and why."""
+        lines = [
+            f"the topic of {table} may differ from the table: {text}"
+            for table, notes in self._queue.stale.items()
+            for text in notes.values()
+        ]
+        if self._skipped_row is not None:
+            lines.append(f"a topic may differ from its table: a change was skipped ({self._skipped_row})")
+        return lines
+
+    def step(self) -> Iterator[bool]:
+        """Take the marks that are due, and give a sweep its turn. Do not stream or add records until it has ended."""
+        if unmarked := [table for table in self._queue.backfills if self._is_mark_due(table)]:
+            yield from self.flush()
+            for table in unmarked:
+                if self._is_mark_due(table):  # The end of a poll may have taken it.
+                    self._mark_described(table)
+        if time.monotonic() >= self._next_turn:
+            yield from self._sweep()
+
+    def flush(self) -> Iterator[bool]:
+        """End polls until all records are committed."""
+        while not self._output.flush() or self._events.records:
+            self.ends_poll = True
+            yield True
+
+    def record_incidents(self) -> None:
+        """Act on what has happened while the latest records were built."""
+        incidents = self._events.incidents
+        for table in incidents.truncated:
+            self._converge_after_truncate(table)
+        for (table, column), reason in incidents.nulled.items():
+            fix = f"correct the values or the handling mode of their type, and {SIGNAL_ADVICE}"
+            text = f"values of the column {column} were written as null ({reason}): {fix}"
+            self._queue.note_stale(table, f"null {column}", text)
+        for name, reason in incidents.skipped.items():
+            self._record_skipped_row(name, reason)
+        incidents.clear()
+
+    def end_poll(self) -> None:
+        """Call it before the records of a poll are handed over."""
+        self.ends_poll = False
+        self.record_incidents()
+        for table, (schema, source) in self._events.snapshotted.items():
+            backfill = self._queue.backfills.get(table)
+            if backfill is not None and backfill.needs_mark and self._has_begun_blocking(table, backfill):
+                # The connection is busy with the rows, and they are not in Kafka yet.
+                self._mark(table, Probe(self._output, self._events, schema, source))
+        if not self._queue.backfills:
+            self._output.topics.release()
+        elif self._output.has_transforms or self._output.skips_bad_records:
+            self._check_rows_arrive()
+
+    def forget_dropped(self) -> None:
+        """Take tables that no longer exist out of the status."""
+        if self._queue.stale:
+            for table in self._queue.stale.keys() - set(self._tables()):
+                del self._queue.stale[table]
+                self._queue.save(table)
+
+    def close(self) -> None:
+        self._end_sweep()
+
+    def _converge_after_truncate(self, table: TableId) -> None:
+        mode = self._options.truncate_mode
+        if mode == "skip":
+            fix = f"leave skipped.operations and truncate.handling.mode at their defaults, and {SIGNAL_ADVICE}"
+            self._queue.note_stale(table, "truncate", f"it was truncated, and the settings skip that: {fix}")
+        elif "d" not in self._options.skipped_operations:
+            # This is no snapshot that a user could have declined: the table only has rows that were streamed.
+            backfill = Backfill(reason="it was truncated", needs_rows=False, follows_truncate_event=mode == "event")
+            self._queue.begin(table, backfill)
+
+    def _record_skipped_row(self, name: str | None, reason: str) -> None:
+        table = next((table for table in self._queue.known if str(table) == name), None)
+        if table is None:
+            self._skipped_row = reason
+            return
+        self._queue.note_stale(table, "skipped", f"a row was skipped ({reason}): correct it, and {SIGNAL_ADVICE}")
+        if table in self._queue.backfills:
+            self._doubt(table, "rows were skipped")
+
+    def _doubt(self, table: TableId, doubt: str) -> None:
+        backfill = self._queue.backfills[table]
+        if backfill.doubt is None:
+            backfill.doubt = doubt
+            self._queue.save(table)
+
+    def _check_rows_arrive(self) -> None:
+        """A live row whose record the worker drops, or sends elsewhere, would look stale."""
+        marks = {
+            self._events.names.topic(table): (table, backfill.mark)
+            for table, backfill in self._queue.backfills.items()
+            if backfill.mark is not None and backfill.doubt is None
+        }
+        for record in self._events.records if marks else ():
+            if record.topic in marks and record.value is not None and record.value.get("after") is not None:
+                table, mark = marks[record.topic]
+                if self._output.destination(record) != mark.topic:
+                    self._doubt(table, "a transform or errors.tolerance has kept rows from the topic")
+                    del marks[record.topic]
+
+    def _has_begun_blocking(self, table: TableId, backfill: Backfill) -> bool:
+        """Return False if the poll's rows are those of an earlier request, which this backfill has replaced."""
+        return backfill.is_read or self._queue.pending[table].mode == "blocking"
+
+    def _is_mark_due(self, table: TableId) -> bool:
+        backfill = self._queue.backfills.get(table)
+        if backfill is None or not backfill.needs_mark:
+            return False
+        # A blocking snapshot that had no rows is marked now, before anything is streamed.
+        return backfill.is_read or (self._queue.pending[table].mode == "incremental" and self._may_retry(table))
+
+    def _mark_described(self, table: TableId) -> None:
+        backfill = self._queue.backfills[table]
+        try:
+            probe = self._probe(table)
+        except UnreadableTableError as error:
+            self._record_failure(table, str(error))
+            if backfill.is_read:
+                self._queue.begin(table, Backfill())  # What is streamed from now on would be before a later mark.
+            return
+        self._failures.pop(table, None)
+        if probe is None:
+            self._delete_nothing(table)
+        else:
+            self._mark(table, probe)
+
+    def _mark(self, table: TableId, probe: Probe) -> None:
+        backfill = self._queue.backfills[table]
+        try:
+            backfill.mark = self._decide_mark(table, backfill, probe)
+        except UnknownDestinationError as error:
+            # The first snapshot of a table cannot be told from a later one here, and must not raise an alarm.
+            if backfill.reason is not None:
+                self._note_unknown_keys(table, backfill, str(error))
+        except KafkaError as error:
+            if error.retriable:
+                raise
+            self._note_unknown_keys(table, backfill, f"its topic cannot be described ({error})")
+        if backfill.mark is not None:
+            if str(table) in self._options.snapshot_queries:
+                backfill.doubt = "snapshot.select.statement.overrides may leave out rows"
+            self._queue.save(table)
+        else:
+            self._delete_nothing(table)
+
+    def _decide_mark(self, table: TableId, backfill: Backfill, probe: Probe) -> Mark | None:
+        """Return None if there is nothing to delete, or no way to."""
+        destination = None if "d" in self._options.skipped_operations else probe.destination()
+        extent = None if destination is None else self._output.topics.extent(destination.topic)
+        if destination is None or extent is None or not any(extent.ends.values()):
+            return None
+        if backfill.follows_truncate_event and len(extent.ends) == 1 and probe.passes_truncate_event():
+            return None  # In a single partition the event is in order with the rows.
+        if probe.schema.key_schema is None:
+            self._note_unknown_keys(table, backfill, "it has no key (see message.key.columns)")
+            return None
+        return Mark(destination.topic, extent.topic_id, dict(extent.ends))
+
+    def _delete_nothing(self, table: TableId) -> None:
+        backfill = self._queue.backfills[table]
+        if not backfill.needs_rows:
+            self._queue.end_backfill(table)
+            self._queue.complete(table)
+        elif backfill.is_read or backfill.reason is None:
+            self._queue.end_backfill(table)
+        else:
+            backfill.deletes = False
+            self._queue.save(table)
+
+    def _sweep(self) -> Iterator[bool]:
+        """Give the running sweep a turn, or start one."""
+        running = self._running
+        if running is not None and self._queue.backfills.get(running.table) is not running.backfill:
+            self._end_sweep()  # The backfill has started over.
+        if self._running is None:
+            self._start_sweep()
+        if (running := self._running) is None:
+            return
+        started = time.monotonic()
+        try:
+            yield from self._take_turn(running, started + _TURN_SECONDS)
+        except TopicReplacedError:
+            self._queue.begin(running.table, Backfill(reason="its topic was deleted during a backfill"))
+        except KafkaError as error:
+            assert running.backfill.mark is not None
+            self._record_failure(running.table, f"the topic {running.backfill.mark.topic} cannot be read: {error}")
+            self._end_sweep()
+        # The stream gets as much time as the sweep has had.
+        now = time.monotonic()
+        self._next_turn = now + min(now - started, _TURN_SECONDS)
+
+    def _start_sweep(self) -> None:
+        backfills = self._queue.backfills
+        due = (table for table, backfill in backfills.items() if backfill.is_read and self._may_retry(table))
+        if (table := next(due, None)) is None:
+            return
+        backfill = backfills[table]
+        assert backfill.mark is not None
+        try:
+            probe = self._probe(table)
+            destination = None if probe is None else probe.destination()
+        except (UnreadableTableError, UnknownDestinationError) as error:
+            self._record_failure(table, str(error))
+            return
+        if probe is None or destination is None:
+            self._queue.end_backfill(table)
+        elif destination.topic != backfill.mark.topic or probe.schema.key_schema is None:
+            self._queue.begin(table, Backfill(reason="its topic or its key has changed during a backfill"))
+        else:
+            is_shared = self._output.has_transforms and probe.is_shared(destination, self._tables())
+            sweep = Sweep(self._output, self._events, backfill, probe, destination=destination, is_shared=is_shared)
+            self._running = _Running(table, backfill, sweep, sweep.run())
+
+    def _take_turn(self, running: _Running, deadline: float) -> Iterator[bool]:
+        reads_again = running.backfill.reads_again
+        for turn in running.turns:
+            if running.backfill.reads_again and not reads_again:
+                reads_again = True
+                self._queue.save(running.table)  # With the delete that needs it.
+            if turn is Turn.FLUSH:
+                yield from self.flush()
+            elif turn is Turn.HOLD:
+                yield True
+            elif time.monotonic() >= deadline:
+                return
+            if self._queue.backfills.get(running.table) is not running.backfill:
+                return
+        self._finish_sweep(running)
+
+    def _finish_sweep(self, running: _Running) -> None:
+        table = running.table
+        backfill = running.backfill
+        sweep = running.sweep
+        self._end_sweep()
+        self._failures.pop(table, None)
+        self._queue.end_backfill(table)
+        _log.info("deleted the stale keys of a table", table=str(table), count=sweep.deleted)
+        if sweep.is_withheld:
+            text = f"keys that the backfill has not read were kept, because {backfill.doubt}: {_REBUILD}"
+            self._note_unless_confirmed(table, backfill, text)
+        elif sweep.has_lost_beginning:
+            cause = "retention has deleted the beginning of the topic (cleanup.policy=compact would keep each key)"
+            self._note_unknown_keys(table, backfill, cause)
+        elif sweep.unknown:
+            cause = "the topic has records without a readable key, or that may be another table's or connector's"
+            self._note_unknown_keys(table, backfill, cause)
+        if sweep.has_moved_keys and not backfill.is_signalled:
+            text = (
+                "keys have moved to other partitions, because their schema or the number of partitions has changed, so "
+                f"a sink may apply an older record last: wait until the sinks have caught up, and {SIGNAL_ADVICE}"
+            )
+            self._queue.note_stale(table, "moved", text)
+        if backfill.reads_again:
+            reason = "keys were deleted that a sink may take for those of live rows"
+            self._queue.begin(table, Backfill(reason=reason, deletes=False))
+
+    def _end_sweep(self) -> None:
+        if self._running is not None:
+            self._running.turns.close()
+            self._running = None
+            self._output.topics.release()
+
+    def _note_unknown_keys(self, table: TableId, backfill: Backfill, cause: str) -> None:
+        text = f"rows that are gone may have no delete event, because {cause}: {_REBUILD}"
+        self._note_unless_confirmed(table, backfill, text)
+
+    def _note_unless_confirmed(self, table: TableId, backfill: Backfill, text: str) -> None:
+        if backfill.is_signalled:
+            _log.warning("a snapshot has not deleted all stale keys", table=str(table), why=text)
+        else:
+            self._queue.note_stale(table, "keys", text)
+
+    def _probe(self, table: TableId) -> Probe | None:
+        """Return None if the table does not exist. Raises ``UnreadableTableError``."""
+        described = self._reader.describe(table)
+        return None if described is None else Probe(self._output, self._events, *described)
+
+    def _may_retry(self, table: TableId) -> bool:
+        failure = self._failures.get(table)
+        return failure is None or failure.retry_at <= time.monotonic()
+
+    def _record_failure(self, table: TableId, reason: str) -> None:
+        earlier = self._failures.get(table)
+        backoff = Backoff(0.02, 10) if earlier is None else earlier.backoff
+        self._failures[table] = _Failure(reason, time.monotonic() + backoff.next_seconds(), backoff)

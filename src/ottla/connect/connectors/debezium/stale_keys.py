@@ -1,0 +1,128 @@
+"""The keys of a topic that have a row before a backfill's mark, and no record after it.
+
+They are kept in a temporary SQLite database, which has no name, so memory is bounded and a kill leaves no file.
+
+Keys are compared by value, not by their bytes: those change with the key's schema, such as from int to bigint.
+"""
+
+import pickle
+import sqlite3
+import unicodedata
+from collections.abc import Iterable
+from decimal import Context, Decimal
+from typing import Any, Final, NamedTuple
+
+from msgspec import Struct
+
+from ottla.connect.api.records import StoredKey
+from ottla.connect.connectors.debezium.tables import Row
+
+_CACHE_KIB: Final = 8 * 1024
+_EXACT: Final = Context(prec=1_000_000)
+_SCHEMA: Final = f"""
+PRAGMA journal_mode = OFF;
+PRAGMA cache_size = -{_CACHE_KIB};
+CREATE TABLE fresh (likeness BLOB, identity BLOB, partition INTEGER, PRIMARY KEY (likeness, identity)) WITHOUT ROWID;
+CREATE TABLE stale (identity BLOB, partition INTEGER, likeness BLOB, entry BLOB, UNIQUE (identity, partition));
+BEGIN;
+"""
+
+
+class KeyName(NamedTuple):
+    """A key, for comparisons."""
+
+    likeness: bytes
+    """It is equal for keys that some database takes for the same: 'a' and 'A ', or 1 and '1'."""
+    identity: bytes
+
+
+class StaleKey(Struct, frozen=True, kw_only=True):
+    """What the delete of a key needs."""
+
+    stored: StoredKey
+    columns: Row
+    is_ambiguous: bool
+    """Whether a sink may take it for the key of a live row."""
+
+
+class StaleKeys:
+    """Give it the records after the mark first, so that it has to store only the few old ones that remain."""
+
+    def __init__(self) -> None:
+        self._database = sqlite3.connect("", isolation_level=None, check_same_thread=False)
+        self._database.executescript(_SCHEMA)
+
+    def add_fresh(self, records: Iterable[tuple[KeyName, int]]) -> None:
+        """Take note of the keys and partitions of records after the mark."""
+        rows = [(name.likeness, name.identity, partition) for name, partition in records]
+        self._database.executemany("INSERT OR REPLACE INTO fresh VALUES (?, ?, ?)", rows)
+        if self:
+            self._database.executemany("DELETE FROM stale WHERE identity = ?", [(identity,) for _, identity, _ in rows])
+
+    def fresh_partition(self, name: KeyName) -> int | None:
+        """Return the partition in which a key has a record after the mark, if it has one."""
+        row = self._database.execute("SELECT partition FROM fresh WHERE likeness = ? AND identity = ?", name).fetchone()
+        return None if row is None else int(row[0])
+
+    def put(self, name: KeyName, partition: int, key: StaleKey | None) -> None:
+        """Take note of a row before the mark. ``key`` is None if it is not known whose row that is."""
+        entry = None if key is None else pickle.dumps((tuple(key.stored), key.columns, key.is_ambiguous))
+        sql = "INSERT OR REPLACE INTO stale VALUES (?, ?, ?, ?)"
+        self._database.execute(sql, (name.identity, partition, name.likeness, entry))
+
+    def remove(self, name: KeyName, partition: int) -> None:
+        """Take note of a delete before the mark, or of another table's row."""
+        self._database.execute("DELETE FROM stale WHERE identity = ? AND partition = ?", (name.identity, partition))
+
+    def remove_unknown(self) -> int:
+        """Forget the rows whose table is not known, and return their number."""
+        return self._database.execute("DELETE FROM stale WHERE entry IS NULL").rowcount
+
+    def take(self, count: int) -> list[StaleKey]:
+        """Remove some keys and return them, the oldest first."""
+        sql = """
+            SELECT rowid, entry, EXISTS (
+                SELECT 1 FROM fresh WHERE fresh.likeness = stale.likeness AND fresh.identity <> stale.identity
+            )
+            FROM stale ORDER BY rowid LIMIT ?
+        """
+        keys = []
+        last_rowid = 0
+        for last_rowid, entry, has_twin in self._database.execute(sql, (count,)).fetchall():  # noqa: B007
+            stored, columns, is_ambiguous = pickle.loads(entry)  # noqa: S301 - only this object writes to the file
+            keys.append(StaleKey(stored=StoredKey(*stored), columns=columns, is_ambiguous=is_ambiguous or has_twin))
+        self._database.execute("DELETE FROM stale WHERE rowid <= ?", (last_rowid,))
+        return keys
+
+    def __bool__(self) -> bool:
+        return self._database.execute("SELECT 1 FROM stale LIMIT 1").fetchone() is not None
+
+    def close(self) -> None:
+        self._database.close()
+
+
+def key_name(key: Any) -> KeyName:
+    """Return the name of a decoded key."""
+    if isinstance(key, dict):
+        fields = sorted(key.items())
+        identity = ",".join([f"{name!r}:{_exact(value)}" for name, value in fields])
+        likeness = ",".join([_folded(value) for _, value in fields])
+    else:
+        identity = _exact(key)
+        likeness = _folded(key)
+    return KeyName(likeness.encode(errors="surrogatepass"), identity.encode(errors="surrogatepass"))
+
+
+def _exact(value: Any) -> str:
+    if isinstance(value, Decimal) and value.is_finite():
+        return format(value.normalize(_EXACT), "f")  # Another scale does not make another key.
+    return repr(value)
+
+
+def _folded(value: Any) -> str:
+    if not isinstance(value, str):
+        return _exact(value)
+    if not value.isascii():
+        letters = unicodedata.normalize("NFKD", value)
+        value = "".join(letter for letter in letters if not unicodedata.combining(letter))
+    return value.casefold().rstrip()

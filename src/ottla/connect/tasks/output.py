@@ -1,0 +1,135 @@
+"""Implements ``SourceOutput``, and ``Topics`` for a real cluster. Clients are only opened when a task needs them."""
+
+from collections.abc import Generator, Mapping
+from typing import Any, Final
+
+from ottla.client import ConfigResource, ErrorCode, KafkaError, TopicPartition
+from ottla.client._internal import applicable
+from ottla.client.sync import Admin, Consumer
+from ottla.connect.api.output import StoredRecord, TopicExtent, Topics
+from ottla.connect.api.records import SinkRecord, SourceRecord
+from ottla.connect.config.client_settings import ConnectorClients
+from ottla.connect.tasks.pipeline import Pipeline
+from ottla.formats.types.model import DataType
+
+_READ_RECORDS: Final = 1000
+_READ_SECONDS: Final = 0.02
+_PREFETCH_BYTES: Final = 8 << 20
+_CONSUMER_SETTINGS: Final = {
+    "isolation.level": "read_committed",
+    "auto.offset.reset": "earliest",
+    "enable.auto.commit": "false",
+    # A fetch that waits at the end of one range would delay the first fetch of the next.
+    "fetch.max.wait.ms": "20",
+    "fetch.min.bytes": "1",
+}
+
+
+class TaskOutput:
+    """The output of one source task."""
+
+    def __init__(self, pipeline: Pipeline, topics: Topics) -> None:
+        self.topics = topics
+        self.has_transforms = pipeline.has_transforms
+        self.skips_bad_records = pipeline.skips_bad_records
+        self.written = 0
+        """How many records the worker has taken for writing."""
+        self.committed = 0
+        """How many of them it has committed."""
+        self._pipeline = pipeline
+        self._is_flushing = False
+
+    def flush(self) -> bool:
+        self._is_flushing = self.committed < self.written
+        return not self._is_flushing
+
+    def take_flush(self) -> bool:
+        """Return True if the last poll has asked for a commit."""
+        is_flushing = self._is_flushing
+        self._is_flushing = False
+        return is_flushing
+
+    def transform(self, record: SourceRecord) -> SourceRecord | None:
+        return self._pipeline.transformed(record)
+
+    def destination(self, record: SourceRecord) -> str | None:
+        return self._pipeline.destination(record)
+
+    def decode_key(self, stored: StoredRecord) -> tuple[Any, DataType | None]:
+        return self._pipeline.decode_key(stored)
+
+    def decode(self, stored: StoredRecord) -> SinkRecord:
+        return self._pipeline.decode(stored)
+
+
+class KafkaTopics:
+    """Offsets are looked up with the producer's principal, which may describe what it writes. Records are read with
+    the consumer's."""
+
+    def __init__(self, clients: ConnectorClients) -> None:
+        self._clients = clients
+        self._admin: Admin | None = None
+        self._consumer: Consumer[bytes, bytes] | None = None
+
+    def extent(self, topic: str) -> TopicExtent | None:
+        admin = self._started_admin()
+        try:
+            (metadata,) = admin.describe_topics([topic])
+        except KafkaError as error:
+            if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                return None
+            raise
+        offsets = admin.offsets(metadata)
+        return TopicExtent(
+            topic_id=str(metadata.topic_id),
+            starts={partition: start for partition, (start, _) in offsets.items()},
+            ends={partition: end for partition, (_, end) in offsets.items()},
+        )
+
+    def keeps_all_keys(self, topic: str) -> bool:
+        resource = ConfigResource("topic", topic)
+        values = self._started_admin().describe_configs([resource], names=["cleanup.policy"])[resource]
+        if isinstance(values, KafkaError):
+            if values.retriable:
+                raise values
+            return False
+        return [value.value for value in values] == ["compact"]
+
+    def read(
+        self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
+    ) -> Generator[list[StoredRecord], None, None]:
+        unread = {TopicPartition(topic, number): end for number, end in ends.items() if starts.get(number, 0) < end}
+        if not unread:
+            return
+        consumer = self._started_consumer()
+        positions = {place: starts.get(place.partition, 0) for place in unread}
+        consumer.assign(positions)
+        while unread:
+            records = consumer.get_many(_READ_RECORDS, _READ_SECONDS)
+            yield [record for record in records if record.offset < ends[record.partition]]
+            for place in [place for place, end in unread.items() if consumer.position(place) >= end]:
+                consumer.pause(place)
+                del unread[place]
+        consumer.assign({})
+
+    def release(self) -> None:
+        for client in (self._consumer, self._admin):
+            if client is not None:
+                client.close()
+        self._consumer = None
+        self._admin = None
+
+    def _started_admin(self) -> Admin:
+        if self._admin is None:
+            self._admin = Admin.from_config(applicable(self._clients.producer, "admin"))
+            self._admin.start()
+        return self._admin
+
+    def _started_consumer(self) -> Consumer[bytes, bytes]:
+        if self._consumer is None:
+            settings = {name: value for name, value in self._clients.consumer.items() if not name.startswith("group.")}
+            self._consumer = Consumer.from_config(
+                settings | _CONSUMER_SETTINGS, dialect="java", prefetch_bytes=_PREFETCH_BYTES
+            )
+            self._consumer.start()
+        return self._consumer

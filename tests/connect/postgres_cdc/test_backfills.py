@@ -1,0 +1,275 @@
+"""A topic converges with its table after changes that have no events, or the status says why it cannot."""
+
+import json
+import random
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+
+from harness.postgres_cdc.database import CdcDatabase, changes, read_until
+from ottla.client import ProducerRecord
+from ottla.connect.testing import MemoryTopics, SourceTester
+
+TOPIC = "shop.public.t"
+TABLE = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 6), 0"
+SIGNALS = "CREATE TABLE signals (id serial PRIMARY KEY, type text, data text)"
+SNAPSHOT_SIGNAL = (
+    """INSERT INTO signals (type, data) VALUES ('execute-snapshot', '{"data-collections":["public.t"]}')"""
+)
+WITH_SIGNALS = {"signal.data.collection": "public.signals"}
+SMALL = {"max.batch.size": "4", "incremental.snapshot.chunk.size": "3"}
+SCHEMALESS = {"key.converter.schemas.enable": "false", "value.converter.schemas.enable": "false"}
+UNWRAP = {"transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState"}
+TO_ONE_TOPIC = {
+    "transforms.route.type": "org.apache.kafka.connect.transforms.RegexRouter",
+    "transforms.route.regex": r"shop\.public\..*",
+    "transforms.route.replacement": "all",
+}
+LOGICAL = {
+    "transforms.route.type": "io.debezium.transforms.ByLogicalTableRouter",
+    "transforms.route.topic.regex": r"shop\.public\..*",
+    "transforms.route.topic.replacement": "all",
+}
+ID_AS_KEY = {
+    "transforms.id.type": "org.apache.kafka.connect.transforms.ExtractField$Key",
+    "transforms.id.field": "id",
+    "transforms.id.predicate": "rows",
+    "predicates": "rows",
+    "predicates.rows.type": "org.apache.kafka.connect.transforms.predicates.TopicNameMatches",
+    "predicates.rows.pattern": "all",
+}
+
+
+def payload(data: bytes | None) -> Any:
+    value = None if data is None else json.loads(data)
+    return value["payload"] if isinstance(value, dict) and "payload" in value else value
+
+
+def copy_of(topics: MemoryTopics, topic: str = TOPIC) -> list[tuple[Any, ...]]:
+    """Return the rows that compaction would leave: the last of each key's bytes in each partition."""
+    rows = {}
+    for record in topics.records(topic):
+        value = payload(record.value)
+        rows[record.partition, record.key] = value["after"] if value and "op" in value else value
+    return sorted(tuple(row.values()) for row in rows.values() if row is not None)
+
+
+def start(database: CdcDatabase, settings: Mapping[str, str] | None = None, partitions: int = 3) -> SourceTester:
+    source = database.source(settings, topics=MemoryTopics(partitions))
+    read_until(source, lambda _: source.offsets)
+    database.drain(source)
+    return source
+
+
+def reset(database: CdcDatabase, source: SourceTester, missed: str, **changed: str) -> tuple[SourceTester, list[Any]]:
+    """Stop a connector, change its tables, and start it again without offsets. Also return the new events."""
+    source.close()
+    database.sql(missed)
+    source = database.source({**source.config.text, **changed}, topics=source.topics)
+    records = read_until(source, lambda _: source.offsets)
+    return source, records + database.drain(source)
+
+
+def status(source: SourceTester) -> str:
+    source.poll()
+    return source.waiting or ""
+
+
+@pytest.mark.parametrize(
+    ("settings", "topic"),
+    [
+        ({}, TOPIC),
+        (SCHEMALESS | {"tombstones.on.delete": "false"}, TOPIC),
+        ({"transforms": "unwrap,route,id", **UNWRAP, **TO_ONE_TOPIC, **ID_AS_KEY}, "all"),
+        ({"transforms": "route,unwrap", "key.converter": "StringConverter", **UNWRAP, **LOGICAL}, "all"),
+    ],
+)
+def test_a_snapshot_onto_a_topic_with_records_deletes_the_rows_that_are_gone(
+    database: CdcDatabase, settings: dict[str, str], topic: str
+) -> None:
+    database.sql(TABLE)
+    source, _ = reset(database, start(database, settings), "DELETE FROM t WHERE id IN (2, 5); UPDATE t SET n = 1")
+    assert copy_of(source.topics, topic) == [(1, 1), (3, 1), (4, 1), (6, 1)]
+    assert status(source) == ""
+    count = len(source.topics.records(topic))
+    source, _ = reset(database, source, "SELECT")
+    assert len(source.topics.records(topic)) == count + 4, "a key is deleted once"
+
+
+def test_a_delete_has_the_key_columns_in_their_types_although_the_topic_has_no_schemas(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE t (a numeric(5, 2), b bytea, n int, PRIMARY KEY (a, b))")
+    database.sql("INSERT INTO t VALUES (1.5, 'x', 7)")
+    _, records = reset(database, start(database, SCHEMALESS), "DELETE FROM t")
+    assert changes(records) == [("d", {"a": 1.5, "b": b"x", "n": None})]
+    assert records[-1].value is None
+
+
+@pytest.mark.parametrize("settings", [{}, {"snapshot.mode": "no_data"}, {"skipped.operations": "none"}])
+def test_truncate_converges_on_several_partitions(database: CdcDatabase, settings: dict[str, str]) -> None:
+    database.sql(TABLE)
+    source = start(database, settings)
+    database.sql("UPDATE t SET n = 1; TRUNCATE t; INSERT INTO t VALUES (2, 2), (9, 2)")
+    operations = [operation for operation, _ in changes(database.drain(source))]
+    assert copy_of(source.topics) == [(2, 2), (9, 2)]
+    assert operations.count("d") == 5
+    assert ("t" in operations) == ("skipped.operations" in settings)
+
+
+def test_a_truncate_event_is_enough_for_one_partition(database: CdcDatabase) -> None:
+    database.sql(TABLE)
+    source = start(database, {"skipped.operations": "none"}, partitions=1)
+    database.sql("TRUNCATE t; INSERT INTO t VALUES (2, 2)")
+    assert [operation for operation, _ in changes(database.drain(source))] == ["t", "c"]
+
+
+def test_a_skipped_truncate_is_in_the_status_until_a_signal_backfills_the_table(database: CdcDatabase) -> None:
+    database.sql(f"{TABLE}; {SIGNALS}")
+    source = start(database, {"skipped.operations": "t", **WITH_SIGNALS})
+    database.sql("TRUNCATE t")
+    assert changes(database.drain(source)) == []
+    source.restart()
+    database.drain(source)
+    assert "the topic of public.t may differ from the table: it was truncated" in status(source)
+    database.sql(SNAPSHOT_SIGNAL)
+    database.drain(source)
+    assert copy_of(source.topics) == []
+    assert status(source) == ""
+
+
+def test_the_old_keys_are_deleted_and_the_rows_come_last_after_a_change_of_the_key(database: CdcDatabase) -> None:
+    database.sql(TABLE)
+    source, records = reset(database, start(database), "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, n)")
+    assert copy_of(source.topics) == database.sql("SELECT * FROM t ORDER BY id")
+    assert [operation for operation, _ in changes(records)] == ["r"] * 6 + ["d"] * 6 + ["r"] * 6
+
+
+def test_a_key_of_a_wider_type_is_the_same_key(database: CdcDatabase) -> None:
+    database.sql(TABLE)
+    source, records = reset(database, start(database), "ALTER TABLE t ALTER id TYPE bigint; DELETE FROM t WHERE id = 3")
+    assert [row["id"] for operation, row in changes(records) if operation == "d"] == [3]
+    assert "keys have moved to other partitions" in status(source)
+
+
+def test_a_row_follows_the_delete_of_a_key_that_differs_only_in_case(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE t (id text PRIMARY KEY); INSERT INTO t VALUES ('a')")
+    _, records = reset(database, start(database), "UPDATE t SET id = 'A'")
+    assert changes(records) == [("r", {"id": "A"}), ("d", {"id": "a"}), ("r", {"id": "A"})]
+
+
+@pytest.mark.parametrize(
+    ("settings", "converges"),
+    [
+        ({"transforms": "route", **TO_ONE_TOPIC}, True),
+        ({"transforms": "route,unwrap", **LOGICAL, **UNWRAP}, True),
+        ({"transforms": "route,unwrap", **TO_ONE_TOPIC, **UNWRAP}, False),
+    ],
+)
+def test_the_rows_of_another_table_in_the_same_topic_are_kept(
+    database: CdcDatabase, settings: dict[str, str], converges: bool
+) -> None:
+    database.sql(f"{TABLE}; CREATE TABLE u (id int PRIMARY KEY, n int); INSERT INTO u VALUES (10, 0)")
+    source = start(database, settings)
+    database.sql("TRUNCATE t")
+    database.drain(source)
+    assert len(copy_of(source.topics, "all")) == (1 if converges else 7)
+    assert (10, 0) in copy_of(source.topics, "all")
+    assert ("may be another table's" in status(source)) is not converges
+
+
+def test_the_records_of_another_program_in_a_routed_topic_are_kept(database: CdcDatabase) -> None:
+    database.sql(TABLE)
+    source = start(database, {"transforms": "route,unwrap", **TO_ONE_TOPIC, **UNWRAP, **SCHEMALESS})
+    source.topics.append(ProducerRecord("all", b'{"id":10,"n":0}', b'{"id":10}'))
+    database.sql("TRUNCATE t")
+    database.drain(source)
+    assert copy_of(source.topics, "all") == [(10, 0)]
+    assert "may be another table's or connector's" in status(source)
+
+
+@pytest.mark.parametrize(
+    ("missed", "changed", "cause"),
+    [
+        (
+            "UPDATE t SET price = 'NaN' WHERE id = 2",
+            {"event.processing.failure.handling.mode": "skip"},
+            "a row was skipped (column public.t.price",
+        ),
+        (
+            "SELECT",
+            {
+                "snapshot.select.statement.overrides": "public.t",
+                "snapshot.select.statement.overrides.public.t": "SELECT * FROM t WHERE id = 1",
+            },
+            "snapshot.select.statement.overrides may leave out rows",
+        ),
+        ("UPDATE t SET note = repeat('x', 2000000) WHERE id = 2", {"errors.tolerance": "all"}, "errors.tolerance"),
+    ],
+)
+def test_a_live_row_that_a_backfill_leaves_out_is_not_deleted(
+    database: CdcDatabase, missed: str, changed: dict[str, str], cause: str
+) -> None:
+    database.sql("CREATE TABLE t (id int PRIMARY KEY, price numeric(5, 2) NOT NULL, note text)")
+    database.sql("INSERT INTO t VALUES (1, 1), (2, 2)")
+    source, _ = reset(database, start(database), missed, **changed)
+    assert [row[0] for row in copy_of(source.topics)] == [1, 2]
+    assert cause in status(source)
+
+
+def test_the_status_names_what_hides_stale_keys(database: CdcDatabase) -> None:
+    database.sql(f"{TABLE}; CREATE TABLE log (n int); ALTER TABLE log REPLICA IDENTITY FULL")
+    database.sql("INSERT INTO log VALUES (1)")
+    source = start(database)
+    assert status(source) == ""
+    source.topics.expire(TOPIC)
+    database.sql("INSERT INTO t VALUES (7, 0); TRUNCATE t, log")
+    assert changes(database.drain(source)) == [("c", {"id": 7, "n": 0}), ("d", {"id": 7, "n": None})]
+    assert "retention has deleted the beginning of the topic" in status(source)
+    assert "it has no key" in status(source)
+
+
+def test_the_status_names_null_values_and_invalid_signals(database: CdcDatabase) -> None:
+    database.sql(f"CREATE TABLE t (id int PRIMARY KEY, price numeric(5, 2)); {SIGNALS}")
+    source = start(database, WITH_SIGNALS)
+    database.sql("INSERT INTO t VALUES (1, 'NaN'); INSERT INTO signals (type) VALUES ('execute')")
+    database.drain(source)
+    assert "values of the column price were written as null" in status(source)
+    assert "a signal of the type 'execute' was ignored" in status(source)
+    database.sql(f"UPDATE t SET price = 1; {SNAPSHOT_SIGNAL}")
+    database.drain(source)
+    assert status(source) == ""
+
+
+@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(3, 40))])
+def test_a_backfill_converges_through_kills_and_writes_and_deletes_no_live_row(
+    database: CdcDatabase, seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The stream gets a turn wherever a sweep allows it.
+    monkeypatch.setattr("ottla.connect.connectors.debezium.sweep.HOLD_SECONDS", 0)
+    monkeypatch.setattr("ottla.connect.connectors.debezium.backfills._TURN_SECONDS", 0)
+    generator = random.Random(seed)
+    database.sql(f"CREATE TABLE t (id int PRIMARY KEY, n int); {SIGNALS}")
+    database.sql("INSERT INTO t SELECT generate_series(1, 60), 0")
+    source = start(database, SMALL | WITH_SIGNALS, partitions=4)
+    source.close()
+    database.sql("DELETE FROM t WHERE id % 3 > 0")
+    source = database.source(source.config.text, topics=source.topics)
+    read_until(source, lambda _: source.offsets)
+    for step in range(1, 70):
+        key = generator.choice([key for key in range(1, 61) if key % 6])
+        if generator.random() < 0.7:
+            database.sql(f"INSERT INTO t VALUES ({key}, {step}) ON CONFLICT (id) DO UPDATE SET n = {step}")
+        else:
+            database.sql(f"DELETE FROM t WHERE id = {key}")
+        if generator.random() < 0.03:
+            database.sql(SNAPSHOT_SIGNAL)
+        is_killed = generator.random() < 0.08
+        source.poll(commit=not is_killed)
+        if is_killed:
+            source.restart()
+    database.drain(source)
+    assert copy_of(source.topics) == database.sql("SELECT * FROM t ORDER BY id")
+    events = [payload(record.value) for record in source.topics.records(TOPIC) if record.value]
+    swept = [event["before"]["id"] for event in events if event["op"] == "d" and event["source"]["snapshot"]]
+    assert swept
+    assert all(key % 6 for key in swept), "these rows were never deleted"
