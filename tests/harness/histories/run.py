@@ -196,9 +196,8 @@ class Trial:
         return False
 
     def _has_marker(self, marker: int) -> bool:
-        topic = self._topic("marker")
-        logs = (log for partition, log in self._topics.logs.items() if partition.topic == topic)
-        latest = (record for log in logs for record in log[-100:][::-1] if record.value is not None)
+        records = self._topics.records(self._topic("marker"))
+        latest = (record for record in reversed(records) if record.value is not None)
         return any(decode(record.key, self._registry_url) == {"id": marker} for record in latest)
 
     def _settle(self) -> bool:
@@ -220,19 +219,19 @@ class Trial:
         return True
 
     def _progress(self) -> object:
-        counts = {topic: self._topics.count(topic) for topic in self._table_topics()}
+        counts = {topic: len(self._topics.records(topic)) for topic in self._table_topics()}
         return counts, self._source.table_offsets
 
     def _topic(self, table: str) -> str:
         return f"{self._prefix}.{self._database.namespace}.{table}"
 
     def _table_topics(self) -> set[str]:
-        topics = {partition.topic for partition in self._topics.logs}
+        topics = self._topics.names
         return {topic for topic in topics if topic.startswith(self._topic("")) and topic != self._topic("marker")}
 
     def _is_in_its_topic(self, table: SourceTable) -> bool:
         """Return True if a table equals its topic, and False if it does not for a reason that the status names."""
-        starts = {partition: 0 for partition in self._topics.logs if partition.topic == self._topic(table.name)}
+        starts = dict.fromkeys(self._topics.ends([self._topic(table.name)]), 0)
         batches = self._topics.batches(Random(self._history.seed), starts, range(1, 2))
         records = [record for batch in batches for record in batch]
         found = difference(table, fold(records, self._registry_url, has_key=bool(table.key)))

@@ -18,7 +18,7 @@ class Sink:
     def __init__(self, config: Mapping[str, str], topics: Topics, subscribed: Collection[str], rng: Random) -> None:
         self._config = config
         self._topics = topics
-        self._ends = {partition: len(log) for partition, log in topics.logs.items() if partition.topic in subscribed}
+        self._ends = topics.ends(subscribed)
         self._rng = rng
         self._kills_left = rng.randint(0, KILLS_MAX)
         self._committed: dict[TopicPartition, int] = dict.fromkeys(self._ends, 0)

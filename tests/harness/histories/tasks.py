@@ -66,7 +66,6 @@ class Source:
         with self._supervised():
             tester = self._opened()
             tester.poll()
-            self.topics.append(tester.produced)
             return len(tester.produced)
         return 0
 
@@ -88,7 +87,7 @@ class Source:
 
     def _opened(self) -> SourceTester:
         if self._tester is None:
-            self._tester = SourceTester(self._config)
+            self._tester = SourceTester(self._config, topics=self.topics)
         elif not self._is_open:
             self._tester.restart()
         self._is_open = True
