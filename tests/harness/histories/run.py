@@ -235,10 +235,11 @@ class Trial:
         batches = self._topics.batches(Random(self._history.seed), starts, range(1, 2))
         records = [record for batch in batches for record in batch]
         found = difference(table, fold(records, self._registry_url, has_key=bool(table.key)))
-        if found is None:
-            return True
         status = self._source.status
-        if not _names(status, table.name):
+        # After a warning, the topic may be right in this order of its partitions and wrong in another.
+        if found is None and f".{table.name} may differ" not in status:
+            return True
+        if found is not None and not _names(status, table.name):
             raise CounterexampleError(f"the topic {found.kind}", f"{found.details}; status: {status!r}")
         entries = "; ".join(entry for entry in status.split("; ") if _names(entry, table.name))
         self._excuse("the source reports", entries, EXCUSES if table.key else EXCUSES | KEYLESS_EXCUSES)
