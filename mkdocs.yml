@@ -29,6 +29,7 @@ nav:
       - connect/datagen.md
       - connect/postgres.md
       - connect/mysql.md
+      - connect/change-capture.md
       - connect/jdbc-source.md
       - connect/jdbc-sink.md
       - connect/elasticsearch.md

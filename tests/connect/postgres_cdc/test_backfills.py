@@ -216,6 +216,15 @@ def test_a_live_row_that_a_backfill_leaves_out_is_not_deleted(
     assert cause in status(source)
 
 
+def test_a_row_stays_in_its_chunk_if_the_event_of_its_change_is_skipped(database: CdcDatabase) -> None:
+    database.sql(f"{TABLE}; {SIGNALS}")
+    source = start(database, {"skipped.operations": "u", **WITH_SIGNALS})
+    # The stream meets the update while the chunk is held back.
+    database.sql(f"{SNAPSHOT_SIGNAL}; COMMIT; UPDATE t SET n = 1")
+    database.drain(source)
+    assert copy_of(source.topics) == database.sql("SELECT * FROM t ORDER BY id")
+
+
 def test_the_status_names_what_hides_stale_keys(database: CdcDatabase) -> None:
     database.sql(f"{TABLE}; CREATE TABLE log (n int); ALTER TABLE log REPLICA IDENTITY FULL")
     database.sql("INSERT INTO log VALUES (1)")
