@@ -26,7 +26,8 @@ CREATE FUNCTION large(seed int) RETURNS text LANGUAGE sql
 CREATE PROCEDURE alter_publications(clause text) LANGUAGE plpgsql AS $$ DECLARE name text; BEGIN
     FOR name IN SELECT pubname FROM pg_publication WHERE pubname NOT LIKE '%inserts' LOOP BEGIN
         EXECUTE format('ALTER PUBLICATION %I %s', name, clause);
-    EXCEPTION WHEN duplicate_object OR unique_violation OR undefined_object OR object_not_in_prerequisite_state THEN NULL;
+    EXCEPTION WHEN duplicate_object OR unique_violation OR undefined_object OR object_not_in_prerequisite_state
+        THEN NULL;
     END; END LOOP; END $$;
 CREATE PROCEDURE drop_publications() LANGUAGE plpgsql AS $$ DECLARE name text; BEGIN
     FOR name IN SELECT pubname FROM pg_publication LOOP EXECUTE format('DROP PUBLICATION %I', name); END LOOP; END $$;
