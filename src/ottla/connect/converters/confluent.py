@@ -7,7 +7,8 @@ from urllib.parse import quote_plus
 
 from ottla.connect.api import DataType, Definition, PermanentError, Setting, Type, Values
 from ottla.connect.converters.json_converter import DECIMAL_FORMAT
-from ottla.connect.converters.registry_converter import RegistryConverter, SchemaChoice
+from ottla.connect.converters.optional_columns import with_optional_columns
+from ottla.connect.converters.registry_converter import IncompatibleSchemaError, RegistryConverter, SchemaChoice
 from ottla.formats.registry_client import RegisteredSchema, RegistryClientError
 from ottla.formats.serializer import Declared
 from ottla.formats.types.conversion import Convert, with_defaults
@@ -119,6 +120,11 @@ class AvroConverter(ConfluentConverter):
     def _compile_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
         try:
             return super()._compile_writer(topic, schema)
+        except IncompatibleSchemaError:
+            relaxed = with_optional_columns(schema)
+            if relaxed == schema:
+                raise
+            return super()._compile_writer(topic, relaxed)
         except RegistryClientError as error:
             if not _INVALID_NAME.search(str(error)):
                 raise

@@ -3,6 +3,7 @@
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from functools import cached_property, lru_cache, partial
+from http import HTTPStatus
 from typing import Any, ClassVar, Final
 
 from msgspec import Struct
@@ -22,6 +23,10 @@ from ottla.settings.errors import InvalidSettingsError
 _FULL_NAMES: Final = {"url": "schema.registry.url"}
 CACHE_SIZE: Final = 1000
 """The topics and schemas whose readers and writers are kept."""
+
+
+class IncompatibleSchemaError(PermanentError):
+    """The registry has rejected a schema under the compatibility level of its subject."""
 
 
 class SchemaChoice(Struct, frozen=True, kw_only=True):
@@ -106,7 +111,14 @@ class RegistryConverter(Converter):
         if registered is not None:
             return framed_writer(declared, registered)
         options = SerializerOptions(subject=subject, register=choice.register, normalize=choice.normalize)
-        return SchemaSerializer(self._registry, declared, lambda _: declared, options).for_topic(topic, self._part)
+        serializer = SchemaSerializer(self._registry, declared, lambda _: declared, options)
+        try:
+            return serializer.for_topic(topic, self._part)
+        except RegistryClientError as error:
+            if error.status != HTTPStatus.CONFLICT:
+                raise
+            remedy = f"if its consumers allow the change, set the compatibility level of {subject} to NONE and restart"
+            raise IncompatibleSchemaError(f"{error}; {remedy}") from error
 
     def _registered(self, subject: str) -> RegisteredSchema | None:
         if self._choice.schema_id is not None:

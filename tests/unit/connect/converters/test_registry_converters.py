@@ -252,3 +252,23 @@ def test_a_name_that_avro_rejects_has_a_remedy(url: str, record: str, field: str
     with pytest.raises(PermanentError, match=r"is not a valid name.*value\.converter\.scrub\.invalid\.names=true"):
         converter(url, "AvroConverter").to_bytes(topic, {field: 1}, schema)
     assert converter(url, "AvroConverter", scrub_invalid_names="true").to_bytes(topic, {field: 1}, schema)
+
+
+@pytest.mark.parametrize("is_unwrapped", [False, True])
+def test_change_events_stay_compatible_when_columns_become_required(url: str, is_unwrapped: bool) -> None:
+    topic = names.unique("shop")
+    avro = converter(url, "AvroConverter")
+
+    def round_trip(row: dict[str, Any], **columns: DataType) -> Any:
+        schema = struct_of([("id", DataType("int32")), *columns.items()], name="shop.t.Value", optional=True)
+        if is_unwrapped:
+            return avro.from_bytes(topic, avro.to_bytes(topic, row, schema))[0]
+        envelope = struct_of([("before", schema), ("after", schema)], name="shop.t.Envelope")
+        return avro.from_bytes(topic, avro.to_bytes(topic, {"before": None, "after": row}, envelope))[0]["after"]
+
+    text = DataType("string")
+    assert round_trip({"id": 1, "a": None}, a=DataType("string", optional=True)) == {"id": 1, "a": None}
+    assert round_trip({"id": 1, "a": "x"}, a=text) == {"id": 1, "a": "x"}
+    assert round_trip({"id": 1, "a": "x", "b": "y"}, a=text, b=text) == {"id": 1, "a": "x", "b": "y"}
+    with pytest.raises(PermanentError, match=f"set the compatibility level of {topic}-value to NONE"):
+        round_trip({"id": 1, "a": 5}, a=DataType("int32"))
