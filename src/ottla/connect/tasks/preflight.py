@@ -35,7 +35,7 @@ async def run_preflight(context: JobContext) -> None:
         findings = [Finding(problem=describe(error))]
     finally:
         thread.end()
-    printable = [_without_secrets(finding, config) for finding in findings or ()]
+    printable = [_printable(finding, config) for finding in findings or ()]
     await context.emit(PreflightReport(checked=findings is not None, findings=printable))
     if thread.hangs:
         context.report_hang("a connector's preflight check has not returned")
@@ -48,6 +48,7 @@ def _findings(config: ConnectorConfig, context: SourceTaskContext) -> list[Findi
     return None if findings is None else list(findings)
 
 
-def _without_secrets(finding: Finding, config: ConnectorConfig) -> Finding:
+def _printable(finding: Finding, config: ConnectorConfig) -> Finding:
     # The SQL is built from names. Masking a role whose password equals its name would make the statement wrong.
-    return replace(finding, problem=encodable(config.without_secrets(finding.problem)), sql=encodable(finding.sql))
+    sql = finding.sql and finding.sql.rstrip().removesuffix(";") + ";"
+    return replace(finding, problem=encodable(config.without_secrets(finding.problem)), sql=encodable(sql))

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import ClassVar
 
-from ottla.connect.api import ConfigError, Driver, SourceConnector, SourceContext, SourceTask, Values
+from ottla.connect.api import ConfigError, Driver, Finding, SourceConnector, SourceContext, SourceTask, Values
 from ottla.connect.connectors.debezium.settings import check_common
 from ottla.connect.connectors.mysql.settings import FILES, SETTINGS
 
@@ -31,6 +31,11 @@ class MySqlConnector(SourceConnector):
         from ottla.connect.connectors.mysql.task import BinlogTask  # noqa: PLC0415 - it imports the driver
 
         return BinlogTask(config, context, self.name_in_events)
+
+    def preflight(self, config: Values, context: SourceContext) -> Iterator[Finding]:
+        from ottla.connect.connectors.mysql.unlogged import preflight  # noqa: PLC0415 - it imports the driver
+
+        return preflight.preflight(config, context, self.name_in_events)
 
 
 class MariaDbConnector(MySqlConnector):

@@ -1,0 +1,29 @@
+"""The SQL of the preflight check gives an account what the connector needs."""
+
+from harness.mysql_cdc.database import CdcDatabase, changes, read_until
+from harness.preflight import findings_of
+
+
+def test_the_connector_works_after_the_sql_of_the_findings(database: CdcDatabase) -> None:
+    user = f"reader_{database.name}"
+    database.sql("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+    database.sql(f"CREATE USER {user}@'127.0.0.1' IDENTIFIED BY 'a password'")
+    settings = {"database.user": user, "database.password": "a password", "table.include.list": f"{database.name}.t"}
+    settings["database.ssl.mode"] = "preferred"  # MySQL's first login needs TLS or an extra library.
+    database.sql("SET GLOBAL binlog_row_image = 'MINIMAL'")
+    try:
+        findings = findings_of(database.config(settings))
+        database.sql(*(finding.sql for finding in findings if finding.sql))
+        assert database.sql("SELECT @@global.binlog_row_image") == [("FULL",)]
+    finally:
+        database.sql("SET GLOBAL binlog_row_image = 'FULL'")
+    problems = " ".join(finding.problem for finding in findings)
+    for cause in ("REPLICATION SLAVE and REPLICATION CLIENT", "binlog_row_image=MINIMAL", f"read {database.name}.t"):
+        assert cause in problems
+    assert findings_of(database.config(settings)) == []
+
+    source = database.source(settings)
+    records = read_until(source, lambda record: changes([record]) == [("r", {"id": 1})])
+    database.sql("INSERT INTO t VALUES (2)")
+    records += read_until(source, lambda record: changes([record]) == [("c", {"id": 2})])
+    assert changes(records) == [("r", {"id": 1}), ("c", {"id": 2})]
