@@ -61,6 +61,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/connect/*": ("connect",),
     "tests/connect/histories/*": ("registry",),
     "tests/connect/postgres_cdc/test_in_a_worker.py": ("registry",),
+    "tests/connect/postgres_cdc/test_preflight.py": ("cli", "console"),
     "tests/connect/postgres_cdc/test_pipeline.py": ("registry",),
     "tests/docs/*": PLATFORM,
     "tests/fuzz/*": (),

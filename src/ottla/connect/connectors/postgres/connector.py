@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ottla.connect.api import ConfigError, Driver, SourceConnector, SourceContext, SourceTask, Values
+from ottla.connect.api import ConfigError, Driver, Finding, SourceConnector, SourceContext, SourceTask, Values
 from ottla.connect.connectors.debezium.settings import check_common
 from ottla.connect.connectors.postgres.settings import FILES, SETTINGS, reselected_columns
 
@@ -31,3 +31,8 @@ class PostgresConnector(SourceConnector):
         from ottla.connect.connectors.postgres.task import PostgresTask  # noqa: PLC0415 - it imports the driver
 
         return PostgresTask(config, context)
+
+    def preflight(self, config: Values, context: SourceContext) -> Iterator[Finding]:
+        from ottla.connect.connectors.postgres.replication import preflight  # noqa: PLC0415 - it imports the driver
+
+        return preflight.preflight(config, context)

@@ -13,6 +13,7 @@ from ottla.formats.java.regex import Regex
 from ottla.settings.setting import group, ignored
 
 DEFAULT_PUBLICATION: Final = "dbz_publication"
+VERSION_MIN: Final = 12
 FILES: Final = ("database.sslrootcert", "database.sslcert", "database.sslkey")
 _RESELECT: Final = "io.debezium.processors.reselect.ReselectColumnsPostProcessor"
 _IDENTITY: Final = re.compile(r"(.+):\s*(DEFAULT|FULL|NOTHING|INDEX\s+\S+)\s*", re.IGNORECASE)

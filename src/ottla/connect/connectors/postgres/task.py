@@ -31,7 +31,7 @@ from ottla.connect.connectors.postgres.publication import Publication
 from ottla.connect.connectors.postgres.replication.continuity import Continuity, GapError
 from ottla.connect.connectors.postgres.replication.keeper import Keeper
 from ottla.connect.connectors.postgres.replication.setup import Setup, plan_setup, slot_partition
-from ottla.connect.connectors.postgres.settings import Options, SetupError
+from ottla.connect.connectors.postgres.settings import VERSION_MIN, Options, SetupError
 from ottla.connect.connectors.postgres.slot import Slot, SlotState, wal_end
 from ottla.connect.connectors.postgres.snapshot import Snapshots
 from ottla.connect.connectors.postgres.snapshot_plan import SnapshotPlan
@@ -39,7 +39,6 @@ from ottla.connect.connectors.postgres.stream import Stream
 from ottla.runtime.logging import get_logger
 
 RETAINED_BYTES_REPORTED: Final = 1 << 30
-_VERSION_MIN: Final = 12
 _MARK_SECONDS_MAX: Final = 5.0
 _WATERMARK_SECONDS: Final = 0.005
 _log = get_logger(__name__)
@@ -100,8 +99,8 @@ class PostgresTask(SourceTask):
         self._database.connection.close()
 
     def run(self) -> Generator[bool, None, None]:
-        if (version := self._database.connection.version) < _VERSION_MIN:
-            raise PermanentError(f"PostgreSQL {version} is not supported: the connector needs {_VERSION_MIN} or later")
+        if (version := self._database.connection.version) < VERSION_MIN:
+            raise PermanentError(f"PostgreSQL {version} is not supported: the connector needs {VERSION_MIN} or later")
         if is_first_start := not self._loop.stored:
             yield from self._loop.sleep("snapshot.delay.ms")
         if self._mode == "initial_only":

@@ -92,7 +92,7 @@ def identity_fix(table: Table, publication: Publication) -> str:
 
 def missing_right(table: Table, role: str, publication: str) -> Finding | None:
     """Return why a role cannot add a table to a publication, if it cannot."""
-    if not table.is_schema_usable:
+    if table.is_owned and not table.is_schema_usable:
         return Finding(
             problem=f"the role {role} lacks USAGE on the schema {table.id.namespace}",
             sql=f"GRANT USAGE ON SCHEMA {identifier(table.id.namespace)} TO {identifier(role)}",
