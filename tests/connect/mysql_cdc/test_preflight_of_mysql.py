@@ -10,6 +10,7 @@ def test_the_connector_works_after_the_sql_of_the_findings(database: CdcDatabase
     database.sql(f"CREATE USER {user}@'127.0.0.1' IDENTIFIED BY 'a password'")
     settings = {"database.user": user, "database.password": "a password", "table.include.list": f"{database.name}.t"}
     settings["database.ssl.mode"] = "preferred"  # MySQL's first login needs TLS or an extra library.
+    settings["snapshot.locking.mode"] = "extended"
     database.sql("SET GLOBAL binlog_row_image = 'MINIMAL'")
     try:
         findings = findings_of(database.config(settings))
@@ -18,7 +19,7 @@ def test_the_connector_works_after_the_sql_of_the_findings(database: CdcDatabase
     finally:
         database.sql("SET GLOBAL binlog_row_image = 'FULL'")
     problems = " ".join(finding.problem for finding in findings)
-    for cause in ("REPLICATION SLAVE and REPLICATION CLIENT", "binlog_row_image=MINIMAL", f"read {database.name}.t"):
+    for cause in ("SLAVE and REPLICATION CLIENT", "RELOAD", "binlog_row_image=MINIMAL", f"read {database.name}.t"):
         assert cause in problems
     assert findings_of(database.config(settings)) == []
 
