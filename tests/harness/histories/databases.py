@@ -142,9 +142,12 @@ class PostgresDatabase(Database):
         if setup.role == "owner":
             self.sql(f"GRANT CREATE ON DATABASE {self.name} TO cdc", "ALTER TABLE marker OWNER TO cdc")
         elif setup.role == "reader":
-            options = " WITH (publish_generated_columns = stored)" if self.server.version >= 18 else ""
+            # An include list names the roots of partitioned tables.
+            options = f"publish_via_partition_root = {'table.include.list' in setup.settings}"
+            if self.server.version >= 18:
+                options += ", publish_generated_columns = stored"
             self.sql("GRANT SELECT ON marker TO cdc", "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO cdc")
-            self.sql(f"CREATE PUBLICATION everything FOR ALL TABLES{options}")
+            self.sql(f"CREATE PUBLICATION everything FOR ALL TABLES WITH ({options})")
 
     def source_config(self, setup: Setup, name: str) -> dict[str, str]:
         config = {
