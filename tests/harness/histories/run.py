@@ -165,9 +165,10 @@ class Trial:
             self._source.error = None
 
     def _confirm(self) -> None:
-        """Make the connector report its position to the server."""
-        self._clock.skip(11)
-        self._catch_up()
+        """Make the connector report its position to the server. A marker would keep the standby ahead of the slot."""
+        for _ in range(3):
+            self._clock.skip(11)
+            self._poll()
 
     def _catch_up(self) -> bool:
         """Poll until a new marker row is in its topic. Return False if the connector is stopped or keeps failing."""
