@@ -20,6 +20,7 @@ CLOCK = ("ts_ms", "ts_us", "ts_ns")
 DELIBERATE: tuple[str, ...] = (
     r"\.year: 0 != (1900|2000)",  # Debezium turns the zero year into these.
     r"""\.c9\.default\w*: "it's" != "it''s\"""",  # It leaves the quote in a default doubled.
+    r"_streamed.*\.(boolean|c3)\b",  # It has a second type for a BOOLEAN whose DDL it has seen.
     r"_streamed.*\.real\.type: 'double' != 'float'",  # It rounds a REAL whose DDL it has seen.
     r"_streamed.*\.(float\(30\)|national_varchar\(5\))\.(jdbcType|charsetName)",  # Ours are as the server stores them.
 )
@@ -27,11 +28,13 @@ if MYSQL:
     DELIBERATE += (
         r"""\.c23\.default\w*: '2020-01-01.21:34:05|ddl: "CREATE TABLE `defaults`""",  # It shifts this by a time zone.
         r"\.c26\.(autoIncremented|generated): False",  # It takes ON UPDATE for AUTO_INCREMENT.
+        r"\.(before|after)\.json: ",  # It writes JSON in the stream without the server's spaces.
     )
 else:
     DELIBERATE += (r"\.(doc|comment): .*'(a, comment|Who)'",)  # It inverts include.schema.comments.
 
 
+@pytest.mark.servers(None)
 def test_events_equal_those_of_debezium_whose_offsets_can_be_resumed(database: CdcDatabase, tmp_path: Path) -> None:
     try:
         oracle.require_java()

@@ -2,14 +2,17 @@
 
 import json
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
 
 from harness.mysql_cdc.database import CdcDatabase, changes, read_until, started
-from harness.mysql_cdc.servers import MYSQL
+from harness.mysql_cdc.servers import execute
+from harness.processes import wait_until
 from ottla.connect.api import PermanentError, SourceRecord
 
+SERVERS_IN_CI = ("mariadb", "mysql-8.4")
 TABLE = "CREATE TABLE t (id int PRIMARY KEY, v int)"
 ROWS = "INSERT INTO t VALUES " + ", ".join(f"({number}, 0)" for number in range(20))
 SIGNALS = "CREATE TABLE signals (id varchar(42) PRIMARY KEY, type varchar(32), data varchar(2048))"
@@ -56,12 +59,15 @@ def test_without_the_global_lock_tables_are_locked(database: CdcDatabase) -> Non
     account = f"'{database.name}'@'127.0.0.1'"
     database.sql(TABLE, ROWS, f"CREATE USER {account} IDENTIFIED BY 'secret'")
     database.sql(f"GRANT SELECT, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {account}")
-    source = database.source({"database.user": database.name, "database.password": "secret"})
+    settings = {"database.user": database.name, "database.password": "secret"}
+    assert len(database.source(settings).read(20)) == 20
+    source = database.source(settings | {"snapshot.locking.mode": "extended"})
     with pytest.raises(Exception, match="needs RELOAD or LOCK TABLES"):
         source.poll()
     database.sql(f"GRANT LOCK TABLES ON *.* TO {account}")
     source.restart()
     assert len(source.read(20)) == 20
+    source.poll()
     database.sql("DELETE FROM t")
     assert changes(source.read(1))[0][0] == "d"
 
@@ -152,7 +158,7 @@ def test_a_table_that_is_added_to_the_list_is_backfilled(database: CdcDatabase) 
 
 def test_values_that_debezium_is_no_oracle_for_are_the_same_in_the_stream(database: CdcDatabase) -> None:
     values = {"float": 1234567.0, "year": 0, "decimal(5,1) zerofill": "1.5", "text charset armscii8": "\u0561"}
-    if not MYSQL:
+    if not database.is_mysql:
         values |= {"inet4": "10.0.0.0", "inet6": "::ffff:1.2.3.4", "uuid": "01020304-0506-1708-890a-0b0c0d0e0000"}
     columns = ", ".join(f"`{declaration}` {declaration}" for declaration in values)
     insert = f"INSERT INTO t VALUES {tuple(values.values())}"
@@ -161,3 +167,43 @@ def test_values_that_debezium_is_no_oracle_for_are_the_same_in_the_stream(databa
     assert changes(source.read(1)) == [("r", values)]
     database.sql(insert)
     assert changes(source.read(1)) == [("c", values)]
+
+
+@pytest.mark.servers("mysql-8.4", "mysql-9")
+def test_a_snapshot_holds_no_lock_between_polls_and_outlasts_ddl(database: CdcDatabase) -> None:
+    rows = ", ".join(f"({number}, 0)" for number in range(2500))
+    database.sql(TABLE, f"INSERT INTO t VALUES {rows}", "CREATE TABLE u LIKE t", "SET lock_wait_timeout = 1")
+    source = database.source({"max.batch.size": "500"})
+    records = source.read(500)
+    database.sql("ALTER TABLE t MODIFY v bigint, ALGORITHM = COPY", "DROP TABLE u")
+    records += read_until(source, lambda record: record.key == {"id": 2499})
+    assert state(records) == database.sql("SELECT id, v FROM t ORDER BY id")
+
+
+@pytest.mark.servers("mariadb")
+def test_a_snapshot_gives_way_to_ddl_that_waits_for_it(database: CdcDatabase) -> None:
+    database.sql(TABLE, "INSERT INTO t SELECT seq, 0 FROM seq_0_to_4999")
+    source = database.source({"max.batch.size": "500"})
+    records = source.read(500)
+    alter = f"ALTER TABLE {database.name}.t MODIFY v bigint"
+    is_waiting = "SELECT 1 FROM information_schema.processlist WHERE state = 'Waiting for table metadata lock'"
+    with ThreadPoolExecutor() as pool:
+        altered = pool.submit(execute, database.server, "SET lock_wait_timeout = 60", alter)
+        wait_until(lambda: database.sql(is_waiting), seconds=60, what="the DDL to wait")
+        records += source.read(1000)
+        altered.result()
+    records += read_until(source, lambda record: record.key == {"id": 4999})
+    assert state(records) == database.sql("SELECT id, v FROM t ORDER BY id")
+
+
+def test_a_snapshot_writes_nothing_and_ignores_the_limits_of_applications(database: CdcDatabase) -> None:
+    database.sql(TABLE, ROWS)
+    binlog = database.sql("SHOW BINARY LOGS")
+    limit = "max_execution_time" if database.is_mysql else "max_statement_time"
+    name = "snapshot.select.statement.overrides"
+    table = f"{database.name}.t"
+    settings = {name: table, f"{name}.{table}": f"SELECT * FROM t WHERE @@{limit} = 0"}
+    source = database.source(settings | {"database.initial.statements": f"SET {limit} = 999999, sql_select_limit = 5"})
+    assert state(source.read(20)) == database.sql("SELECT id, v FROM t ORDER BY id")
+    source.poll()
+    assert database.sql("SHOW BINARY LOGS")[-1][1] - binlog[-1][1] < 50  # MariaDB may add a checkpoint.

@@ -6,10 +6,11 @@ import pytest
 
 from harness.mariadb import Mariadb
 from harness.mysql_cdc.database import MYSQL_CLASS, CdcDatabase, changes, read_until, started
-from harness.mysql_cdc.servers import MYSQL
+from harness.processes import wait_until
 from ottla.connect.api import BadRecordError, PermanentError, SourceOffset, SourcePartition
 from ottla.connect.testing import SourceTester
 
+SERVERS_IN_CI = ("mariadb", "mysql-8.4")
 TABLE = "CREATE TABLE t (id int PRIMARY KEY, v longtext)"
 
 
@@ -87,22 +88,74 @@ def test_an_idle_connector_keeps_up_with_the_binlog(database: CdcDatabase, monke
 @pytest.mark.parametrize(
     ("offset", "message"),
     [
-        ({"gtids": "11111111-2222-3333-4444-555555555555:1-9" if MYSQL else "7-1-9"}, "another server"),
+        ({"gtids": "foreign"}, "another server"),
         ({"gtids": None, "source_server": "other"}, "is from the server other"),
         ({"gtids": None, "file": "binlog.999999"}, "does not have the binlog file"),
-        *([] if MYSQL else [({"gtids": "0-1-1"}, "has been replaced")]),
+        ({"landmark": "[4,1]"}, "has been replaced"),
+        ({"source_server": "failed over", "snapshot_gtids": "foreign"}, "whose rows Kafka has"),
     ],
 )
 def test_an_offset_of_another_server_is_refused(database: CdcDatabase, offset: dict[str, Any], message: str) -> None:
     database.sql(TABLE)
+    foreign = "11111111-2222-3333-4444-555555555555:1-9" if database.is_mysql else "7-1-9"
+    offset = {name: foreign if value == "foreign" else value for name, value in offset.items()}
     source = database.source(offsets=edited(started(database.source()), **offset))
     with pytest.raises(PermanentError, match=message):
         source.read(1)
 
 
+@pytest.mark.servers("mariadb")
+def test_a_position_that_has_other_gtids_now_is_refused(database: CdcDatabase) -> None:
+    database.sql(TABLE)
+    source = database.source(offsets=edited(started(database.source()), gtids="0-1-1"))
+    with pytest.raises(PermanentError, match="has been replaced"):
+        source.read(1)
+
+
+def test_a_binlog_that_was_reset_and_has_grown_again_is_refused(database: CdcDatabase) -> None:
+    reset = "RESET BINARY LOGS AND GTIDS" if database.is_mysql else "RESET MASTER"
+    dumps = "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'"
+    database.sql(TABLE)
+    wait_until(lambda: not database.sql(dumps), seconds=60, what="earlier connectors to leave")
+    database.sql(reset)
+    source = started(database.source())
+    database.sql(insert(1))
+    assert ids(source, 1) == [("c", 1)]
+    source.close()
+    wait_until(lambda: not database.sql(dumps), seconds=60, what="the connector to leave")
+    database.sql(reset, insert(2), insert(3))
+    source.restart()
+    with pytest.raises(PermanentError, match="has been replaced"):
+        source.read(1)
+
+
+def test_connectors_with_the_same_id_do_not_displace_each_other(database: CdcDatabase) -> None:
+    database.sql(TABLE)
+    sources = []
+    for number in (1, 2):
+        sources.append(started(database.source({"database.server.id": "77", "snapshot.mode": "no_data"})))
+        database.sql(insert(number))
+        assert [ids(source, 1) for source in sources] == [[("c", number)]] * number
+    assert sources[0].waiting is None
+    assert "has database.server.id=77" in (sources[1].waiting or "")
+
+
+@pytest.mark.servers("mysql-8.4", "mysql-9")
+def test_an_ignorable_event_of_an_unknown_type_is_skipped(
+    database: CdcDatabase, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from ottla.connect.connectors.mysql.binlog import events
+
+    database.sql(TABLE)
+    source = started(database.source())
+    monkeypatch.setattr(events, "ROWS_QUERY", 100)
+    database.sql("SET binlog_rows_query_log_events = 1", insert(1))
+    assert ids(source, 1) == [("c", 1)]
+
+
 def test_compressed_events_are_decoded(database: CdcDatabase) -> None:
     source = started(database.source())
-    variable = "binlog_transaction_compression" if MYSQL else "GLOBAL log_bin_compress"
+    variable = "binlog_transaction_compression" if database.is_mysql else "GLOBAL log_bin_compress"
     database.sql(f"SET {variable} = ON")
     try:
         database.sql(f"{TABLE} COMMENT '{'x' * 500}'", "INSERT INTO t VALUES (1, repeat('a', 999))")
@@ -156,7 +209,7 @@ def test_transactions_of_every_shape_end(database: CdcDatabase) -> None:
     database.sql("INSERT INTO plain VALUES (1)", "XA START 'x'", insert(2), "XA END 'x'", "XA PREPARE 'x'")
     database.sql("XA COMMIT 'x'", "BEGIN", "SAVEPOINT s", insert(3), "SAVEPOINT s", "COMMIT")
     database.sql("CREATE TABLE copied AS SELECT id + 1 AS id FROM t WHERE id = 3")
-    database.sql("SET gtid_next = 'AUTOMATIC:tag'" if MYSQL else "SET gtid_domain_id = 5", insert(5))
+    database.sql("SET gtid_next = 'AUTOMATIC:tag'" if database.is_mysql else "SET gtid_domain_id = 5", insert(5))
     assert ids(source, 5) == [("c", number) for number in range(1, 6)]
     source.restart()
     database.sql(insert(6))

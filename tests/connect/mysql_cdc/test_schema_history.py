@@ -3,8 +3,7 @@
 import msgspec
 import pytest
 
-from harness.mysql_cdc.database import CdcDatabase, changes, started
-from harness.mysql_cdc.servers import MYSQL
+from harness.mysql_cdc.database import CdcDatabase, changes, read_until, started
 from ottla.connect.api import PermanentError
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.mysql.ddl.model import TableDefinition
@@ -37,7 +36,11 @@ STATEMENTS = (
 
 
 def rows(source: SourceTester, count: int) -> list[dict[str, int]]:
-    return [row for _, row in changes(source.read(count))]
+    """Return the rows of the next inserts. Those of a backfill may come in between."""
+    inserted: list[dict[str, int]] = []
+    while len(inserted) < count:
+        inserted += [row for operation, row in changes(source.read(1)) if operation == "c"]
+    return inserted
 
 
 def layout(source: SourceTester, table: TableId) -> object:
@@ -48,7 +51,13 @@ def layout(source: SourceTester, table: TableId) -> object:
         column.type = "text" if column.type.endswith("text") else column.type  # CONVERT TO picks a larger one.
     facts = ("name", "type", "unsigned", "labels", "nullable")
     columns = [[getattr(column, fact) for fact in facts] for column in definition.columns]
-    return definition.key, columns, [(column.charset or "").removesuffix("mb3") for column in definition.columns]
+    cascades = [(key.columns, key.parent, key.on_delete) for key in definition.foreign_keys or ()]
+    return (
+        definition.key,
+        cascades,
+        columns,
+        [(column.charset or "").removesuffix("mb3") for column in definition.columns],
+    )
 
 
 def test_the_history_follows_statements_as_the_server_does(database: CdcDatabase) -> None:
@@ -56,7 +65,7 @@ def test_the_history_follows_statements_as_the_server_does(database: CdcDatabase
     source, table = started(database.source({"max.batch.size": "1"})), TableId(database.name, "t")
     for statement in STATEMENTS:
         database.sql(statement, "INSERT INTO marks VALUES (1)")
-        source.read(1)
+        read_until(source, lambda record: record.topic.endswith(".marks") and record.value["op"] == "c")
         with database.source({"snapshot.mode": "initial_only", "max.batch.size": "1"}) as fresh:
             fresh.poll()
             assert layout(source, table) == layout(fresh, table), statement
@@ -117,7 +126,7 @@ def test_column_names_in_the_binlog_are_checked(database: CdcDatabase) -> None:
 
 def test_the_hidden_columns_of_indexes_are_left_out(database: CdcDatabase) -> None:
     source = started(database.source())
-    database.sql(f"CREATE TABLE t (id int KEY, v text, {'KEY ((id + 1))' if MYSQL else 'UNIQUE (v)'})")
+    database.sql(f"CREATE TABLE t (id int KEY, v text, {'KEY ((id + 1))' if database.is_mysql else 'UNIQUE (v)'})")
     database.sql("INSERT INTO t VALUES (1, 'a'), (2, 'b')")
     assert rows(source, 2) == [{"id": 1, "v": "a"}, {"id": 2, "v": "b"}]
 

@@ -97,6 +97,8 @@ class CaptureLoop:
         """The latest offset: at first the committed one, which is empty for a new connector."""
         self.incremental = IncrementalSnapshot(queue, reader, events)
         self.signals = Signals(queue, self.incremental, events, database.captured)
+        self.notices: list[str] = []
+        """Problems for the status that change too often for ``Database.inspect``. The database sets them."""
         self._backfills = Backfills(context.output, queue, events, reader, database.captured)
         self._context = context
         self._database = database
@@ -230,7 +232,7 @@ class CaptureLoop:
             problems.append(self._kafka_signals.problem)
         if self.signals.problem is not None:
             problems.append(self.signals.problem)
-        problems += _abridged(self._findings)
+        problems += _abridged(self._findings + self.notices)
         problems += _abridged(self._backfills.problems)
         problems += _abridged(self._backfills.progress)
         return "; ".join(problems) or None

@@ -1,5 +1,8 @@
 """What snapshots and the stream share: the connection for queries, the captured tables and their schemas."""
 
+from collections.abc import Callable
+from typing import Any
+
 from ottla.connect.api import SourceContext, Values
 from ottla.connect.connectors.debezium.events import FORMAT_VERSION, Events, source_schema
 from ottla.connect.connectors.debezium.filters import NameFilter, TableFilter, TableId
@@ -9,16 +12,18 @@ from ottla.connect.connectors.debezium.tables import Row, TableSchema, TableSche
 from ottla.connect.connectors.debezium.value_types import INT32, INT64, STRING, optional
 from ottla.connect.connectors.mysql.binlog.dump import Dump
 from ottla.connect.connectors.mysql.binlog.gtids import Gtids
+from ottla.connect.connectors.mysql.binlog.labels import LabelsInRows, doubtful_labels
 from ottla.connect.connectors.mysql.binlog.rows import logged_parser
 from ottla.connect.connectors.mysql.charsets import Charsets
 from ottla.connect.connectors.mysql.column_types import ColumnTypes
 from ottla.connect.connectors.mysql.connection import Connection
-from ottla.connect.connectors.mysql.ddl.model import TableDefinition
+from ottla.connect.connectors.mysql.ddl.model import ColumnDefinition, TableDefinition
 from ottla.connect.connectors.mysql.history import History
 from ottla.connect.connectors.mysql.options import Options
 from ottla.connect.connectors.mysql.position import Coordinates
 from ottla.connect.connectors.mysql.schema_changes import SchemaChanges
 from ottla.connect.connectors.mysql.server import SYSTEM_DATABASES, Server
+from ottla.connect.connectors.mysql.unlogged.backfills import StaleTables
 
 
 class Capture:
@@ -35,7 +40,8 @@ class Capture:
         self.events = Events(config, context, names, connector)
         self.filter = TableFilter(config, "database")
         self.queue = SnapshotQueue(context, names.prefix)
-        self.history = History(context, names.prefix, self.server.charset, is_mariadb=connection.is_mariadb)
+        self.history = History(context, names.prefix, self.server)
+        self.stale = StaleTables(self.queue)
         own_fields = {"table": optional(STRING), "server_id": INT64, "gtid": optional(STRING), "file": STRING}
         own_fields |= {"pos": INT64, "row": INT32, "thread": optional(INT64), "query": optional(STRING)}
         source = source_schema(connector, **own_fields)
@@ -66,14 +72,23 @@ class Capture:
     def tracked(self) -> list[TableId]:
         return list(filter(self.is_tracked, self.server.tables()))
 
+    def adopt(self, table: TableId) -> None:
+        """Start to capture a table that has turned up without a statement that creates it."""
+        if self.options.snapshot_mode != "no_data" and self.filter.is_snapshotted(table):
+            self.queue.backfill(table, "it was hidden from the account, or created without being logged")
+        elif table not in self.queue.known:
+            self.queue.complete(table)
+
     def snapshot_schema(self, table: TableId, definition: TableDefinition) -> TableSchema:
+        definition = self.history.with_stored_booleans(table, definition)
         columns = [self._snapshot_types.column(table, column, None) for column in definition.columns]
         return TableSchema(self._schemas, table, columns, definition.key)
 
     def stream_schema(self, table: TableId, definition: TableDefinition) -> TableSchema:
         """Return a schema whose decoder takes the values of a ``RowReader``."""
-        types = self._stream_types
-        columns = [types.column(table, column, logged_parser(column, self.charsets)) for column in definition.columns]
+        columns = [
+            self._stream_types.column(table, column, self._parser(table, column)) for column in definition.columns
+        ]
         return TableSchema(self._schemas, table, columns, definition.key)
 
     def dump(self, server_id: int, start: Coordinates | Gtids) -> Dump:
@@ -101,3 +116,7 @@ class Capture:
             "query": None,
             **fields,
         }
+
+    def _parser(self, table: TableId, column: ColumnDefinition) -> Callable[[Any], Any] | None:
+        labels = LabelsInRows(self.connection, table, column) if doubtful_labels(column) else column.labels
+        return logged_parser(column, self.charsets, labels)

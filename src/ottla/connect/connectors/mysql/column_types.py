@@ -19,7 +19,7 @@ from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.geometry_types import GEOMETRY, POINT
 from ottla.connect.connectors.debezium.tables import Column
 from ottla.connect.connectors.debezium.value_types import FLOAT64, INT64, ValueType, semantic, text_type
-from ottla.connect.connectors.mysql.ddl.model import BINARIES, GEOMETRIES, INTEGER_BYTES, ColumnDefinition
+from ottla.connect.connectors.mysql.ddl.model import BINARIES, BOOLEANS, GEOMETRIES, INTEGER_BYTES, ColumnDefinition
 from ottla.connect.connectors.mysql.options import Options
 from ottla.connect.connectors.mysql.text_values import default_value
 from ottla.formats.java.numbers import shortest_float32
@@ -88,7 +88,7 @@ class ColumnTypes:
         )
 
     def _is_boolean(self, table: TableId, column: ColumnDefinition) -> bool:
-        if column.declared_type in ("BOOL", "BOOLEAN") or (column.type, column.length) == ("bit", 1):
+        if column.declared_type in BOOLEANS or (column.type, column.length) == ("bit", 1):
             return True
         has_length = column.length == 1 or not self._options.checks_boolean_length
         return column.type == "tinyint" and has_length and f"{table}.{column.name}" in self._options.boolean_columns

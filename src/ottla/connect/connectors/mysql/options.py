@@ -71,6 +71,7 @@ class Options(Struct, frozen=True, kw_only=True):
     drops_other_sources: bool
     ignores_gtids: bool
     includes_query: bool
+    backfills_cascades: bool
 
     snapshot_mode: SnapshotMode
     starts_at_oldest_binlog: bool
@@ -108,6 +109,7 @@ class Options(Struct, frozen=True, kw_only=True):
             drops_other_sources=config["gtid.source.filter.dml.events"],
             ignores_gtids=config["gtid.ignore.on.recovery"],
             includes_query=config["include.query"],
+            backfills_cascades=config["foreign.key.cascade.handling.mode"] == "backfill",
             snapshot_mode="no_data" if needs_offset else snapshot_mode(config),
             starts_at_oldest_binlog=config["snapshot.mode"] == "never",
             needs_offset=needs_offset,

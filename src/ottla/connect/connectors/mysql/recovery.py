@@ -8,17 +8,21 @@ from collections.abc import Generator, Iterator
 from contextlib import closing, suppress
 from itertools import filterfalse
 
+from msgspec.structs import replace
+
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.mysql.binlog import events
 from ottla.connect.connectors.mysql.binlog.events import Event, Query
 from ottla.connect.connectors.mysql.binlog.gtids import Gtids
 from ottla.connect.connectors.mysql.binlog.rows import MismatchError
 from ottla.connect.connectors.mysql.capture import Capture
-from ottla.connect.connectors.mysql.connection import NO_SUCH_TABLE, WAIT_SECONDS, RefusedError
+from ottla.connect.connectors.mysql.connection import ACCESS_DENIED, NO_SUCH_TABLE, WAIT_SECONDS, RefusedError
 from ottla.connect.connectors.mysql.ddl.model import TableDefinition
-from ottla.connect.connectors.mysql.ddl.statements import Change, DatabaseChange, StatementParser
+from ottla.connect.connectors.mysql.ddl.statements import Change, DatabaseChange, StatementParser, TableChange
 from ottla.connect.connectors.mysql.ddl.tokens import tokenize
 from ottla.connect.connectors.mysql.position import Coordinates
+from ottla.connect.connectors.mysql.server import SetupError
+from ottla.connect.connectors.mysql.unlogged import checks
 
 
 def parse_statement(capture: Capture, query: Query) -> tuple[str, list[Change]]:
@@ -39,6 +43,8 @@ class Recovery:
         try:
             _, definition = self._capture.server.describe(table)
         except RefusedError as error:
+            if error.code in ACCESS_DENIED:
+                raise SetupError(checks.with_fix(checks.missing_select(self._capture, table))) from None
             if error.code not in NO_SUCH_TABLE:
                 raise
             raise MismatchError("it does not exist any more") from None
@@ -52,7 +58,9 @@ class Recovery:
 
     def complete_history(self, start: Coordinates | Gtids) -> Iterator[bool]:
         """Add the definitions that are unknown at the stream's start, before a statement can make them unknowable."""
-        history, current = self._capture.history, {}
+        history = self._capture.history
+        self._add_foreign_keys()
+        current = {}
         for table in history.unknown:
             with suppress(RefusedError, ValueError):  # It is reported if its rows are needed.
                 current[table] = self._capture.server.describe(table)[1]
@@ -61,12 +69,29 @@ class Recovery:
         for table in filter(self._is_unchanged, current):
             history.put(table, current[table])
 
-    def doubt_later_definitions(self, start: Coordinates | Gtids) -> None:
-        """Check definitions that were just read without a lock. Nothing may be committed before that is done."""
+    def doubt_later_definitions(self, start: Coordinates | Gtids) -> bool:
+        """Check definitions that were just read without a lock. Nothing may be committed before that is done.
+
+        Return True if a statement has changed a table whose rows are needed.
+        """
         for _ in self._scan(start):
             pass
-        for table in list(filterfalse(self._is_unchanged, self._capture.history.tables)):
-            self._capture.history.put(table, None)
+        capture = self._capture
+        for table in list(filterfalse(self._is_unchanged, capture.history.tables)):
+            capture.history.put(table, None)
+        return any(
+            capture.is_needed(subject) if isinstance(subject, TableId) else capture.tracks_database(subject)
+            for subject in self._last_changes
+        )
+
+    def _add_foreign_keys(self) -> None:
+        """Complete the definitions that an earlier release has stored."""
+        history = self._capture.history
+        for table, stored in list(history.tables.items()):
+            if stored.foreign_keys is None:
+                with suppress(RefusedError, ValueError):
+                    _, current = self._capture.server.describe(table)
+                    history.put(table, replace(stored, foreign_keys=current.foreign_keys))
 
     def _is_unchanged(self, table: TableId) -> bool:
         return self._last_changes.keys().isdisjoint((table, table.namespace))
@@ -87,8 +112,10 @@ class Recovery:
                 yield from self._redefined(inner)
         elif event.kind in (events.QUERY, events.COMPRESSED_QUERY):
             for change in parse_statement(self._capture, events.parse_query(event))[1]:
-                if isinstance(change, DatabaseChange):
-                    yield from [change.database] if change.kind == "DROP" else []
+                if isinstance(change, DatabaseChange) and change.kind == "DROP":
+                    yield change.database
+                elif not isinstance(change, TableChange):
+                    continue
                 elif change.kind == "ALTER":
                     yield from (change.table, change.origin or change.table)
                 elif change.kind in ("CREATE", "DROP") and not change.if_absent:

@@ -19,7 +19,9 @@ class Scan:
 
     def __init__(self, capture: Capture, definition: TableDefinition, request: Request, query: str | None) -> None:
         self.request = request
-        self._events, self._columns = capture.events, definition.columns
+        self._connection = capture.connection
+        self._events = capture.events
+        self._columns = definition.columns
         self._from = identifier(*request.table)
         self.schema = capture.snapshot_schema(request.table, definition)
         self._selected = set(self.schema.used)
@@ -27,23 +29,35 @@ class Scan:
         self._order = [self._columns[names.index(name)] for name in definition.key]
         if query is not None:  # It keeps its own order.
             capture.connection.query(f"USE {identifier(request.table.namespace)}")
-            self._from, self._order = f"({query.strip().rstrip(';')}\n) AS selected", []
+            self._from = f"({query.strip().rstrip(';')}\n) AS selected"
+            self._order = []
             present = {name.lower() for name in capture.connection.column_names(self._from)}
             self._selected = {index for index in self._selected if names[index].lower() in present}
         self._parsers = [text_parser(column) for column in self._columns]
         event_key = {names[index] for index in self.schema.key_indexes}
         self.has_unique_event_key = bool(self._order) and event_key.issuperset(definition.key)
 
-    def select(self, end_key: Sequence[str] | None = None, *, ordered: bool = True) -> str:
-        """Return the query for the remaining rows. It reads no column that is not needed."""
+    def select(
+        self, end_key: Sequence[str] | None = None, *, after: Sequence[str] | None = None, ordered: bool = True
+    ) -> str:
+        """Return the query for the remaining rows, or for those ``after`` a key. It reads no needless column."""
         values = (_value(column) if index in self._selected else "NULL" for index, column in enumerate(self._columns))
         conditions = [f"({self.request.condition}\n)" if self.request.condition else "true"]
-        for operator, bound in ((">", self.request.last_key), ("<=", end_key)):
+        for operator, bound in ((">", after or self.request.last_key), ("<=", end_key)):
             if bound and len(bound) == len(self._order):
                 conditions.append(self._compare(operator, bound))
         order = f" ORDER BY {self._sort_keys()}" if self._order and ordered else ""
         selected = ", ".join((*values, *map(_key_part, self._order)))
         return f"SELECT {selected} FROM {self._from} WHERE {' AND '.join(conditions)}{order}"  # noqa: S608
+
+    def has_key_ranges(self) -> bool:
+        """Return True if an index finds the rows after a key. Otherwise each chunk would read the table anew."""
+        if not self._order or any(column.labels for column in self._order):
+            return False
+        key = {column.name for column in self._order}
+        prefixes = self._connection.query(f"SHOW INDEX FROM {self._from} WHERE NOT non_unique AND sub_part IS NOT NULL")
+        has_prefix = any(column_name in key for _, _, _, _, column_name, *_ in prefixes)
+        return not has_prefix and not any(column.type.endswith(("text", "blob")) for column in self._order)
 
     def select_highest_key(self) -> str:
         key = ", ".join(map(_key_part, self._order))
@@ -78,14 +92,18 @@ class Scan:
 
 
 def _value(column: ColumnDefinition) -> str:
-    """The server would round a FLOAT to six digits."""
-    return identifier(column.name) + " + 0e0" * (column.type == "float")
+    """The server would round a FLOAT to six digits, and a DOUBLE to its scale."""
+    name = identifier(column.name)
+    is_rounded = column.type == "float" or (column.type == "double" and column.scale is not None)
+    return f"{name} * 1e0" if is_rounded else name
 
 
 def _key_part(column: ColumnDefinition) -> str:
     if column.type in BINARIES:
         return f"hex({identifier(column.name)})"
-    return _value(column) + " + 0" * (column.type in ("bit", "enum", "set"))
+    if column.type in ("bit", "enum", "set"):
+        return f"{identifier(column.name)} + 0"
+    return _value(column)
 
 
 def _key_literal(column: ColumnDefinition, text: str) -> str:

@@ -1,16 +1,17 @@
 """What the server says about its settings, its tables and its binlog."""
 
+from functools import partial
 from typing import Final
 
 from ottla.connect.connectors.debezium.filters import TableId
-from ottla.connect.connectors.mysql.binlog.gtids import Gtids, MysqlGtids, parse_gtids
+from ottla.connect.connectors.mysql.binlog.gtids import Gtids, MariadbGtids, MysqlGtids, parse_gtids
+from ottla.connect.connectors.mysql.binlog.labels import restore_labels
 from ottla.connect.connectors.mysql.connection import Connection, RefusedError, identifier, literal
 from ottla.connect.connectors.mysql.ddl.model import TableDefinition
-from ottla.connect.connectors.mysql.ddl.statements import StatementParser, TableChange
-from ottla.connect.connectors.mysql.ddl.tables import TableEditor
+from ottla.connect.connectors.mysql.ddl.statements import StatementParser, TableChange, parse_table
+from ottla.connect.connectors.mysql.ddl.tables import Dialect, TableEditor
 from ottla.connect.connectors.mysql.ddl.tokens import tokenize
-from ottla.connect.connectors.mysql.options import SourceFilter
-from ottla.connect.connectors.mysql.position import Coordinates, GapError, Position
+from ottla.connect.connectors.mysql.position import FIRST_EVENT, Coordinates, Position
 
 SYSTEM_DATABASES: Final = ("information_schema", "mysql", "performance_schema", "sys")
 _TABLES: Final = """
@@ -29,10 +30,18 @@ class Server:
         self.variables = variables = connection.variables(
             *("server_uuid", "server_id", "gtid_mode", "lower_case_table_names"),
             *("character_set_server", "collation_server"),
+            *("explicit_defaults_for_timestamp", "innodb_native_foreign_keys"),
         )
         self.identity = variables.get("server_uuid") or variables["server_id"]
         self.has_gtids = self._is_mariadb or variables.get("gtid_mode") == "ON"
         self.fold = str if variables["lower_case_table_names"] == "0" else str.lower
+        self.logs_cascades = variables.get("innodb_native_foreign_keys") == "OFF"
+        """From MySQL 9.6 the binlog has the rows that a foreign key changes."""
+        self._dialect = Dialect(
+            is_mariadb=self._is_mariadb,
+            has_inline_references=self._is_mariadb or connection.version >= (9, 0),
+            has_implicit_timestamps=variables.get("explicit_defaults_for_timestamp") == "OFF",
+        )
 
     def account(self) -> str:
         """Return the session's account, quoted for GRANT."""
@@ -80,11 +89,33 @@ class Server:
     def describe(self, table: TableId) -> tuple[str, TableDefinition]:
         """Return a table's statement and its definition. Raises ``RefusedError`` and ``ValueError``."""
         sql = self._connection.query(f"SHOW CREATE TABLE {identifier(*table)}")[0][1]
-        editor = TableEditor(TableDefinition(columns=[], charset=""), "", is_mariadb=self._is_mariadb)
+        editor = self.editor(TableDefinition(columns=[], charset="", foreign_keys=[]), table, "")
         for change in StatementParser(tokenize(sql), table.namespace).changes():
             if isinstance(change, TableChange) and change.edit is not None:
                 change.edit(editor)
-        return sql, editor.result()
+        definition = editor.result()
+        for column in definition.columns:
+            restore_labels(self._connection, table, column)
+        return sql, definition
+
+    def editor(self, definition: TableDefinition, table: TableId, database_charset: str) -> TableEditor:
+        """Return an editor that reads statements as this server does."""
+        parse_parent = partial(parse_table, database=table.namespace, fold=self.fold)
+        return TableEditor(definition, database_charset, self._dialect, parse_parent)
+
+    def writes_other_tables(self, table: TableId) -> bool:
+        """Return True for a view, and for a table with triggers that the account can see."""
+        database = literal(table.namespace)
+        name = literal(table.name)
+        views = f"SELECT 1 FROM information_schema.views WHERE table_schema = {database} AND table_name = {name}"  # noqa: S608
+        triggers = (
+            "SELECT 1 FROM information_schema.triggers "  # noqa: S608
+            f"WHERE event_object_schema = {database} AND event_object_table = {name}"
+        )
+        try:
+            return bool(self._connection.query(f"{views} UNION ALL {triggers}"))
+        except RefusedError:  # No table can have this name.
+            return False
 
     def end(self) -> Position:
         """Return the end of the binlog."""
@@ -97,8 +128,8 @@ class Server:
 
     def beginning(self) -> Position:
         """Return the start of the oldest binlog file."""
-        coordinates = Coordinates(self._files()[0], 4)
-        gtids = self.gtids_at(coordinates) if self._is_mariadb else self._gtids("purged") if self.has_gtids else None
+        coordinates = Coordinates(self.files()[0], FIRST_EVENT)
+        gtids = self.gtids_at(coordinates) if self._is_mariadb else self.gtids("purged") if self.has_gtids else None
         return Position(coordinates, gtids, self.identity)
 
     def begin_snapshot(self) -> Position:
@@ -115,46 +146,34 @@ class Server:
 
     def gtids_at(self, coordinates: Coordinates) -> Gtids | None:
         """Return MariaDB's GTIDs at a position, or None if it is invalid or after an event above max_allowed_packet."""
-        latest = self._gtids("binlog_pos")
+        latest = self.gtids("binlog_pos")
         if self.end().coordinates == coordinates:
             return latest
         [(text,)] = self._connection.query(f"SELECT binlog_gtid_pos({literal(coordinates.file)}, {coordinates.pos})")
         return None if text is None else parse_gtids(text, is_mariadb=True)
 
-    def resume_point(self, position: Position, sources: SourceFilter) -> Coordinates | Gtids:
-        """Return what to ask the server for, to get the changes after a position. Raises ``GapError``."""
-        coordinates, gtids, files = position.coordinates, position.gtids, self._files()
-        if isinstance(gtids, MysqlGtids) and self.has_gtids:
-            purged = MysqlGtids(str(self._gtids("purged")))
-            gtids.add(str(purged.of_sources(lambda source: not sources.has_source(source))))
-            self._check_executed(gtids.of_sources(sources.has_source), self._gtids("executed"))
-            if not gtids.covers(purged):
-                raise GapError(f"the server has purged the binlog up to {purged}, and the offset is at {gtids}")
-            return gtids
-        if self._is_mariadb and gtids is not None and str(gtids):
-            self._check_executed(gtids, self._gtids("binlog_pos"))
-            if position.server != self.identity or (actual := self.gtids_at(coordinates)) is None:
-                return gtids
-            if str(actual) != str(gtids):
-                raise GapError(f"the binlog has been replaced: {coordinates} is not the position of {gtids} any more")
-        if position.server not in (None, self.identity):
-            raise GapError(f"the offset has no GTIDs and is from the server {position.server}, not {self.identity}")
-        if coordinates.file not in files:
-            raise GapError(f"the server does not have the binlog file {coordinates.file} any more")
-        return coordinates
+    def executed(self) -> Gtids:
+        """Return the GTIDs of the transactions that have been committed."""
+        return self.gtids("binlog_pos" if self._is_mariadb else "executed")
+
+    def has_logged(self, gtids: Gtids) -> bool:
+        """Return True if the server has these very transactions."""
+        if not isinstance(gtids, MariadbGtids):
+            return self.executed().covers(gtids)
+        # After a failover the new primary uses the same numbers. This state has the last one of each server.
+        [(state,)] = self._connection.query("SELECT @@global.gtid_binlog_state")
+        logged = [tuple(map(int, gtid.split("-"))) for gtid in state.split(",") if gtid]
+        last = {(domain, server): number for domain, server, number in logged}
+        return all(number <= last.get((domain, server), 0) for domain, (server, number) in gtids.last.items())
+
+    def gtids(self, variable: str) -> Gtids:
+        [(text,)] = self._connection.query(f"SELECT @@global.gtid_{variable}")
+        return parse_gtids(text, is_mariadb=self._is_mariadb)
+
+    def files(self) -> list[str]:
+        return [name for name, *_ in self._connection.query("SHOW BINARY LOGS")]
 
     def _binlog_status(self) -> tuple[str, ...] | None:
         is_renamed = not self._is_mariadb and self._connection.version >= (8, 2)
         rows = self._connection.query("SHOW BINARY LOG STATUS" if is_renamed else "SHOW MASTER STATUS")
         return rows[0] if rows else None
-
-    def _check_executed(self, stored: Gtids, executed: Gtids) -> None:
-        if not executed.covers(stored):
-            raise GapError(f"this is another server, or one that lags: it is at '{executed}', the offset at '{stored}'")
-
-    def _gtids(self, variable: str) -> Gtids:
-        [(text,)] = self._connection.query(f"SELECT @@global.gtid_{variable}")
-        return parse_gtids(text, is_mariadb=self._is_mariadb)
-
-    def _files(self) -> list[str]:
-        return [name for name, *_ in self._connection.query("SHOW BINARY LOGS")]

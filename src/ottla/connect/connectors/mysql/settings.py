@@ -30,7 +30,7 @@ _CONNECTION: Final = group(
     Setting(
         "database.server.id",
         Type.LONG,
-        "The connector's ID as a replica, unique among the server's replicas. By default it is random.",
+        "The connector's ID as a replica, unique on the server. By default, or if it is taken, it is random.",
         minimum=1,
         maximum=0xFFFF_FFFF,
     ),
@@ -83,18 +83,26 @@ _BINLOG: Final = group(
     Setting(
         "snapshot.locking.mode",
         Type.STRING,
-        "Writes are blocked while definitions are read (`minimal`), during the snapshot (`extended`), or not at all.",
+        "Writes are blocked while MySQL starts the snapshot (`minimal`), until its end (`extended`), or not at all.",
         "minimal",
         choices=("minimal", "extended", "none", "minimal_percona", "minimal_percona_no_table_locks"),
     ),
-    Setting("snapshot.lock.timeout.ms", Type.LONG, "The longest wait for that lock.", 10_000, minimum=0),
+    Setting(
+        "snapshot.lock.timeout.ms", Type.LONG, "How long to try for that lock, a second at a time.", 10_000, minimum=0
+    ),
+    choice(
+        "foreign.key.cascade.handling.mode",
+        "Before MySQL 9.6 the binlog lacks the rows that a foreign key deletes or updates. `backfill` reads a table "
+        "again after a change that may have cascaded to it; with `ignore` its topic may differ from it.",
+        *("backfill", "ignore"),
+    ),
     Setting("include.query", Type.BOOLEAN, "Whether `source.query` has the statement, if the server logs it.", False),
     Setting("gtid.source.includes", Type.STRING, "Regular expressions for the GTID sources.", validator=Patterns),
     Setting("gtid.source.excludes", Type.STRING, "The same for those to leave out.", validator=Patterns),
     Setting("gtid.source.filter.dml.events", Type.BOOLEAN, "Whether the rows of other sources are dropped.", True),
     Setting("gtid.ignore.on.recovery", Type.BOOLEAN, "Whether to resume by file and position only.", False),
     Setting("binlog.buffer.size", Type.INT, "Transactions are not buffered.", 0, minimum=0, maximum=0),
-    *ignored("event.deserialization.failure.handling.mode", "an event that cannot be read is never skipped"),
+    *ignored("event.deserialization.failure.handling.mode", "an event that may hold changes is never skipped"),
     *ignored("gtid.new.channel.position", "a new source is read from its beginning"),
     *ignored("min.row.count.to.stream.results", "rows are streamed"),
     *ignored("snapshot.new.tables", "a table that is added to the lists gets an incremental snapshot"),

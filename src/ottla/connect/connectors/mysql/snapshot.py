@@ -3,6 +3,10 @@
 Rows are read in key order, so a snapshot resumes after the last committed key. The rest then comes from a later
 snapshot than the stream's position. The changes in between are streamed afterwards, in order, so each key still ends
 with its current row.
+
+A transaction holds the metadata lock of each table that it has read. DDL waits for that lock, and all other statements
+on the table wait behind the DDL. So even a blocking snapshot reads in chunks, and releases the lock after each.
+MariaDB only releases locks with the transaction, so there the snapshot starts a new one when DDL is waiting.
 """
 
 import time
@@ -17,6 +21,7 @@ from ottla.connect.connectors.debezium.incremental import Chunk, UnreadableTable
 from ottla.connect.connectors.debezium.snapshot_queue import Request
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
 from ottla.connect.connectors.mysql.binlog.dump import Dump
+from ottla.connect.connectors.mysql.binlog.resume import read_landmark
 from ottla.connect.connectors.mysql.capture import Capture
 from ottla.connect.connectors.mysql.connection import (
     BATCH_BYTES_MAX,
@@ -27,13 +32,16 @@ from ottla.connect.connectors.mysql.connection import (
     identifier,
 )
 from ottla.connect.connectors.mysql.ddl.model import TableDefinition
-from ottla.connect.connectors.mysql.position import Coordinates, Position
+from ottla.connect.connectors.mysql.position import FIRST_EVENT, Coordinates, Position
 from ottla.connect.connectors.mysql.recovery import Recovery
 from ottla.connect.connectors.mysql.scan import Scan
-from ottla.connect.connectors.mysql.server import SetupError
+from ottla.connect.connectors.mysql.snapshot_start import begin_first_snapshot
 
 SUBJECT: Final = "Initial Snapshot"
-_ACCESS_DENIED: Final = (1044, 1045, 1227)
+_START_ATTEMPTS: Final = 5
+_CHUNK_ROWS_MIN: Final = 1024
+_PROBED_TABLES_PER_CHUNK: Final = 50
+_LOCK_WAIT_TIMEOUT: Final = 1205
 
 
 class Snapshots:
@@ -42,50 +50,76 @@ class Snapshots:
     def __init__(self, capture: Capture) -> None:
         self.streamed: tuple[Dump, Position] | None = None
         """The task sets it while it streams."""
-        self._capture, self._queue = capture, capture.queue
-        self._connection, self._server = capture.connection, capture.server
+        self._capture = capture
+        self._queue = capture.queue
+        self._connection = capture.connection
+        self._server = capture.server
         self._overrides = capture.options.select_overrides
         self._batch_size = capture.options.batch_size
+        self._locked: list[TableId] = []
+        """The tables of the blocking snapshot, if it may give way to DDL for them."""
+        self._chunks_until_probe = 0
+        self._prober: Connection | None = None
         self._chunk_size = capture.options.chunk_size
 
     @contextmanager
     def first(self) -> Iterator[Position]:
         """Start the history anew, and open a transaction that sees the tables as they are at the yielded position."""
-        capture, mode = self._capture, self._capture.options.locking
+        capture = self._capture
         with ExitStack() as locks:
-            if mode != "none":
-                self._lock(locks.enter_context(Connection(capture.options.connection)))
-            position = self._server.begin_snapshot()
-            statements = self._read_definitions()
-            if mode == "none" and capture.options.snapshot_mode != "initial_only":
-                Recovery(capture).doubt_later_definitions(position.gtids or position.coordinates)
+            for _ in range(_START_ATTEMPTS):
+                position = begin_first_snapshot(capture, locks)
+                self._connection.query("SAVEPOINT unlocked")
+                statements = self._read_definitions()
+                self._release_tables()
+                if not self._is_overtaken(position):
+                    break
             if self._connection.is_mariadb and position.coordinates.file:
                 position.gtids = self._server.gtids_at(position.coordinates)
-            if mode != "extended":
-                locks.close()
+            if capture.options.snapshot_mode != "initial_only":
+                position.landmark = read_landmark(capture, Coordinates(position.coordinates.file, FIRST_EVENT))
             position.seconds = int(time.time())
             self._announce(statements, capture.source(time.time_ns() // 1000, position.coordinates, snapshot="true"))
             yield position
-            self._connection.query("COMMIT")
+            self._connection.query("ROLLBACK")  # After a savepoint, MariaDB would treat COMMIT as a write.
 
-    def read_again(self, coordinates: Coordinates) -> Iterator[bool]:
+    def read_again(self, position: Position) -> Iterator[bool]:
         """Serve the blocking requests in a transaction of their own."""
         while not self._sees_streamed_changes(self._server.begin_snapshot()):
             time.sleep(WAIT_SECONDS)
             yield False
-        yield from self.read_blocking(coordinates)
-        self._connection.query("COMMIT")
+        self._connection.query("SAVEPOINT unlocked")
+        if position.gtids is not None:
+            position.snapshot_gtids = str(self._server.executed())
+        yield from self.read_blocking(position.coordinates)
+        self._connection.query("ROLLBACK")
 
     def read_blocking(self, coordinates: Coordinates) -> Iterator[bool]:
         """Serve the blocking requests within the current transaction. Yield after each batch."""
         self._capture.events.notify(SUBJECT, "STARTED")
         source = self._capture.source(int(time.time()) * 10**6, coordinates)
-        scans = list(filter(None, map(self._open, self._queue.requests("blocking"))))
-        for scan in scans:
+        requests = self._queue.requests("blocking")
+        scans = list(filter(None, map(self._open, requests)))
+        tables = [request.table for request in requests]
+        for index, scan in enumerate(scans):
             table = scan.request.table
+            # In a later transaction, a table without a key would have rows that the stream adds once more.
+            self._locked = tables if all(later.has_unique_event_key for later in scans[index:]) else []
             of_table = source | {"db": table.namespace, "table": table.name}
-            yield from self._copy(scan, of_table, is_first=scan is scans[0], is_last=scan is scans[-1])
+            try:
+                yield from self._copy(scan, of_table, is_first=scan is scans[0], is_last=scan is scans[-1])
+            except (RefusedError, ValueError):
+                # DDL has changed the table, and this transaction cannot read it any more.
+                self._release_tables()
+                self._queue.put(replace(self._queue.pending[table], mode="incremental"))
+        self.close()
         self._capture.events.notify(SUBJECT, "COMPLETED")
+
+    def close(self) -> None:
+        """Close the second connection that a blocking snapshot may have opened."""
+        if self._prober is not None:
+            self._prober.close()
+            self._prober = None
 
     def read_chunk(self, request: Request) -> Chunk | None:
         """Implements ``ChunkReader``."""
@@ -119,25 +153,22 @@ class Snapshots:
         """Implements ``ChunkReader``."""
         return self.streamed is None or self.streamed[0].cursor.order >= position.order
 
-    def _lock(self, connection: Connection) -> None:
-        """Keep out writes until a connection is closed."""
-        connection.query(f"SET lock_wait_timeout = {max(int(self._capture.options.lock_timeout_seconds), 1)}")
-        try:
-            try:
-                connection.query("FLUSH TABLES WITH READ LOCK")
-            except RefusedError as error:
-                if error.code not in _ACCESS_DENIED:
-                    raise
-                if tables := self._capture.captured():  # Hosted servers do not allow the global lock.
-                    connection.query("LOCK TABLES " + ", ".join(f"{identifier(*table)} READ" for table in tables))
-        except RefusedError as error:
-            raise SetupError(
-                f"the snapshot cannot lock the tables ({error}): it needs RELOAD or LOCK TABLES and a moment without "
-                "long statements, or snapshot.locking.mode=none"
-            ) from None
+    def _is_overtaken(self, position: Position) -> bool:
+        """Return True if DDL has come between the start of the transaction and the reading of the definitions."""
+        options = self._capture.options
+        if options.locking == "extended" or options.snapshot_mode == "initial_only":
+            return False
+        has_changes = Recovery(self._capture).doubt_later_definitions(position.gtids or position.coordinates)
+        # Without a snapshot, a later start would lose the changes in between.
+        return has_changes and options.snapshot_mode != "no_data"
+
+    def _release_tables(self) -> None:
+        """Release the metadata locks of a blocking snapshot. The transaction keeps its view of the rows."""
+        self._connection.query("ROLLBACK TO SAVEPOINT unlocked")
 
     def _read_definitions(self) -> dict[TableId, tuple[str, TableDefinition]]:
-        history, statements = self._capture.history, {}
+        history = self._capture.history
+        statements = {}
         history.reset()
         for database, (charset, _) in self._server.databases().items():
             if self._capture.tracks_database(database):
@@ -153,7 +184,8 @@ class Snapshots:
 
     def _announce(self, statements: dict[TableId, tuple[str, TableDefinition]], source: Row) -> None:
         """Add the schema change events that would recreate the tables."""
-        changes, variables = self._capture.schema_changes, self._server.variables
+        changes = self._capture.schema_changes
+        variables = self._server.variables
         settings = ", ".join(f"{name}={variables[name]}" for name in ("character_set_server", "collation_server"))
         changes.of_database("", f"SET {settings}", source)
         by_database: dict[str, list[TableId]] = {}
@@ -186,21 +218,30 @@ class Snapshots:
             self._connection.query(f"{self._scan(request).select()} LIMIT 0")
             self._queue.put(replace(request, mode="blocking"))
             return None
-        # Without GTIDs, only a locking read waits for a transaction that has been streamed but is not yet visible.
-        lock = "" if self._server.has_gtids else " LOCK IN SHARE MODE"
         highest = () if request.end_key else self._connection.query(scan.select_highest_key())
         end_key = request.end_key or next(iter(highest), None)
-        rows = list(self._connection.rows(f"{scan.select(end_key)} LIMIT {self._chunk_size}{lock}"))
+        rows = list(self._connection.rows(f"{scan.select(end_key)} LIMIT {self._chunk_size}{self._row_locks()}"))
         rest = None
         if len(rows) == self._chunk_size:
             rest = replace(request, last_key=scan.key_of(rows[-1]), end_key=end_key)
-        end, (database, name) = self._server.end().coordinates, request.table
+        end = self._server.end().coordinates
+        database, name = request.table
         source = self._capture.source(time.time_ns() // 1000, end, snapshot="incremental", db=database, table=name)
         return Chunk(table=scan.schema, rows=scan.decode(rows), source=source, position=end, rest=rest)
 
+    def _row_locks(self) -> str:
+        """Without GTIDs, only a locking read notices a transaction that has been streamed but is not yet visible."""
+        if self._server.has_gtids:
+            return ""
+        # A read that waits for a row while it holds others could make the application the victim of a deadlock.
+        return " FOR SHARE NOWAIT" if self._connection.version >= (8, 0) else " LOCK IN SHARE MODE"
+
     def _is_gone(self, table: TableId) -> bool:
+        """The table stays known, because a later one of its name must replace the rows in its topic."""
         if is_gone := table not in self._server.tables():
-            self._queue.forget([table])
+            self._queue.complete(table)
+            self._queue.stale.pop(table, None)  # There is nothing left for the topic to differ from.
+            self._queue.save(table)
         return is_gone
 
     def _scan(self, request: Request, definition: TableDefinition | None = None) -> Scan:
@@ -208,7 +249,7 @@ class Snapshots:
         return Scan(self._capture, definition, request, request.query or self._overrides.get(str(request.table)))
 
     def _open(self, request: Request) -> Scan | None:
-        """Return the scan of a table that has rows. The probe also locks its definition."""
+        """Return the scan of a table that has rows."""
         try:
             scan = self._scan(request)
             has_rows = self._connection.query(f"{scan.select(ordered=False)} LIMIT 1")
@@ -216,12 +257,16 @@ class Snapshots:
             # The incremental snapshot reports the error and retries, while the other tables are streamed.
             self._queue.put(replace(request, mode="incremental"))
             return None
+        finally:
+            self._release_tables()
         if not has_rows:
             self._complete(request.table, 0)
         return scan if has_rows else None
 
     def _copy(self, scan: Scan, source: Row, *, is_first: bool, is_last: bool) -> Iterator[bool]:
-        connection, events, total = self._connection, self._capture.events, 0
+        connection = self._connection
+        events = self._capture.events
+        total = 0
         batch: list[tuple[Any, ...]] = []
 
         def emit(ends: str) -> None:
@@ -231,7 +276,7 @@ class Snapshots:
             total += len(batch)
 
         bytes_max = connection.received_bytes + BATCH_BYTES_MAX
-        for row in connection.rows(scan.select()):
+        for row in self._rows(scan):
             if batch and (
                 len(batch) + len(events.records) >= self._batch_size or connection.received_bytes > bytes_max
             ):
@@ -245,6 +290,48 @@ class Snapshots:
         self._complete(scan.request.table, total)
         if not is_last:  # The locks are released before the last rows are written to Kafka.
             yield True
+
+    def _rows(self, scan: Scan) -> Iterator[tuple[Any, ...]]:
+        """Yield the remaining rows. A table with a key is not locked while they are being handled."""
+        limit = max(self._batch_size, _CHUNK_ROWS_MIN)
+        clause = f" LIMIT {limit}" if scan.has_key_ranges() else ""
+        last_key = None
+        while True:
+            held: list[tuple[Any, ...]] = []
+            count = 0
+            bytes_max = self._connection.received_bytes + BATCH_BYTES_MAX
+            for count, row in enumerate(self._connection.rows(scan.select(after=last_key) + clause), 1):  # noqa: B007
+                if len(held) >= limit or self._connection.received_bytes > bytes_max:
+                    yield from held
+                    held.clear()
+                    bytes_max = self._connection.received_bytes + BATCH_BYTES_MAX
+                held.append(row)
+            self._release_tables()
+            yield from held
+            if not clause or count < limit:
+                return
+            last_key = scan.key_of(held[-1])
+            if self._connection.is_mariadb and self._is_ddl_waiting():
+                self._connection.query("ROLLBACK")
+                self._server.begin_snapshot()
+                self._connection.query("SAVEPOINT unlocked")
+
+    def _is_ddl_waiting(self) -> bool:
+        """Return True if another session cannot read one of the snapshot's tables at once."""
+        self._chunks_until_probe -= 1
+        if self._chunks_until_probe > 0 or not self._locked:
+            return False
+        self._chunks_until_probe = len(self._locked) // _PROBED_TABLES_PER_CHUNK
+        if self._prober is None:
+            self._prober = Connection(self._capture.options.connection)
+            self._prober.query("SET lock_wait_timeout = 0")
+        for table in self._locked:
+            try:
+                self._prober.query(f"SELECT 1 FROM {identifier(*table)} LIMIT 0")  # noqa: S608
+            except RefusedError as error:
+                if error.code == _LOCK_WAIT_TIMEOUT:
+                    return True
+        return False
 
     def _complete(self, table: TableId, count: int) -> None:
         self._queue.finish_reading(table)

@@ -1,8 +1,8 @@
 """Turns binlog events into change events, and keeps the position and the schema history in step with them."""
 
-import re
 from collections import Counter
 from collections.abc import Generator, Iterator
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from ottla.connect.api import PermanentError
@@ -21,16 +21,19 @@ from ottla.connect.connectors.mysql.binlog.rows import (
     mapped_table,
 )
 from ottla.connect.connectors.mysql.capture import Capture
-from ottla.connect.connectors.mysql.connection import identifier
-from ottla.connect.connectors.mysql.ddl.statements import DatabaseChange, TableChange
+from ottla.connect.connectors.mysql.ddl.model import TableDefinition
 from ottla.connect.connectors.mysql.position import Coordinates, GapError, Position
-from ottla.connect.connectors.mysql.recovery import Recovery, parse_statement
+from ottla.connect.connectors.mysql.recovery import Recovery
+from ottla.connect.connectors.mysql.server import SetupError
+from ottla.connect.connectors.mysql.unlogged.cascades import Cascades
+from ottla.connect.connectors.mysql.unlogged.statements import Statement
 from ottla.runtime.logging import get_logger
 
 _STARTS: Final = (events.GTID, events.ANONYMOUS_GTID, events.TAGGED_GTID, events.MARIADB_GTID)
-_LEADING_COMMENTS: Final = re.compile(r"\A(?:\s+|/\*(?!M?!).*?\*/)+", re.DOTALL)
 _STATEMENTS: Final = ""
 """Statements are counted like the rows of a table with this name."""
+_SIGNAL_COLUMNS: Final = 3
+_PRIVILEGES: Final = (b"GRANT", b"REVOKE", b"FLUSH PRIVILEGES")
 _log = get_logger(__name__)
 
 
@@ -43,7 +46,9 @@ class _Table(NamedTuple):
 
 class _Transaction:
     def __init__(self, start: TransactionStart, coordinates: Coordinates, position: Position) -> None:
-        self.start, self.coordinates, self.is_open = start, coordinates, start.is_open
+        self.start = start
+        self.coordinates = coordinates
+        self.is_open = start.is_open
         self.id = start.gtid or f"file={coordinates.file},pos={coordinates.pos}"
         self.handled = position.partial.setdefault(self.id, {})
         self.is_announced = bool(self.handled)
@@ -52,6 +57,8 @@ class _Transaction:
         self.query: str | None = None
         self.tables: dict[bytes, _Table | None] = {}
         """By the number in their table map. None for those that are left out."""
+        self.parents: dict[bytes, tuple[TableId, bytes]] = {}
+        """The tables from which changes cascade, each with its table map, by the same number."""
         self._seen: Counter[str] = Counter()
 
     def is_new(self, table: str) -> bool:
@@ -72,8 +79,15 @@ class Stream:
     ) -> None:
         self.has_effects = False
         """True if more than the position has changed, so that it must be committed. The task resets it."""
-        self._capture, self._dump, self._position = capture, dump, position
-        self._events, self._snapshot, self._signals = capture.events, snapshot, signals
+        self.has_new_privileges = False
+        """True after a statement that may hide or reveal tables. The task resets it."""
+        self.cascades = Cascades(capture)
+        self._capture = capture
+        self._dump = dump
+        self._position = position
+        self._events = capture.events
+        self._snapshot = snapshot
+        self._signals = signals
         self._recovery = Recovery(capture)
         self._options = capture.options
         self._batch_size = capture.options.batch_size
@@ -89,11 +103,12 @@ class Stream:
     def read(self, seconds: float) -> Iterator[bool]:
         """Handle the events that arrive within some time. Yield as the task does."""
         received = self._dump.received_bytes
+        identity = self._capture.server.identity
         for event in self._dump.read(seconds):
+            was_in_transaction = self._transaction is not None
             yield from self._handle(event)
             if self._transaction is None and self._is_aligned:
-                self._position.coordinates = self._dump.cursor
-                self._position.server = self._capture.server.identity
+                self._position.move(self._dump.cursor, identity, event, is_commit=was_in_transaction)
             if len(self._events.records) >= self._batch_size:
                 yield True
         yield self._dump.received_bytes > received
@@ -109,7 +124,7 @@ class Stream:
         elif kind in (events.XID, events.XA_PREPARE):
             self._commit(event)
         elif kind in (events.QUERY, events.COMPRESSED_QUERY):
-            self._query(event, events.parse_query(event))
+            yield from self._query(event, events.parse_query(event))
         elif kind == events.TRANSACTION_PAYLOAD:
             for inner in events.payload_events(event):
                 yield from self._handle(inner)
@@ -141,53 +156,78 @@ class Stream:
         return self._transaction or self._begin(event, TransactionStart(None, is_open=event.kind != events.QUERY))
 
     def _commit(self, event: Event) -> None:
-        transaction, position = self._current(event), self._position
+        transaction = self._current(event)
+        position = self._position
         if transaction.is_announced and self._events.tracks_transactions:
             self._events.end(transaction.id, transaction.micros(event) // 1000)
         if position.gtids is not None and transaction.start.gtid:
             position.gtids.add(transaction.start.gtid)
         del position.partial[transaction.id]
-        position.seconds, position.last_commit = event.seconds, self._dump.cursor
-        self._transaction, self._is_aligned = None, True
+        position.seconds = event.seconds
+        position.last_commit = self._dump.cursor
+        self._transaction = None
+        self._is_aligned = True
 
     def _table_map(self, event: Event) -> Iterator[bool]:
-        transaction, description = self._current(event), event.body[8:]
+        transaction = self._current(event)
+        description = event.body[8:]
         table = TableId(*map(self._capture.server.fold, mapped_table(event.body)[0]))
         if table not in self._tables or self._tables[table][0] != description:
             resolved = (yield from self._resolve(table, event)) if self._capture.is_needed(table) else None
             self._tables[table] = description, resolved
         transaction.tables[event.body[:6]] = self._tables[table][1] if transaction.is_followed else None
+        if self.cascades.is_parent(table) and transaction.is_followed:
+            transaction.parents[event.body[:6]] = table, event.body
 
     def _resolve(self, table: TableId, event: Event) -> Generator[bool, None, _Table | None]:
-        capture, table_map = self._capture, TableMap(event.body)
-        definition, doubt = capture.history.tables.get(table), "it is not in the schema history"
-        try:
-            reader = None if definition is None else RowReader(table_map, definition, capture.charsets)
-        except MismatchError as error:
-            reader, doubt = None, str(error)
+        capture = self._capture
+        table_map = TableMap(event.body)
+        definition = capture.history.tables.get(table)
+        reader = None
+        doubt = "it is not in the schema history"
+        if definition is not None:
+            try:
+                reader = RowReader(table_map, definition, capture.charsets)
+            except MismatchError as error:
+                doubt = str(error)
         if reader is None or definition is None:
             start = self._current(event).coordinates
             try:
                 definition = yield from self._recovery.definition(table, start, self._dump.cursor)
                 reader = RowReader(table_map, definition, capture.charsets)
             except MismatchError as error:
-                self._inconsistent(f"the columns of {table} at {start} are unknown: {doubt}, and {error}")
+                self._skip_rows(table, f"the columns of {table} at {start} are unknown: {doubt}, and {error}")
                 return None
-            capture.history.put(table, definition)
-            self.has_effects = True
+            self._replace_definition(table, definition)
         if (is_captured := capture.is_captured(table)) and table not in capture.queue.known:
             capture.queue.complete(table)
         schema = capture.stream_schema(table, definition)
         return _Table(str(table), reader, schema, is_captured)
 
-    def _inconsistent(self, problem: str) -> None:
-        if (mode := self._options.on_unknown_columns) == "fail":
+    def _replace_definition(self, table: TableId, definition: TableDefinition) -> None:
+        capture = self._capture
+        if capture.is_captured(table) and table in capture.history.tables:
+            capture.queue.backfill(table, "it was changed by DDL that is not in the binlog")
+        elif capture.is_captured(table) and table not in capture.history:
+            capture.adopt(table)
+        capture.history.put(table, definition)
+        self.cascades.reset()
+        self.has_effects = True
+
+    def _skip_rows(self, table: TableId, problem: str) -> None:
+        """Leave out rows that cannot be read, if that is allowed or a backfill was about to replace them anyway."""
+        capture = self._capture
+        mode = self._options.on_unknown_columns
+        if mode == "fail" and table not in capture.queue.pending:
             raise PermanentError(
                 f"{problem}. Reset the offsets for a new snapshot, or set inconsistent.schema.handling.mode=warn to "
-                "skip these rows"
+                "skip these rows and backfill the table"
             )
-        if mode == "warn":
-            _log.warning("skipping rows", connector=self._capture.context.name, reason=problem)
+        if mode != "skip":
+            _log.warning("skipping rows", connector=capture.context.name, reason=problem)
+        if capture.is_captured(table):
+            capture.queue.backfill(table, problem)
+            self.has_effects = True
 
     def _mapped(self, event: Event) -> _Table | None:
         try:
@@ -197,9 +237,13 @@ class Stream:
             raise PermanentError(f"the rows at {where} have no table map: the offset is within a statement") from None
 
     def _rows(self, event: Event) -> Iterator[bool]:
+        transaction = self._current(event)
+        if transaction.parents and (parent := transaction.parents.get(event.body[:6])):
+            self.cascades.rows(*parent, event)
         if (table := self._mapped(event)) is None:
             return
-        transaction, operation, rows = self._current(event), OPERATIONS[event.kind], table.reader.rows(event)
+        operation = OPERATIONS[event.kind]
+        rows = table.reader.rows(event)
         database, name = table.schema.id
         source = self._source(event, db=database, table=name, thread=transaction.thread, query=transaction.query)
         for index, values in enumerate(rows):
@@ -207,9 +251,7 @@ class Stream:
             if not transaction.is_new(table.name):
                 continue
             if operation == "c" and table.name in self._options.signal_tables:
-                _, kind, data, *_ = *values, None, None
-                self._signals.handle((kind or b"").decode(errors="replace"), data)
-                self.has_effects = True
+                self._signal(table, values)
             if table.is_captured:
                 self._announce(transaction, event)
                 try:
@@ -219,11 +261,20 @@ class Stream:
             if len(self._events.records) >= self._batch_size:
                 yield True
 
+    def _signal(self, table: _Table, values: list[Any]) -> None:
+        if len(values) < _SIGNAL_COLUMNS:
+            _log.warning("ignoring a signal: its table needs the columns id, type and data", table=table.name)
+            return
+        _, kind, data = values[:_SIGNAL_COLUMNS]
+        self._signals.handle((kind or b"").decode(errors="replace"), data)
+        self.has_effects = True
+
     def _announce(self, transaction: _Transaction, event: Event) -> None:
         if self._events.tracks_transactions:
             if not transaction.is_announced:
                 self._events.begin(transaction.id, transaction.micros(event) // 1000)
-            transaction.is_announced, self._events.transaction_id = True, transaction.id
+            transaction.is_announced = True
+            self._events.transaction_id = transaction.id
 
     def _change(self, table: TableSchema, operation: str, values: list[Any], new: list[Any], source: Row) -> None:
         key, row = table.decode(values, partial=True)  # A zero date is None also in a required column.
@@ -242,78 +293,35 @@ class Stream:
             if self._snapshot.table == table.id:
                 self._snapshot.changed(table, changed)
 
-    def _query(self, event: Event, query: Query) -> None:
+    def _query(self, event: Event, query: Query) -> Iterator[bool]:
         transaction = self._current(event)
         if query.sql == b"BEGIN" or query.sql.startswith(b"XA START"):
-            transaction.is_open, transaction.thread = True, query.thread
+            transaction.is_open = True
+            transaction.thread = query.thread
             return
         if query.sql.startswith((b"ROLLBACK", b"XA ROLLBACK")):
             _log.warning("changes that were rolled back may have been captured", binlog=str(self._coordinates(event)))
         if query.sql in (b"COMMIT", b"ROLLBACK"):
             transaction.is_open = False
         elif not transaction.start.is_void and transaction.is_new(_STATEMENTS):
-            self._statement(event, query)
+            yield from self._statement(event, query)
         if not transaction.is_open:
             self._commit(event)
 
-    def _statement(self, event: Event, query: Query) -> None:
+    def _statement(self, event: Event, query: Query) -> Iterator[bool]:
         capture = self._capture
-        try:
-            sql, changes = parse_statement(capture, query)
-        except ValueError as error:
-            _log.warning(
-                "all definitions will be read from the server", binlog=str(self._dump.cursor), reason=str(error)
-            )
-            capture.history.reset(capture.tracked())
-            self._tables.clear()
-            self.has_effects = True
-            return
-        ddl, source = _LEADING_COMMENTS.sub("", sql), self._source(event)
-        for change in changes:
-            if isinstance(change, DatabaseChange):
-                if capture.tracks_database(change.database):
-                    capture.history.change_database(change, capture.charsets.of_collation(query.server_collation))
-                    capture.schema_changes.of_database(change.database, ddl, source)
-                    self._tables.clear()
-                    self.has_effects = True
-            elif change.kind not in ("WRITE", "TRUNCATE"):
-                self._redefine(change, _statement_for(change, ddl, is_only=len(changes) == 1), source)
-            elif capture.is_captured(change.table) and self._current(event).is_followed:
-                self._write(change, event, source)
-
-    def _write(self, change: TableChange, event: Event, source: Row) -> None:
-        capture, table = self._capture, change.table
-        definition = capture.history.tables.get(table)
-        if change.kind == "TRUNCATE":
-            if definition is None and table in capture.server.tables():
-                definition = capture.server.describe(table)[1]  # The event has no row, so any version will do.
-            if definition is not None:
-                source = source | {"db": table.namespace, "table": table.name}
-                self._events.truncate(capture.stream_schema(table, definition), source)
-            if self._snapshot.table == table:
-                self._snapshot.truncated()
-        elif definition is not None or table in capture.server.tables():
-            problem = f"a change to {table} was logged as a statement: set binlog_format=ROW in every session"
-            self._events.reject(ValueError(problem), b"", {"binlog": str(self._coordinates(event))})
-
-    def _redefine(self, change: TableChange, ddl: str, source: Row) -> None:
-        capture, table = self._capture, change.table
-        if not any(name is not None and capture.is_tracked(name) for name in (table, change.origin)):
-            return
-        definition = capture.history.change_table(change)
-        if change.kind == "DROP" or not capture.is_tracked(table):
-            capture.history.drop(table)
-        else:
-            capture.history.put(table, definition)
-        self.has_effects = True
-        for name in (table, change.origin or table):
-            self._tables.pop(name, None)
-            if self._snapshot.table == name:
-                self._snapshot.discard()
-        if change.kind == "INDEX":
-            capture.schema_changes.of_database(table.namespace, ddl, source | {"table": ""})
-        else:
-            capture.schema_changes.of_table(change.kind, table, definition, ddl, source)
+        transaction = self._current(event)
+        statement = Statement(capture, self._snapshot, self.cascades, self._source(event))
+        statement.apply(query, is_followed=transaction.is_followed)
+        self.has_effects |= statement.has_effects
+        self.has_new_privileges |= query.sql.lstrip()[:20].upper().startswith(_PRIVILEGES)
+        for table in statement.redefined:
+            self._tables.pop(table, None)
+        # The server's definition is only of use until the next statement changes the table, so it is taken at once.
+        for table in filter(capture.is_captured, statement.redefined & capture.history.unknown):
+            with suppress(MismatchError, SetupError):
+                definition = yield from self._recovery.definition(table, transaction.coordinates, self._dump.cursor)
+                self._replace_definition(table, definition)
 
     def _coordinates(self, event: Event) -> Coordinates:
         return Coordinates(self._dump.cursor.file, event.start)
@@ -325,12 +333,3 @@ class Stream:
         if event.kind not in OPERATIONS:  # As in Debezium.
             micros -= micros % 1000
         return self._capture.source(micros, self._coordinates(event), **fields)
-
-
-def _statement_for(change: TableChange, ddl: str, *, is_only: bool) -> str:
-    """Return the part of a statement that is about one table."""
-    if change.kind == "DROP":
-        return f"DROP TABLE {identifier(*change.table)}"
-    if is_only or change.origin is None:
-        return ddl
-    return f"RENAME TABLE {identifier(*change.origin)} TO {identifier(*change.table)}"

@@ -1,6 +1,5 @@
 """The task: checks where it can resume, takes the snapshots that are due, then streams."""
 
-import random
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
 from typing import Any, Final
@@ -9,16 +8,18 @@ from ottla.connect.api import Finding, PermanentError, SourceContext, SourceReco
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.snapshot_queue import Request, has_completed_snapshot
 from ottla.connect.connectors.debezium.task import CaptureLoop
-from ottla.connect.connectors.mysql.binlog.gtids import Gtids
+from ottla.connect.connectors.mysql.binlog.replica_id import ReplicaId
+from ottla.connect.connectors.mysql.binlog.resume import resume_point
 from ottla.connect.connectors.mysql.capture import Capture
 from ottla.connect.connectors.mysql.connection import Connection
 from ottla.connect.connectors.mysql.options import ConnectionOptions
-from ottla.connect.connectors.mysql.position import Coordinates, GapError, Position
+from ottla.connect.connectors.mysql.position import GapError, Position
 from ottla.connect.connectors.mysql.recovery import Recovery
 from ottla.connect.connectors.mysql.server import SetupError
 from ottla.connect.connectors.mysql.snapshot import Snapshots
 from ottla.connect.connectors.mysql.stream import Stream
 from ottla.connect.connectors.mysql.unlogged import checks
+from ottla.connect.connectors.mysql.unlogged.inspection import Inspection
 from ottla.runtime.logging import get_logger
 
 IDLE_COMMIT_SECONDS: Final = 10.0
@@ -43,6 +44,8 @@ class BinlogTask(SourceTask):
         self._snapshots = Snapshots(capture)
         self._position: Position | None = None
         self._stream: Stream | None = None
+        self._replica_id: ReplicaId | None = None
+        self._inspection = Inspection(capture)
         self._loop = CaptureLoop(
             context,
             self,
@@ -57,6 +60,7 @@ class BinlogTask(SourceTask):
 
     def close(self) -> None:
         self._loop.close()
+        self._snapshots.close()
         self._capture.connection.close()
 
     def run(self) -> Generator[bool, None, None]:
@@ -82,21 +86,38 @@ class BinlogTask(SourceTask):
     def offset(self) -> dict[str, Any] | None:
         if self._position is None:
             return None
-        return self._position.offset() | {"table_filter": self._capture.filter.fingerprint}
+        return (
+            self._position.offset() | self._capture.stale.offset() | {"table_filter": self._capture.filter.fingerprint}
+        )
 
     def captured(self) -> list[TableId]:
         return self._capture.captured()
 
     def read_blocking(self) -> Iterator[bool]:
         assert self._position is not None
-        return self._snapshots.read_again(self._position.coordinates)
+        return self._snapshots.read_again(self._position)
 
     def read_stream(self, seconds: float) -> Iterator[bool]:
         assert self._stream is not None
-        return self._stream.read(seconds)
+        assert self._snapshots.streamed is not None
+        stream = self._stream
+        dump, _ = self._snapshots.streamed
+        if not stream.in_transaction:
+            if self._inspection.has_strangers(dump.cursor):
+                yield from self._inspection.adopt_strangers(dump.cursor)
+                stream.cascades.reset()
+            stream.has_effects |= self._capture.stale.start_backfills()
+            self._loop.notices = self._capture.stale.problems
+        if stream.has_new_privileges:
+            stream.has_new_privileges = False
+            self._loop.inspect_soon()
+        yield from stream.read(seconds)
 
     def inspect(self) -> list[str]:
-        return []  # Changes to the catalog are in the binlog.
+        assert self._stream is not None
+        assert self._replica_id is not None
+        self._stream.has_effects = True  # It may mark tables as stale.
+        return [*self._inspection.problems(), *self._replica_id.problems()]
 
     def execute(self, statement: str) -> None:
         self._capture.connection.query(statement)
@@ -120,6 +141,9 @@ class BinlogTask(SourceTask):
         self._position = Position.restore(stored, is_mariadb=capture.connection.is_mariadb)
         if is_ours:
             self._events.restore_transaction(stored)
+            for table, reason in capture.stale.stored(stored):
+                if capture.is_captured(table):
+                    capture.stale.mark(table, reason)
         else:
             capture.history.reset(capture.tracked())  # The position was set by Debezium or by hand.
         for table in [table for table in capture.history.tables if not capture.is_tracked(table)]:
@@ -131,7 +155,8 @@ class BinlogTask(SourceTask):
             self._queue_all_tables()
         self._queue.forget(table for table in self._queue.known if not capture.is_captured(table))
         for table in capture.captured():
-            if table not in self._queue.known:
+            # The stream will create a table that the history lacks, or else the inspection finds it.
+            if table not in self._queue.known and table in capture.history:
                 if has_new_filter and self._mode != "no_data" and capture.filter.is_snapshotted(table):
                     self._queue.put(Request(table, "incremental"))
                 else:
@@ -140,10 +165,11 @@ class BinlogTask(SourceTask):
 
     def _start(self) -> Generator[bool, None, Position]:
         yield from self._loop.sleep("snapshot.delay.ms")
+        if self._mode != "initial_only":
+            _refuse(dict.fromkeys(checks.unlogged_tables(self._capture, self._capture.captured()).values()))
         if self._options.starts_at_oldest_binlog:
             self._capture.history.reset()
             self._position = position = self._capture.server.beginning()
-            self._queue_all_tables()
             return position
         with self._snapshots.first() as position:
             self._position = position
@@ -155,25 +181,21 @@ class BinlogTask(SourceTask):
 
     def _follow(self, position: Position) -> Iterator[bool]:
         """Stream for ever. Raises ``GapError``."""
-        start = self._resume_point(position)
+        start = resume_point(self._capture, position)
         yield from Recovery(self._capture).complete_history(start)
         if self._queue.requests("blocking"):
-            yield from self._snapshots.read_again(position.coordinates)
-        # A dry run must not displace the connector that has the configured ID.
-        server_id = not self._context.dry_run and self._options.server_id
-        with closing(self._capture.dump(server_id or random.randrange(1 << 24, 1 << 31), start)) as dump:
+            yield from self._snapshots.read_again(position)
+        if self._replica_id is None:
+            configured = None if self._context.dry_run else self._options.server_id
+            self._replica_id = ReplicaId(self._capture.connection, configured)
+        with closing(self._capture.dump(self._replica_id.number, start)) as dump:
             self._snapshots.streamed = dump, position
             self._stream = Stream(self._capture, dump, position, self._loop.incremental, self._loop.signals)
             yield from self._loop.follow(self._stream)
 
-    def _resume_point(self, position: Position) -> Coordinates | Gtids:
-        if self._options.ignores_gtids:
-            position.gtids = None
-        return self._capture.server.resume_point(position, self._options.gtid_sources)
-
     def _queue_all_tables(self) -> None:
         captured = self._capture.captured()
-        self._queue.forget(self._queue.known - set(captured))
+        self._queue.forget(table for table in self._queue.known if not self._capture.is_captured(table))
         for table in captured:
             if self._mode != "no_data" and self._capture.filter.is_snapshotted(table):
                 self._queue.put(Request(table, "blocking"))

@@ -27,13 +27,13 @@ bf8d415e35ea7a22009ca92717abbbdcf3fd606128c104e2a00827c53a2ac7b35c5b43bd0379f37b
 
 
 def event(kind: int, body: str) -> events.Event:
-    return events.Event(kind, 0, 1, 4, bytes.fromhex(body))
+    return events.Event(kind, 0, 1, 4, bytes.fromhex(body), 0)
 
 
-def test_binary_json_becomes_compact_text() -> None:
+def test_binary_json_becomes_the_text_of_the_server() -> None:
     assert json_text(bytes.fromhex(JSON)) == (
-        '{"b":"AP8=","d":1.50,"t":"2020-01-02 03:04:05.6","x":"-01:02:03",'
-        '"é":[1,-70000,2.5,true,null,18446744073709551615,"a\\""]}'
+        '{"b": "base64:type15:AP8=", "d": 1.50, "t": "2020-01-02 03:04:05.600000", "x": "-01:02:03.000000", '
+        '"é": [1, -70000, 2.5, true, null, 18446744073709551615, "a\\""]}'
     )
 
 

@@ -1,6 +1,7 @@
 """Table map events, their check against a table's definition, and the rows that follow them."""
 
-from collections.abc import Callable, Iterator, Sequence
+import re
+from collections.abc import Callable, Iterator
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any, Final, NamedTuple
@@ -11,6 +12,7 @@ from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.mysql.binlog import values
 from ottla.connect.connectors.mysql.binlog.binary_json import json_text
 from ottla.connect.connectors.mysql.binlog.events import Event, inflate, packed_integer
+from ottla.connect.connectors.mysql.binlog.labels import LabelsInRows
 from ottla.connect.connectors.mysql.binlog.values import Reader
 from ottla.connect.connectors.mysql.charsets import Charsets
 from ottla.connect.connectors.mysql.ddl.model import (
@@ -71,6 +73,9 @@ _READERS: Final[dict[int, Callable[[int], Reader]]] = {
 """By logged type. They take its metadata."""
 
 
+Labels = tuple[str, ...] | LabelsInRows
+
+
 class MismatchError(ValueError):
     """A definition does not describe the rows in the binlog."""
 
@@ -93,7 +98,8 @@ class TableMap:
         nullable = int.from_bytes(body[at + size : end], "little")
         self.columns: list[LoggedColumn] = []
         for index, kind in enumerate(types):
-            start, at = at, at + _METADATA_BYTES.get(kind, 0)
+            start = at
+            at += _METADATA_BYTES.get(kind, 0)
             logged = kind, int.from_bytes(body[start:at], "little")
             if kind == values.STRING:  # The real type has the top bits of the length folded into it.
                 logged = body[start] | 0x30, body[start + 1] | (~body[start] & 0x30) << 4
@@ -106,8 +112,10 @@ class RowReader:
     """Reads the rows of a table. The constructor raises ``MismatchError``."""
 
     def __init__(self, table_map: TableMap, definition: TableDefinition, charsets: Charsets) -> None:
-        self._table, self._count = table_map.table, len(definition.columns)
-        logged, hidden = table_map.columns[: self._count], table_map.columns[self._count :]
+        self._table = table_map.table
+        self._count = len(definition.columns)
+        logged = table_map.columns[: self._count]
+        hidden = table_map.columns[self._count :]
         if len(logged) < self._count or len(hidden) > definition.hash_columns:
             raise MismatchError(f"its rows have {len(table_map.columns)} columns instead of {self._count}")
         for name, column in zip(table_map.names, definition.columns, strict=False):
@@ -118,10 +126,12 @@ class RowReader:
 
     def rows(self, event: Event) -> Iterator[list[Any]]:
         """Yield the values of each row. Those of an update alternate between before and after."""
-        data, readers = event.body, self._readers
+        data = event.body
+        readers = self._readers
         at = 8 + (int.from_bytes(data[8:10], "little") if event.kind in _VERSION_2 else 0)
         count, at = packed_integer(data, at)
-        size, every_column = (count + 7) // 8, (1 << len(readers)) - 1
+        size = (count + 7) // 8
+        every_column = (1 << len(readers)) - 1
         for _ in range(2 if OPERATIONS[event.kind] == "u" else 1):
             if int.from_bytes(data[at : at + size], "little") & every_column != every_column:
                 raise PermanentError(
@@ -130,9 +140,11 @@ class RowReader:
                 )
             at += size
         if event.kind >= _FIRST_COMPRESSED:
-            data, at = inflate(data[at:]), 0
+            data = inflate(data[at:])
+            at = 0
         while at < len(data):
-            nulls, row = int.from_bytes(data[at : at + size], "little"), []
+            nulls = int.from_bytes(data[at : at + size], "little")
+            row = []
             at += size
             for read in readers:
                 value = None
@@ -152,12 +164,12 @@ def mapped_table(body: bytes) -> tuple[TableId, int]:
     return TableId(body[9 : middle - 1].decode(), body[middle + 1 : end].decode()), end + 1
 
 
-def logged_parser(column: ColumnDefinition, charsets: Charsets) -> Callable[[Any], Any] | None:
+def logged_parser(column: ColumnDefinition, charsets: Charsets, labels: Labels) -> Callable[[Any], Any] | None:
     """Return what remains to be done to a value that was read, if anything. It raises ``ValueError``."""
     if column.type in TEXTS:
         return charsets.decoder(column.charset or "")
     if column.labels:
-        return partial(_enum if column.type == "enum" else _set, column.labels)
+        return partial(_enum if column.type == "enum" else _set, labels)
     size = _FIXED_BYTES.get(column.type) or column.length or 0
     padded: dict[str, Callable[[bytes], Any]] = {"binary": bytes, "uuid": _uuid, "inet4": _inet4, "inet6": _inet6}
     if (parse := padded.get(column.type)) is not None:
@@ -165,13 +177,13 @@ def logged_parser(column: ColumnDefinition, charsets: Charsets) -> Callable[[Any
     return json_text if column.type == "json" else None
 
 
-def _enum(labels: Sequence[str], number: int) -> str:
+def _enum(labels: Labels, number: int) -> str:
     if number > len(labels):
         raise ValueError(f"the definition has no label number {number}")
     return labels[number - 1] if number else ""
 
 
-def _set(labels: Sequence[str], bits: int) -> str:
+def _set(labels: Labels, bits: int) -> str:
     return ",".join(_enum(labels, index + 1) for index in range(bits.bit_length()) if bits >> index & 1)
 
 
@@ -185,7 +197,13 @@ def _inet4(data: bytes) -> str:
 
 def _inet6(data: bytes) -> str:
     address = IPv6Address(data)
-    return str(address) if address.ipv4_mapped is None else f"::ffff:{address.ipv4_mapped}"
+    if address.ipv4_mapped is not None:
+        return f"::ffff:{address.ipv4_mapped}"
+    if int(address) >> 32 == 0 and int(address) >> 16 != 0:
+        return f"::{IPv4Address(data[12:])}"
+    # Unlike Python, the server also shortens a single group of zeros.
+    groups = ":".join(f"{int(group, 16):x}" for group in address.exploded.split(":"))
+    return str(address) if "::" in str(address) else re.sub("(^|:)0(:|$)", "::", groups, count=1)
 
 
 def _reader(column: ColumnDefinition, logged: LoggedColumn, charsets: Charsets) -> Reader:
@@ -222,7 +240,8 @@ def _expected_metadata(column: ColumnDefinition, charsets: Charsets) -> int | No
 
 def _column_names(body: bytes, at: int) -> Iterator[str]:
     while at < len(body):
-        field, (size, at) = body[at], packed_integer(body, at + 1)
+        field = body[at]
+        size, at = packed_integer(body, at + 1)
         end = at + size
         while field == _COLUMN_NAMES and at < end:
             size, at = packed_integer(body, at)

@@ -2,7 +2,16 @@
 
 from typing import Final
 
-from ottla.connect.connectors.mysql.ddl.model import BINARIES, GEOMETRIES, INTEGER_BYTES, TEXTS, ColumnDefinition
+from ottla.connect.connectors.mysql.ddl.foreign_keys import TableParser, parse_references
+from ottla.connect.connectors.mysql.ddl.model import (
+    BINARIES,
+    BOOLEANS,
+    GEOMETRIES,
+    INTEGER_BYTES,
+    TEXTS,
+    ColumnDefinition,
+    ForeignKey,
+)
 from ottla.connect.connectors.mysql.ddl.tokens import REAL_AS_FLOAT, DdlError, Tokens
 
 _NATIONAL: Final = {
@@ -13,7 +22,7 @@ _NATIONAL: Final = {
 _SYNONYMS: Final = {
     **_NATIONAL,
     **dict.fromkeys(("CHARACTER VARYING", "CHAR VARYING", "VARCHARACTER"), "varchar"),
-    **dict.fromkeys(("BOOL", "BOOLEAN", "INT1"), "tinyint"),
+    **dict.fromkeys((*BOOLEANS, "INT1"), "tinyint"),
     **dict.fromkeys(("INT3", "MIDDLEINT"), "mediumint"),
     **dict.fromkeys(("INTEGER", "INT4"), "int"),
     **dict.fromkeys(("INT8", "SERIAL"), "bigint"),
@@ -38,14 +47,21 @@ _FLOAT_BITS_MAX: Final = 24
 class ColumnClause:
     """A column as CREATE TABLE and ALTER TABLE give it. Its character set is None if it is the table's."""
 
-    def __init__(self, tokens: Tokens, *, is_mariadb: bool) -> None:
+    def __init__(self, tokens: Tokens, parse_table: TableParser, *, is_mariadb: bool) -> None:
         self.column = _typed_column(tokens.name(), tokens)
         self.is_primary = False
         self.is_unique = self.column.auto_increment  # SERIAL
         self.is_first = False
         self.after: str | None = None
+        self.is_generated = False
+        self.has_default = False
+        """It has one other than NULL, which may be an expression."""
+        self.is_declared_null = False
+        self.foreign_key: ForeignKey | None = None
+        self._parse_table = parse_table
         if is_mariadb and self.column.type == "json":
-            self.column.type, self.column.charset = "longtext", "utf8mb4"
+            self.column.type = "longtext"
+            self.column.charset = "utf8mb4"
         while tokens:
             self._attribute(tokens)
 
@@ -56,10 +72,12 @@ class ColumnClause:
         elif tokens.accept("NOT NULL"):
             column.nullable = False
         elif tokens.accept("SERIAL DEFAULT VALUE"):
-            column.nullable, column.auto_increment, self.is_unique = False, True, True
+            column.nullable = False
+            column.auto_increment = True
+            self.is_unique = True
         elif tokens.accept("UNIQUE KEY", "UNIQUE"):
             self.is_unique = True
-        elif not tokens.accept("SET NULL", "SET DEFAULT"):  # The actions of a foreign key.
+        else:
             self._keyword(tokens.take().keyword, tokens)
 
     def _keyword(self, keyword: str, tokens: Tokens) -> None:
@@ -67,11 +85,17 @@ class ColumnClause:
         column = self.column
         match keyword:
             case "DEFAULT":
+                self.has_default = tokens.peek().keyword != "NULL"
                 parse_default(column, tokens)
+            case "NULL":
+                self.is_declared_null = True
+            case "AS":
+                self.is_generated = True
             case "KEY":
                 self.is_primary = True
             case "AUTO_INCREMENT":
-                column.nullable, column.auto_increment = False, True
+                column.nullable = False
+                column.auto_increment = True
             case "COMMENT":
                 column.comment = tokens.string()
             case "ASCII" | "UNICODE" | "BYTE":
@@ -81,7 +105,7 @@ class ColumnClause:
             case "AFTER":
                 self.after = tokens.name()
             case "REFERENCES":
-                tokens.name()
+                self.foreign_key = parse_references(tokens, "", [column.name], self._parse_table)
             case "PARTITION":  # The rest is about the table, and may have the word KEY.
                 tokens.split()
 
@@ -102,15 +126,18 @@ def parse_default(column: ColumnDefinition, tokens: Tokens) -> None:
     sign = tokens.accept("-", "+")
     if tokens.peek().kind == "word" and tokens.peek(1).kind in ("string", "hex", "bits"):
         tokens.take()  # As in _utf8mb4'a' and DATE '2000-01-01'.
-    column.default, column.default_kind = None, "text"
+    column.default = None
+    column.default_kind = "text"
     if tokens.peek().kind == "string":
         column.default = tokens.string()
     elif (token := tokens.take()).kind in ("hex", "bits"):
-        column.default, column.default_kind = token.text, "hex" if token.kind == "hex" else "bits"
+        column.default = token.text
+        column.default_kind = "hex" if token.kind == "hex" else "bits"
     elif token.kind == "number" or token.keyword in ("TRUE", "FALSE"):
         column.default = sign.strip("+") + token.text.lower()
     elif token.keyword in _NOW and column.type in ("datetime", "timestamp"):
-        column.default, column.default_kind = "1970-01-01 00:00:00", "now"
+        column.default = "1970-01-01 00:00:00"
+        column.default_kind = "now"
 
 
 def _typed_column(name: str, tokens: Tokens) -> ColumnDefinition:
@@ -125,8 +152,13 @@ def _typed_column(name: str, tokens: Tokens) -> ColumnDefinition:
     if declared in _NATIONAL:
         column.charset = "utf8mb3"
     elif declared == "SERIAL":
-        column.declared_type, column.unsigned = "BIGINT UNSIGNED", True
-        column.nullable, column.auto_increment = False, True
+        column.declared_type = "BIGINT UNSIGNED"
+        column.unsigned = True
+        column.nullable = False
+        column.auto_increment = True
+    elif declared in BOOLEANS:  # The catalog cannot tell it from TINYINT(1), and a column must have one type.
+        column.declared_type = "TINYINT"
+        column.length = 1
     elif declared == "REAL" and tokens.sql_mode & REAL_AS_FLOAT:
         column.type = "float"
     return column
@@ -137,9 +169,11 @@ def _arguments(column: ColumnDefinition, arguments: list[Tokens]) -> None:
         column.labels = tuple(map(_label, arguments))
         return
     numbers = (int(argument.take().text) for argument in arguments)
-    column.length, column.scale = next(numbers, None), next(numbers, None)
+    column.length = next(numbers, None)
+    column.scale = next(numbers, None)
     if column.type == "decimal":
-        column.length, column.scale = column.length or 10, column.scale or 0
+        column.length = column.length or 10
+        column.scale = column.scale or 0
     elif column.type in ("bit", "char", "binary") and column.length is None:
         column.length = 1
     elif column.type == "float" and column.scale is None and (column.length or 0) > _FLOAT_BITS_MAX:

@@ -4,11 +4,16 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
+from ottla.connect.connectors.debezium.filters import TableId
+
 PRIMARY: Final = "PRIMARY"
 INTEGER_BYTES: Final = {"tinyint": 1, "smallint": 2, "mediumint": 3, "int": 4, "bigint": 8}
 TEXTS: Final = ("char", "varchar", "tinytext", "text", "mediumtext", "longtext")
 BINARIES: Final = ("binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob")
 """In the order of ``TEXTS``."""
+FULL_UNICODE: Final = ("utf8mb4", "utf16", "utf16le", "utf32", "gb18030")
+"""The character sets that have every character."""
+BOOLEANS: Final = ("BOOL", "BOOLEAN")
 GEOMETRIES: Final = (
     *("geometry", "point", "linestring", "polygon"),
     *("multipoint", "multilinestring", "multipolygon", "geometrycollection"),
@@ -20,7 +25,10 @@ class ColumnDefinition(Struct, kw_only=True, omit_defaults=True):
     type: str
     """In lower case, and not a synonym."""
     declared_type: str
-    """As it was written, in upper case and without its arguments."""
+    """As it was written, in upper case and without its arguments.
+
+    A BOOLEAN is a TINYINT, as in the catalog. Only the definitions that earlier releases stored have ``BOOLEANS``.
+    """
     length: int | None = None
     scale: int | None = None
     unsigned: bool = False
@@ -39,6 +47,17 @@ class ColumnDefinition(Struct, kw_only=True, omit_defaults=True):
         return self.type in (*TEXTS, "enum", "set")
 
 
+class ForeignKey(Struct, kw_only=True, omit_defaults=True):
+    name: str
+    columns: list[str]
+    parent: TableId
+    parent_columns: list[str]
+    """Empty if the statement has left them out, which means the primary key."""
+    on_delete: str = ""
+    on_update: str = ""
+    """These two are `CASCADE` or `SET NULL`, or empty for the actions that change no row."""
+
+
 class TableDefinition(Struct, kw_only=True, omit_defaults=True):
     columns: list[ColumnDefinition]
     charset: str
@@ -47,6 +66,12 @@ class TableDefinition(Struct, kw_only=True, omit_defaults=True):
     hash_columns: int = 0
     """MariaDB appends a hidden column for each unique key that is too long for an index."""
     comment: str | None = None
+    foreign_keys: list[ForeignKey] | None = None
+    """None in the definitions that earlier releases stored."""
+    former_columns: list[str] = []
+    """The names, in lower case, of columns that are gone. Copies of the table may still have their values."""
+    added_columns: list[str] = []
+    """The names, in lower case, of columns that the events of older rows lack. A sink gives those the default."""
 
     @property
     def key(self) -> list[str]:

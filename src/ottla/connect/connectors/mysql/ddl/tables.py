@@ -4,26 +4,55 @@ from copy import deepcopy
 from itertools import count
 from typing import Final
 
+from msgspec import Struct
+
 from ottla.connect.connectors.mysql.ddl.columns import ColumnClause, accept_charset, parse_default
-from ottla.connect.connectors.mysql.ddl.model import BINARIES, PRIMARY, TEXTS, ColumnDefinition, TableDefinition
+from ottla.connect.connectors.mysql.ddl.effects import keeps_values
+from ottla.connect.connectors.mysql.ddl.foreign_keys import TableParser, next_name, parse_references, without_key
+from ottla.connect.connectors.mysql.ddl.model import (
+    BINARIES,
+    PRIMARY,
+    TEXTS,
+    ColumnDefinition,
+    ForeignKey,
+    TableDefinition,
+)
 from ottla.connect.connectors.mysql.ddl.tokens import DdlError, Tokens
 
-_OTHER_ELEMENTS: Final = ("INDEX", "KEY", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PARTITION", "PERIOD FOR")
+_OTHER_ELEMENTS: Final = ("INDEX", "KEY", "FULLTEXT", "SPATIAL", "CHECK", "PARTITION", "PERIOD FOR")
 _KEY_WORDS: Final = ("PRIMARY", "UNIQUE", "FOREIGN", "CHECK")
+
+
+class Dialect(Struct, frozen=True, kw_only=True):
+    """What the meaning of a statement depends on, besides its session."""
+
+    is_mariadb: bool
+    has_inline_references: bool = True
+    """MySQL before 9 ignores REFERENCES in the definition of a column."""
+    has_implicit_timestamps: bool = False
+    """``explicit_defaults_for_timestamp`` is off: a TIMESTAMP is NOT NULL unless it says otherwise."""
 
 
 class TableEditor:
     """Collects the clauses of one statement. As in the server, they all refer to the columns from before it."""
 
-    def __init__(self, table: TableDefinition, database_charset: str, *, is_mariadb: bool) -> None:
+    def __init__(
+        self, table: TableDefinition, database_charset: str, dialect: Dialect, parse_table: TableParser
+    ) -> None:
+        self._before = table
         self._table = deepcopy(table)
-        self._database_charset, self._is_mariadb = database_charset, is_mariadb
+        self._database_charset = database_charset
+        self._dialect = dialect
+        self._parse_table = parse_table
         self._old = {column.name.lower(): column for column in self._table.columns}
         self._new: dict[str, ColumnDefinition] = dict(self._old)
         """By their old names, without those that are dropped."""
         self._placed: list[ColumnClause] = []
         """The columns that are added or moved."""
         self._keys: list[tuple[str | None, list[str]]] = []
+        self._foreign_keys: list[ForeignKey] = []
+        self._added: list[ColumnClause] = []
+        self._generated: list[ColumnDefinition] = []
         self._converts = False
 
     def add(self, tokens: Tokens) -> None:
@@ -38,6 +67,8 @@ class TableEditor:
             tokens.accept("IF NOT EXISTS")
             is_named = tokens.peek().kind != "group" and tokens.peek().keyword != "USING"
             self.add_key(tokens.name() if is_named else name, tokens)
+        elif tokens.accept("FOREIGN KEY"):
+            self._add_foreign_key(name, tokens)
         elif tokens.accept("SYSTEM VERSIONING"):
             raise DdlError("system-versioned tables are not supported")
         elif not tokens.accept(*_OTHER_ELEMENTS, "VECTOR KEY", "VECTOR INDEX"):
@@ -53,7 +84,8 @@ class TableEditor:
         parts = tokens.group()
         if all(part.peek().kind != "group" for part in parts):  # Otherwise it has an expression.
             self._keys.append((name, [part.name() for part in parts]))
-        self._table.hash_columns += self._is_mariadb and bool(tokens.accept("USING HASH"))
+        if self._dialect.is_mariadb and tokens.accept("USING HASH"):
+            self._table.hash_columns += 1
 
     def drop_key(self, name: str) -> None:
         keys = self._table.unique_keys
@@ -95,13 +127,15 @@ class TableEditor:
                 raise DdlError("the columns come from a query")
 
     def result(self) -> TableDefinition:
+        """Return the new definition. Call it once, after all clauses."""
         table = self._table
         table.columns = self._ordered_columns()
         for column in table.columns:
             if column.has_charset and (column.charset is None or self._converts):
                 column.charset = table.charset
             if column.charset == "binary" and column.type in TEXTS:
-                column.type, column.charset = BINARIES[TEXTS.index(column.type)], None
+                column.type = BINARIES[TEXTS.index(column.type)]
+                column.charset = None
         columns = {column.name.lower(): column for column in table.columns}
         if len(columns) != len(table.columns) or not columns:
             raise DdlError("the table would have no columns, or two with the same name")
@@ -117,7 +151,64 @@ class TableEditor:
             table.unique_keys.setdefault(name or self._key_name(names[0]), names)
         for name in table.unique_keys.get(PRIMARY, ()):
             columns[name.lower()].nullable = False
+        self._finish_foreign_keys()
+        added = (*table.added_columns, *(clause.column.name.lower() for clause in self._added))
+        table.added_columns = [name for name in added if name in columns] if self._before.columns else []
         return table
+
+    def renamed_columns(self) -> dict[str, str]:
+        """Return the new names of columns by their old ones, which are in lower case."""
+        pairs = ((old.name, self._new.get(old.name.lower())) for old in self._before.columns)
+        return {name.lower(): new.name for name, new in pairs if new is not None and new.name != name}
+
+    def changed_values(self, *, is_strict: bool) -> str | None:
+        """Say how the statement changes the rows that exist, if it does. Call it after ``result``."""
+        if renamed := self.renamed_columns():
+            return f"the column {min(renamed)} was renamed"
+        if self._table.key != self._before.key:
+            return "its key was changed"
+        for clause in self._added:
+            name = clause.column.name
+            if self._fills_rows(clause):
+                return f"the column {name} was added with values"
+            if name.lower() in self._old or name.lower() in self._before.former_columns:
+                return f"the column {name} has replaced an earlier one"
+        for old in self._before.columns:
+            new = self._new.get(old.name.lower())
+            if new is not None and (new in self._generated or not keeps_values(old, new, is_strict=is_strict)):
+                return f"the values of the column {new.name} were converted"
+            if new is not None and new.name in self._table.key and _key_type(new) != _key_type(old):
+                return f"the key column {new.name} has another type"
+            if new is not None and new.default != old.default and old.name.lower() in self._before.added_columns:
+                return f"the column {new.name} got a default after it was added"
+        return None
+
+    def _fills_rows(self, clause: ColumnClause) -> bool:
+        column = clause.column
+        if column.type == "timestamp" and self._dialect.has_implicit_timestamps and not clause.is_declared_null:
+            return True
+        return clause.has_default or clause.is_generated or not column.nullable
+
+    def _add_foreign_key(self, name: str | None, tokens: Tokens) -> None:
+        tokens.accept("IF NOT EXISTS")
+        if tokens.peek().kind != "group":
+            index = tokens.name()
+            if self._dialect.is_mariadb:
+                name = name or index
+        columns = [part.name() for part in tokens.group()]
+        tokens.accept("REFERENCES")
+        self._foreign_keys.append(parse_references(tokens, name or "", columns, self._parse_table))
+
+    def _finish_foreign_keys(self) -> None:
+        keys = self._table.foreign_keys
+        if keys is None:
+            return
+        renamed = self.renamed_columns()
+        for key in keys:
+            key.columns = [renamed.get(name.lower(), name) for name in key.columns]
+        for key in self._foreign_keys:
+            key.name = key.name or next_name([*(self._before.foreign_keys or ()), *keys])
+            keys.append(key)
 
     def _ordered_columns(self) -> list[ColumnDefinition]:
         columns = list(self._new.values())
@@ -137,13 +228,19 @@ class TableEditor:
         return next(name for name in names if name.upper() != PRIMARY and name not in self._table.unique_keys)
 
     def _clause(self, tokens: Tokens) -> ColumnClause:
-        clause = ColumnClause(tokens, is_mariadb=self._is_mariadb)
+        clause = ColumnClause(tokens, self._parse_table, is_mariadb=self._dialect.is_mariadb)
+        if clause.is_generated:
+            self._generated.append(clause.column)
+        if clause.foreign_key is not None and self._dialect.has_inline_references:
+            self._foreign_keys.append(clause.foreign_key)
         if clause.is_primary or clause.is_unique:
             self._keys.append((PRIMARY if clause.is_primary else None, [clause.column.name]))
         return clause
 
     def _add_column(self, tokens: Tokens) -> None:
-        self._placed.append(self._clause(tokens))
+        clause = self._clause(tokens)
+        self._placed.append(clause)
+        self._added.append(clause)
 
     def _existing(self, tokens: Tokens, *, consume: bool = True) -> str | None:
         """Return the name of a column in lower case, or None if IF EXISTS excuses its absence."""
@@ -159,9 +256,13 @@ class TableEditor:
     def _drop(self, tokens: Tokens) -> None:
         if tokens.accept("PRIMARY KEY"):
             self.drop_key(PRIMARY)
-        elif tokens.accept("INDEX", "KEY", "CONSTRAINT"):
+        elif subject := tokens.accept("INDEX", "KEY", "CONSTRAINT", "FOREIGN KEY"):
             tokens.accept("IF EXISTS")
-            self.drop_key(tokens.name())
+            name = tokens.name()
+            if subject != "FOREIGN KEY":
+                self.drop_key(name)
+            if subject in ("CONSTRAINT", "FOREIGN KEY") and self._table.foreign_keys:
+                self._table.foreign_keys = without_key(self._table.foreign_keys, name)
         elif not tokens.accept(*_OTHER_ELEMENTS) and (old := self._existing(tokens)) is not None:
             del self._new[old]
 
@@ -177,3 +278,11 @@ class TableEditor:
             return
         if tokens.accept("SET DEFAULT", "DROP DEFAULT"):
             parse_default(self._new[old], tokens)
+
+
+def _key_type(column: ColumnDefinition) -> object:
+    """Return what the bytes of a serialized key depend on. With other bytes it is another key to Kafka."""
+    if column.type in TEXTS:
+        return "text"
+    has_precision = column.type in ("decimal", "datetime")
+    return column.type, column.unsigned, column.labels, column.scale, column.length if has_precision else None

@@ -8,7 +8,8 @@ from typing import Final, Literal, NamedTuple
 REAL_AS_FLOAT: Final = 1
 ANSI_QUOTES: Final = 1 << 2
 NO_BACKSLASH_ESCAPES: Final = 1 << 20
-"""These three are bits of ``sql_mode``."""
+STRICT: Final = 1 << 21 | 1 << 22
+"""These four are bits of ``sql_mode``."""
 
 _ESCAPES: Final = {"0": "\0", "b": "\b", "n": "\n", "r": "\r", "t": "\t", "Z": "\x1a", "%": r"\%", "_": r"\_"}
 _LETTER: Final = r"[\w$\x80-\U0010ffff]"
@@ -34,7 +35,8 @@ class Tokens:
 
     def __init__(self, tokens: Sequence[Token], sql_mode: int) -> None:
         self.sql_mode = sql_mode
-        self._tokens, self._index = tokens, 0
+        self._tokens = tokens
+        self._index = 0
 
     def __bool__(self) -> bool:
         return self._index < len(self._tokens)
@@ -56,6 +58,10 @@ class Tokens:
                 self._index += len(words)
                 return phrase
         return ""
+
+    def has(self, keyword: str) -> bool:
+        """Return True if a keyword is among the remaining tokens, outside of parentheses."""
+        return any(token.keyword == keyword for token in self._tokens[self._index :])
 
     def name(self) -> str:
         if (token := self.take()).kind not in ("word", "name", "string"):

@@ -2,12 +2,14 @@
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Final
 
 from ottla.connect.api import Finding
 from ottla.connect.connectors.debezium.filters import Patterns, TableId
 from ottla.connect.connectors.mysql.capture import Capture
 from ottla.connect.connectors.mysql.connection import ACCESS_DENIED, RefusedError, identifier
+from ottla.connect.connectors.mysql.unlogged.cascades import cascading_keys
 
 _REQUIRED: Final = {"binlog_format": "ROW", "binlog_row_image": "FULL", "binlog_row_value_options": ""}
 _PLAIN_NAME: Final = re.compile(r"[\w$-]+(\.[\w$-]+)?")
@@ -20,6 +22,7 @@ def server_findings(capture: Capture) -> Iterator[Finding]:
         yield from wrong_settings(capture)
         yield from dict.fromkeys(unlogged_tables(capture, capture.captured()).values())
         yield from _filtered_ddl(capture)
+        yield from _cascades(capture)
     yield from hidden_tables(capture)
 
 
@@ -103,6 +106,23 @@ def _filtered_ddl(capture: Capture) -> Iterator[Finding]:
             "database: run DDL for captured tables only after USE of their database",
             severity="warning",
         )
+
+
+def _cascades(capture: Capture) -> Iterator[Finding]:
+    if capture.server.logs_cascades or not capture.options.backfills_cascades:
+        return
+    for table in capture.captured():
+        keys = []
+        with suppress(RefusedError, ValueError):
+            _, definition = capture.server.describe(table)
+            keys = cascading_keys(definition)
+        if keys:
+            parents = ", ".join(sorted({str(key.parent) for key in keys}))
+            yield Finding(
+                problem=f"the binlog lacks the changes that cascade to {table}, so all of it is read again after "
+                f"deletes or key updates in {parents} (foreign.key.cascade.handling.mode)",
+                severity="warning",
+            )
 
 
 def _plain_names(patterns: Patterns) -> list[str]:

@@ -1,0 +1,135 @@
+"""Foreign keys with CASCADE or SET NULL. InnoDB changes the child rows itself, so only the parent's are logged.
+
+The binlog does not say whether a parent row had children. So each delete of one, and each update of its referenced
+columns, marks the captured tables below it as stale.
+"""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from typing import Final
+
+from ottla.connect.api import PermanentError
+from ottla.connect.connectors.debezium.filters import TableId
+from ottla.connect.connectors.mysql.binlog.events import Event
+from ottla.connect.connectors.mysql.binlog.rows import OPERATIONS, MismatchError, RowReader, TableMap
+from ottla.connect.connectors.mysql.capture import Capture
+from ottla.connect.connectors.mysql.connection import RefusedError
+from ottla.connect.connectors.mysql.ddl.model import ForeignKey, TableDefinition
+
+_WITHOUT_FOREIGN_KEY_CHECKS: Final = 2
+"""A flag of a rows event. Without the checks nothing cascades."""
+
+
+class Cascades:
+    """The foreign keys as of the stream's position."""
+
+    def __init__(self, capture: Capture) -> None:
+        self._capture = capture
+        self._is_needed = capture.options.backfills_cascades and not capture.server.logs_cascades
+        self._children: dict[TableId, list[tuple[TableId, ForeignKey]]] | None = None
+        self._definitions: dict[TableId, TableDefinition] = {}
+        self._readers: dict[TableId, tuple[bytes, RowReader]] = {}
+
+    def reset(self) -> None:
+        """Call it when a definition has changed."""
+        self._children = None
+        self._readers.clear()
+
+    def is_parent(self, table: TableId) -> bool:
+        if self._children is None:
+            self._children = self._find_children() if self._is_needed else {}
+        return table in self._children
+
+    def rows(self, parent: TableId, table_map: bytes, event: Event) -> None:
+        """Take note of a rows event of a parent."""
+        operation = OPERATIONS[event.kind]
+        if operation == "c" or event.body[6] & _WITHOUT_FOREIGN_KEY_CHECKS:
+            return
+        if operation == "d":
+            self._mark(parent, self._after_delete(parent, set()))
+        elif any(self._is_fresh(table) for table in self._after_update(parent, None, set())):
+            self._mark(parent, self._after_update(parent, self._changed_columns(parent, table_map, event), set()))
+
+    def statement(self, table: TableId) -> None:
+        """Take note of a change to a table that was logged as a statement."""
+        self._mark(table, self._after_delete(table, set()))
+        self._mark(table, self._after_update(table, None, set()))
+
+    def _mark(self, parent: TableId, tables: Iterator[TableId]) -> None:
+        for table in filter(self._is_fresh, tables):
+            self._capture.stale.mark(table, f"a change to {parent} may have cascaded to it, which is not logged")
+
+    def _is_fresh(self, table: TableId) -> bool:
+        return table not in self._capture.stale and self._capture.is_captured(table)
+
+    def _after_delete(self, parent: TableId, seen: set[object]) -> Iterator[TableId]:
+        """Yield the tables that a delete may change. ``seen`` ends cycles."""
+        for child, key in self._keys_to(parent):
+            if key.on_delete and (step := (id(key), "delete")) not in seen:
+                seen.add(step)
+                yield child
+                if key.on_delete == "CASCADE":
+                    yield from self._after_delete(child, seen)
+                else:
+                    yield from self._after_update(child, _lower(key.columns), seen)
+
+    def _after_update(self, parent: TableId, columns: set[str] | None, seen: set[object]) -> Iterator[TableId]:
+        """Yield the tables that an update of some columns may change. None stands for any columns."""
+        for child, key in self._keys_to(parent):
+            is_referenced = columns is None or not columns.isdisjoint(self._referenced(key) or columns)
+            if key.on_update and is_referenced and (step := (id(key), "update")) not in seen:
+                seen.add(step)
+                yield child
+                yield from self._after_update(child, _lower(key.columns), seen)
+
+    def _keys_to(self, parent: TableId) -> list[tuple[TableId, ForeignKey]]:
+        return self._children[parent] if self.is_parent(parent) and self._children else []
+
+    def _referenced(self, key: ForeignKey) -> set[str]:
+        parent = self._definitions.get(key.parent)
+        return _lower(key.parent_columns or (parent.key if parent else ()))
+
+    def _changed_columns(self, parent: TableId, table_map: bytes, event: Event) -> set[str] | None:
+        """Return the columns that an update has changed in any row, or None if its rows cannot be read."""
+        if (definition := self._definitions.get(parent)) is None:
+            return None
+        referenced = {name for _, key in self._keys_to(parent) for name in self._referenced(key)}
+        names = (column.name.lower() for column in definition.columns)
+        watched = [(index, name) for index, name in enumerate(names) if name in referenced]
+        try:
+            if parent not in self._readers or self._readers[parent][0] != table_map:
+                self._readers[parent] = table_map, RowReader(TableMap(table_map), definition, self._capture.charsets)
+            rows = self._readers[parent][1].rows(event)
+            images = zip(rows, rows, strict=True)
+            return {name for before, after in images for index, name in watched if before[index] != after[index]}
+        except (MismatchError, PermanentError):
+            return None
+
+    def _find_children(self) -> dict[TableId, list[tuple[TableId, ForeignKey]]]:
+        """Walk up from the captured tables. Parents that the history lacks are taken as the server has them now."""
+        capture = self._capture
+        self._definitions = dict(capture.history.tables)
+        children: dict[TableId, list[tuple[TableId, ForeignKey]]] = {}
+        unvisited = list(filter(capture.is_captured, capture.history.tables))
+        found = set(unvisited)
+        while unvisited:
+            table = unvisited.pop()
+            if table not in self._definitions:
+                with suppress(RefusedError, ValueError):
+                    _, self._definitions[table] = capture.server.describe(table)
+            for key in cascading_keys(self._definitions.get(table)):
+                children.setdefault(key.parent, []).append((table, key))
+                if key.parent not in found:
+                    found.add(key.parent)
+                    unvisited.append(key.parent)
+        return children
+
+
+def cascading_keys(definition: TableDefinition | None) -> list[ForeignKey]:
+    if definition is None:
+        return []
+    return [key for key in definition.foreign_keys or () if key.on_delete or key.on_update]
+
+
+def _lower(names: Collection[str]) -> set[str]:
+    return {name.lower() for name in names}
