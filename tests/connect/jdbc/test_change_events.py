@@ -12,8 +12,8 @@ from harness.postgres_cdc import column_types
 from harness.postgres_cdc.database import CdcDatabase
 from ottla.connect.api import SourceRecord
 
-LOSSY = {"timetz", "timetz[]", "varbit", "integer[]", "numeric[]"}
-"""Their events lack the offset, leading zeros, the array's bounds, or trailing zeros."""
+LOSSY = {"timetz", "timetz[]", "integer[]", "numeric[]"}
+"""Their events lack the offset, the array's bounds, or trailing zeros."""
 EXACT = {"decimal.handling.mode": "string", "interval.handling.mode": "string"}
 SINK = {"insert.mode": "upsert", "primary.key.mode": "record_key", "collection.name.format": "${source.table}"}
 LARGE = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 200) n)"

@@ -23,6 +23,8 @@ DELIBERATE = re.compile(
     | toasted.value.payload.after.b:\ '__debezium_unavailable_value'\ !=\ None  # and for a TOAST value in Base64.
     | \.(interval|xml|name|money)\[]:.*!=\ 'absent'  # It omits these even with include.unknown.datatypes.
     | \.(c9|v).parameters.*(length|scale):  # It describes a plain `numeric` differently after the snapshot.
+    | generated\.value\..*\.twice:\ 'absent'  # It has a generated column in the snapshot, although the stream lacks it.
+    | varbit  # It drops leading zeros.
     """,
     re.VERBOSE,
 )
@@ -86,7 +88,7 @@ def unexpected_differences(run: Run, name: str) -> list[str]:
 
 def check_notifications(run: Run) -> None:
     ours, theirs = (
-        {event["value"]["payload"]["type"]: event for event in events["renamed"] if event["topic"] == "notifications"}
+        {event["value"]["payload"]["type"]: event for event in events["renamed"] if is_initial_notification(event)}
         for events in (run.ours, run.theirs)
     )
     assert list(ours) == ["STARTED", "TABLE_SCAN_COMPLETED", "COMPLETED"]
@@ -98,6 +100,10 @@ def check_notifications(run: Run) -> None:
             our["value"]["payload"]["additional_data"].items()
             <= theirs[kind]["value"]["payload"]["additional_data"].items()
         )
+
+
+def is_initial_notification(event: Event) -> bool:
+    return event["topic"] == "notifications" and event["value"]["payload"]["aggregate_type"] == "Initial Snapshot"
 
 
 def check_resumption_within_a_transaction(run: Run) -> None:
@@ -119,7 +125,7 @@ def has_end(records: list[SourceRecord], number: int) -> bool:
 def comparable(events: list[Event]) -> list[Event]:
     """Return the events up to the last change, without what depends on the clock, the slot or a Java hash table."""
     last = next(index for index, event in enumerate(events) if is_end(event, 2))
-    kept = [event for event in events[: last + 1] if event["topic"] != "notifications"]
+    kept = [event for event in events[: last + 1] if is_compared(event)]
     copies = [
         json.loads(json.dumps({part: event[part] for part in ("topic", "key", "value", "headers")})) for event in kept
     ]
@@ -128,6 +134,13 @@ def comparable(events: list[Event]) -> list[Event]:
         if event["value"] is not None:
             normalize(event["value"]["payload"])
     return copies
+
+
+def is_compared(event: Event) -> bool:
+    """Debezium does not backfill after DDL, and it snapshots a partitioned table whose changes it does not stream."""
+    source = event["value"]["payload"].get("source", {}) if event["value"] else {}
+    is_backfill = source.get("snapshot") == "incremental"
+    return event["topic"] != "notifications" and source.get("table") != "parted" and not is_backfill
 
 
 def normalize(payload: dict[str, Any]) -> None:

@@ -77,6 +77,11 @@ def test_each_change_has_the_schema_of_its_time_although_the_connector_lags(data
         ("shop.public.t", {"number": 3}, {"number": 3, "a": Decimal("2.0")}),
         ("shop.public.brief", {"k": "g"}, {"k": "g"}),
         ("shop.public.u", {"number": 4}, {"number": 4, "a": Decimal("3.0")}),
+        # The backfill of the table under its new name.
+        *(
+            ("shop.public.u", {"number": number}, {"number": number, "a": Decimal(a)})
+            for number, a in enumerate(("5.0", "1.5", "2.0", "3.0"), 1)
+        ),
     ]
 
 

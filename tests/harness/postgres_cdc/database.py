@@ -62,7 +62,12 @@ class CdcDatabase:
             is_pending = any(stored.get("snapshot") not in (None, "completed") for _, stored in source.offsets)
             return not is_pending and any(record.topic == "shop.message" for record in records)
 
-        return [record for record in read_until(source, is_drained) if record.key != {"prefix": "drained"}]
+        records = read_until(source, is_drained)
+        # DDL is only in the catalogs, and may call for backfills.
+        plan = source.task._plan
+        plan.inspect_soon()
+        records += read_until(source, lambda new: plan.is_settled and is_drained(records + new))
+        return [record for record in records if record.key != {"prefix": "drained"}]
 
     def wait_until_slots_are_released(self) -> None:
         active = "SELECT FROM pg_replication_slots WHERE database = current_database() AND active"

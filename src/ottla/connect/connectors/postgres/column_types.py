@@ -46,7 +46,8 @@ _FIXED: Final = {
     "xml": text_type("data.Xml"),
     "ltree": text_type("data.Ltree"),
     "tsvector": text_type("data.Tsvector"),
-    **dict.fromkeys((*_TEXT, "name", *_NETWORK, *_RANGES, *_ISN), text_type()),
+    # Debezium has `varbit` as a number in bytes, which cannot tell 001 from 1.
+    **dict.fromkeys((*_TEXT, "name", "varbit", *_NETWORK, *_RANGES, *_ISN), text_type()),
     **SPATIAL_TYPES,
 }
 _NUMBERS: Final = ("int2", "int4", "int8", "float4", "float8", "numeric")
@@ -90,7 +91,8 @@ _WHOLE_SECONDS_SIZES: Final = {"time": 8, "timetz": 14, "timestamp": 22, "timest
 class ColumnTypes:
     """The mapping under a connector's handling modes."""
 
-    def __init__(self, config: Values, money_digits: int) -> None:
+    def __init__(self, config: Values, money_digits: int, *, is_sql_ascii: bool = False) -> None:
+        self._is_sql_ascii = is_sql_ascii
         self._decimals: str = config["decimal.handling.mode"]
         self._times: str = config["time.precision.mode"]
         binary = binary_type(config["binary.handling.mode"])
@@ -113,6 +115,8 @@ class ColumnTypes:
         value_type = self._scalar(sql_type, modifier) if element is None else self._array(element, modifier)
         if value_type is None:
             return None
+        if self._is_sql_ascii:
+            value_type = value_type.after(literals.require_utf8)
         length, scale = _size((element or sql_type).base, modifier)
         if element is not None and scale is None:
             length, scale = 131_089, 0
@@ -142,9 +146,9 @@ class ColumnTypes:
             case "timestamptz":
                 convert = partial(literals.zoned_timestamp, digits=digits)
                 return ValueType(semantic("string", "time.ZonedTimestamp"), convert, "1970-01-01T00:00:00Z")
-            case "bit" | "varbit" if length == 1:
+            case "bit" if length == 1:
                 return replace(_FIXED["bool"], convert="1".__eq__)
-            case "bit" | "varbit":
+            case "bit":
                 return ValueType(semantic("bytes", "data.Bits", length=str(length)), literals.parse_bits, b"")
         return self._types.get(sql_type.base, self._unknown)
 

@@ -11,13 +11,18 @@ from typing import Any, Final
 
 import psycopg
 from psycopg import pq
+from psycopg.abc import Buffer
+from psycopg.adapt import Loader
 from psycopg.pq.abc import PGresult
 
 from ottla.connect.api import SourceContext, Values
+from ottla.connect.connectors.postgres.literals import decode_text
 from ottla.connect.connectors.postgres.settings import FILES
 
 WAIT_SECONDS: Final = 0.1
 BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
+TABLE_ERRORS: Final = (psycopg.ProgrammingError, psycopg.DataError, psycopg.NotSupportedError, psycopg.InternalError)
+"""The fault of one table or its query, not of the connection."""
 
 # Values are parsed from text, so no setting of the server, the database or the role may change their notation.
 _SESSION: Final = {
@@ -28,6 +33,8 @@ _SESSION: Final = {
     "extra_float_digits": "3",
     "lc_monetary": "C",
     "standard_conforming_strings": "on",
+    # The stream has every row. A query that row-level security would filter must fail instead.
+    "row_security": "off",
     "statement_timeout": "0",
     "lock_timeout": "0",
     "idle_in_transaction_session_timeout": "0",
@@ -47,6 +54,10 @@ def literal(text: str) -> str:
 
 def row_of(parts: Iterable[str]) -> str:
     return f"({', '.join(parts)})"
+
+
+def text_array(texts: Iterable[str]) -> str:
+    return f"ARRAY[{', '.join(map(literal, texts))}]::text[]"
 
 
 class Connection:
@@ -77,6 +88,8 @@ class Connection:
         self._connection = psycopg.connect(**options, autocommit=True, prepare_threshold=None)
         self.libpq = self._connection.pgconn
         self.version = self.libpq.server_version // 10_000
+        self.is_sql_ascii = self.libpq.parameter_status(b"server_encoding") == b"SQL_ASCII"
+        """Whether text may be any bytes."""
         self.received_bytes = 0
         """By ``copy_data``."""
         self._selector = selectors.DefaultSelector()
@@ -133,7 +146,8 @@ class Connection:
     def copy_data(self, count: int) -> tuple[list[bytes], bool]:
         """Return up to ``count`` messages that have arrived, and whether the COPY has ended."""
         messages: list[bytes] = []
-        total, get = 0, self.libpq.get_copy_data
+        total = 0
+        get = self.libpq.get_copy_data
         while len(messages) < count and total < BATCH_BYTES_MAX:
             size, data = get(1)
             if size == 0:
@@ -172,6 +186,11 @@ class Connection:
             f"SELECT set_config(name, wanted, false) FROM (VALUES {wanted}) AS session (name, wanted) "
             "WHERE current_setting(name, true) IS NOT NULL"
         )
+        if self.is_sql_ascii:
+            # The server converts nothing then, but would end a COPY or the stream at the first byte that is not UTF-8.
+            self.query("SET client_encoding = 'SQL_ASCII'")
+            for name in ("text", "varchar", "name", "bpchar", '"char"', 0):
+                self._connection.adapters.register_loader(name, _Utf8Loader)
 
     def _results(self) -> list[list[str | None]]:
         results: list[PGresult] = []
@@ -184,6 +203,13 @@ class Connection:
         return [row for result in results for row in _rows(_checked(result))]
 
 
+class _Utf8Loader(Loader):
+    """Under SQL_ASCII, psycopg would return bytes."""
+
+    def load(self, data: Buffer) -> str:
+        return bytes(data).decode(errors="replace")
+
+
 def _checked(result: PGresult) -> PGresult:
     if result.status == pq.ExecStatus.FATAL_ERROR:
         raise psycopg.errors.error_from_result(result)
@@ -192,6 +218,6 @@ def _checked(result: PGresult) -> PGresult:
 
 def _rows(result: PGresult) -> list[list[str | None]]:
     def text(row: int, column: int) -> str | None:
-        return None if (value := result.get_value(row, column)) is None else value.decode()
+        return None if (value := result.get_value(row, column)) is None else decode_text(value)
 
     return [[text(row, column) for column in range(result.nfields)] for row in range(result.ntuples)]

@@ -5,16 +5,18 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from ottla.connect.api import SourceContext, Values
 from ottla.connect.connectors.debezium.events import FORMAT_VERSION, Events, source_schema
 from ottla.connect.connectors.debezium.filters import TableFilter, TableId
 from ottla.connect.connectors.debezium.names import Names
-from ottla.connect.connectors.debezium.tables import Row, TableSchema, TableSchemas
+from ottla.connect.connectors.debezium.settings import snapshot_mode
+from ottla.connect.connectors.debezium.tables import Column, Row, TableSchema, TableSchemas
 from ottla.connect.connectors.debezium.value_types import INT64, STRING, optional
-from ottla.connect.connectors.postgres.catalog import Attribute, Catalog
+from ottla.connect.connectors.postgres.catalog import Attribute, Catalog, PublishedColumns
 from ottla.connect.connectors.postgres.column_types import ColumnTypes
 from ottla.connect.connectors.postgres.connection import Connection
-from ottla.runtime.logging import get_logger
 
 SOURCE: Final = source_schema(
     "postgresql",
@@ -27,7 +29,6 @@ SOURCE: Final = source_schema(
     origin_lsn=optional(INT64),
 )
 _RECENT_TRANSACTIONS: Final = 4096
-_log = get_logger(__name__)
 
 
 class Database:
@@ -44,20 +45,31 @@ class Database:
         self._schemas = TableSchemas(config, self.names, SOURCE, self.events.incidents)
         self.connection = Connection(config, context)
         self.catalog = Catalog(self.connection)
-        self._types = ColumnTypes(config, self.connection.money_digits)
+        self._types = ColumnTypes(config, self.connection.money_digits, is_sql_ascii=self.connection.is_sql_ascii)
 
     def captured(self) -> list[TableId]:
         return [table for table in self.catalog.tables() if table in self.filter]
 
     def schema(self, table: TableId, attributes: Sequence[Attribute], key: Sequence[str]) -> TableSchema:
-        columns = [self._types.column(attribute, self.catalog.type(attribute.type_oid)) for attribute in attributes]
-        for attribute, column in zip(attributes, columns, strict=True):
-            if column is None and self._schemas.includes(table, attribute.name):
-                _log.warning(
-                    "leaving out a column of an unknown type; include.unknown.datatypes=true keeps it",
-                    column=f"{table}.{attribute.name}",
-                )
-        return TableSchema(self._schemas, table, columns, key)
+        return TableSchema(self._schemas, table, [self.column(attribute) for attribute in attributes], key)
+
+    def column(self, attribute: Attribute) -> Column | None:
+        """Return None if the type is unknown, and such columns are left out."""
+        return self._types.column(attribute, self.catalog.type(attribute.type_oid))
+
+    def includes(self, table: TableId, column: str) -> bool:
+        """Return True if the include and exclude lists select a column."""
+        return self._schemas.includes(table, column)
+
+    def key_names(self, table: TableId, columns: Sequence[str], key: Sequence[str]) -> list[str]:
+        """Return the columns of the event key, given those of the table's key."""
+        return self._schemas.key_names(table, columns, key)
+
+    def published_columns(self) -> PublishedColumns:
+        published = self.catalog.published_columns(self.publication_names)
+        if snapshot_mode(self.config) == "initial_only":  # No stream follows in which they would go stale.
+            return replace(published, generated_kinds=("s", "v"))
+        return published
 
     def source(self, table: TableId, micros: int, **fields: object) -> Row:
         """Return a `source` block."""

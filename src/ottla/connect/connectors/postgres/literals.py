@@ -29,6 +29,8 @@ _QUOTED: Final = r'"([^"\\]*(?:\\.[^"\\]*)*)"'
 _ELEMENT: Final = re.compile(rf"{_QUOTED}|([^,]+)", re.DOTALL)
 _HSTORE_PAIR: Final = re.compile(rf"{_QUOTED}=>(?:{_QUOTED}|NULL)", re.DOTALL)
 _ESCAPE: Final = re.compile(r"\\(.)", re.DOTALL)
+_NOT_UTF8: Final = "\0"
+"""Marks a value, because no text of PostgreSQL has this character."""
 _COPY_ESCAPES: Final = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "\\": "\\"}
 
 
@@ -53,10 +55,27 @@ class Interval(NamedTuple):
 
 def copy_row(line: bytes) -> list[str | None]:
     """Split a row of COPY's text format."""
-    text = line[:-1].decode()
+    try:
+        text = line[:-1].decode()
+    except UnicodeDecodeError:
+        return [_copy_value(decode_text(value)) for value in line[:-1].split(b"\t")]
     if "\\" not in text:
         return text.split("\t")  # type: ignore[return-value]
-    return [value if "\\" not in value else None if value == "\\N" else _unescape(value) for value in text.split("\t")]
+    return [_copy_value(value) if "\\" in value else value for value in text.split("\t")]
+
+
+def decode_text(data: bytes) -> str:
+    """Decode a value. In an SQL_ASCII database it may not be UTF-8: ``require_utf8`` then refuses the result."""
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return _NOT_UTF8 + data.decode(errors="replace")
+
+
+def require_utf8(text: str) -> str:
+    if text.startswith(_NOT_UTF8):
+        raise ValueError("the text is not valid UTF-8, and the database's encoding is SQL_ASCII")
+    return text
 
 
 def parse_date(text: str) -> int:
@@ -132,7 +151,9 @@ def parse_hstore(text: str) -> dict[str, str | None]:
     return {_ESCAPE.sub(r"\1", key): value and _ESCAPE.sub(r"\1", value) for key, value in pairs}
 
 
-def _unescape(value: str) -> str:
+def _copy_value(value: str) -> str | None:
+    if value == "\\N":
+        return None
     return _ESCAPE.sub(lambda escape: _COPY_ESCAPES[escape[1]], value)
 
 

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.postgres.catalog import Attribute
+from ottla.connect.connectors.postgres.literals import decode_text
 
 XLOG_DATA, KEEPALIVE = b"wk"
 BEGIN, COMMIT, ORIGIN, RELATION, TYPE, INSERT, UPDATE, DELETE, TRUNCATE, MESSAGE = b"BCORYIUDTM"
@@ -71,7 +72,8 @@ def parse_relation(data: bytes) -> Relation:
     name, position = _string(data, position)
     identity, count = struct.unpack_from(">cH", data, position)
     position += 3
-    attributes, identity_columns = [], []
+    attributes = []
+    identity_columns = []
     for _ in range(count):
         is_identity = data[position] & 1
         column, position = _string(data, position + 1)
@@ -108,7 +110,10 @@ def parse_tuple(data: bytes, position: int) -> tuple[list[str | None], list[int]
         if kind == _TEXT:
             start = position + 5
             position = start + _unpack_int(data, position + 1)[0]
-            values.append(data[start:position].decode())
+            try:
+                values.append(data[start:position].decode())
+            except UnicodeDecodeError:
+                values.append(decode_text(data[start:position]))
             continue
         if kind == _UNCHANGED:
             unchanged.append(index)

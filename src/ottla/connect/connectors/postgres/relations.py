@@ -1,32 +1,44 @@
 """A table in the stream. Names and types come from the WAL; only nullability, defaults and the key need the catalog."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from hashlib import md5
-from typing import Any
+from typing import Any, Final
 from uuid import UUID
 
 import msgspec
+import psycopg
 from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.tables import Column, ConversionError, Row
 from ottla.connect.connectors.postgres.catalog import Attribute
-from ottla.connect.connectors.postgres.connection import identifier, literal, row_of
+from ottla.connect.connectors.postgres.connection import TABLE_ERRORS, identifier, literal, row_of
 from ottla.connect.connectors.postgres.database import Database
+from ottla.connect.connectors.postgres.literals import parse_array
 from ottla.connect.connectors.postgres.pgoutput import Relation
 from ottla.connect.connectors.postgres.settings import reselected_columns
-from ottla.runtime.logging import get_logger
+from ottla.connect.connectors.postgres.tracking.topics import Topics
 
 Tuple = list[str | None]
 
-_log = get_logger(__name__)
+# The rows of a table that inherits from this one may have the same keys.
+_FROM: Final = "SELECT CASE relkind WHEN 'p' THEN '' ELSE 'ONLY ' END || oid::regclass FROM pg_class WHERE oid = {oid}"
+
+
+class _EnumColumn(msgspec.Struct, frozen=True, kw_only=True):
+    index: int
+    type_oid: int
+    is_array: bool
+    recorded: set[str]
 
 
 class StreamedTable:
     """One version of a captured table."""
 
-    def __init__(self, database: Database, relation: Relation) -> None:
-        self.relation, self._database = relation, database
+    def __init__(self, database: Database, topics: Topics, relation: Relation) -> None:
+        self.relation = relation
+        self._database = database
+        self._topics = topics
         self._names = [attribute.name for attribute in relation.attributes]
         with suppress(TimeoutError):  # The WAL alone describes the table well enough to go on.
             database.wait_for_streamed_changes(seconds=1)
@@ -34,13 +46,35 @@ class StreamedTable:
         self._attributes = [
             _merged(attribute, current.get(attribute.name), relation) for attribute in relation.attributes
         ]
-        self._key = _key(relation, database.catalog.key(relation.oid))
+        self._key = _key(relation, database.catalog.key(relation.oid), current)
         self.schema = database.schema(relation.id, self._attributes, self._key)
         self.logs_key = all(self._names[index] in relation.identity_columns for index in self.schema.key_indexes)
         """Whether the old row of an update or a delete has the columns of the event key."""
-        if not self.logs_key:
-            _log.warning("deletes will lack the event key; set REPLICA IDENTITY FULL", table=str(relation.id))
+        self.has_table_key = [self._names[index] for index in self.schema.key_indexes] == self._key
+        """False if ``message.key.columns`` has chosen another event key."""
+        self.enum_columns = list(self._find_enum_columns())
         self._is_reselected = reselected_columns(database.config)
+        topics.record_events(relation.oid, self.schema)
+
+    def lacks_key(self, old_values: Tuple) -> bool:
+        """Return True if the replica identity, which may be a partition's own, has left the event key out of a row."""
+        for index in self.schema.key_indexes:
+            if old_values[index] is None:
+                attribute = self._attributes[index]
+                if attribute.not_null or attribute.name not in self.relation.identity_columns:
+                    return True
+        return False
+
+    def record_labels(self, values: Tuple) -> None:
+        """Record the enum labels of a row. One may be added and renamed before the catalogs are inspected."""
+        for column in self.enum_columns:
+            text = values[column.index]
+            if text is None or text in column.recorded:
+                continue
+            for label in _labels(text) if column.is_array else (text,):
+                self._topics.record_label(self.relation.id, column.type_oid, label)
+            if not column.is_array:
+                column.recorded.add(text)
 
     def decode(self, values: Tuple) -> tuple[Row | None, Row]:
         """Decode a complete row. Raises ``ConversionError``."""
@@ -61,17 +95,19 @@ class StreamedTable:
     ) -> tuple[Row | None, Row, list[str]]:
         """Decode a row that lacks unchanged TOAST values. Also return the fields that have no real value.
 
-        A value is re-selected if that is configured, if its type has no placeholder, or if the row ``is_moved`` to
-        another key, under which no consumer has the earlier value.
+        A value is re-selected if that is configured, if its type has no placeholder, or if no consumer may have it:
+        the row ``is_moved`` to another key or into the publication's row filter, or no snapshot has had it.
         """
-        schema, text = self.schema, self._database.config["unavailable.value.placeholder"]
+        schema = self.schema
+        text = self._database.config["unavailable.value.placeholder"]
+        is_unknown = is_moved or self._topics.may_lack_rows(schema.id)
         placeholders = {index: _placeholder(schema.used[index], text) for index in unchanged if index in schema.used}
         wanted = [
             index
             for index, placeholder in placeholders.items()
-            if is_moved or placeholder is None or self._is_reselected(f"{schema.id}:{self._names[index]}")
+            if is_unknown or placeholder is None or self._is_reselected(f"{schema.id}:{self._names[index]}")
         ]
-        for index, value in zip(wanted, self._reselect(values, wanted), strict=False):
+        for index, value in self._reselect(values, wanted).items():
             values[index] = value
             del placeholders[index]
         key, row = schema.decode(values, partial=True)
@@ -81,21 +117,47 @@ class StreamedTable:
         row.update((name, value) for name, value in absent.items() if value is not None)
         return key, row, list(absent)
 
-    def _reselect(self, values: Tuple, wanted: Sequence[int]) -> Tuple:
-        """Return the current values of columns; none if the row or a column is gone."""
+    def _find_enum_columns(self) -> Iterator[_EnumColumn]:
+        for index in self.schema.used:
+            type_oid = self._attributes[index].type_oid
+            sql_type = self._database.catalog.type(type_oid)
+            if (sql_type.element or sql_type).labels is not None:
+                yield _EnumColumn(index=index, type_oid=type_oid, is_array=sql_type.element is not None, recorded=set())
+
+    def _reselect(self, values: Tuple, wanted: Sequence[int]) -> dict[int, str | None]:
+        """Return the current values of the columns that still exist, by index; none if the row is gone."""
         key = [values[self._names.index(name)] for name in self._key]
         if not wanted or not key or None in key:
-            return []
-        database, columns = self._database, [self._names[index] for index in wanted]
-        current = {(attribute.name, attribute.type_oid) for attribute in database.catalog.attributes(self.relation.oid)}
+            return {}
+        database = self._database
+        current = {attribute.name: attribute.type_oid for attribute in database.catalog.attributes(self.relation.oid)}
+        existing = [index for index in wanted if self._names[index] in current]
+        if not existing:
+            return {}
+        columns = [self._names[index] for index in existing]
         needed = (attribute for attribute in self._attributes if attribute.name in (*columns, *self._key))
-        if not all((attribute.name, attribute.type_oid) in current for attribute in needed):
-            return []
+        if any(current.get(attribute.name) != attribute.type_oid for attribute in needed):
+            self._topics.record_loss(self.relation.id, "a large value could not be read, because a column has changed")
+            return {}
         database.wait_for_streamed_changes()
-        table = database.connection.value(f"SELECT {self.relation.oid}::oid::regclass::text")
+        table = database.connection.value(_FROM.format(oid=self.relation.oid))
         condition = f"{row_of(map(identifier, self._key))} = {row_of(literal(value or '') for value in key)}"
-        sql = f"SELECT {', '.join(map(identifier, columns))} FROM {table} WHERE {condition}"
-        return next(iter(database.connection.query_text(sql)[1]), [])
+        try:
+            _, rows = database.connection.query_text(
+                f"SELECT {', '.join(map(identifier, columns))} FROM {table} WHERE {condition}"
+            )
+        except (*TABLE_ERRORS, psycopg.errors.DeadlockDetected) as error:
+            # The stream goes on. The backfill waits for the privilege, and the status has the fix.
+            self._topics.record_loss(self.relation.id, f"a large value could not be read: {error.diag.message_primary}")
+            return {}
+        return dict(zip(existing, rows[0], strict=True)) if rows else {}
+
+
+def _labels(array: str) -> list[str]:
+    try:
+        return [label for label in parse_array(array) if label is not None]
+    except ValueError:  # The event has no value for it either.
+        return []
 
 
 def _merged(logged: Attribute, current: Attribute | None, relation: Relation) -> Attribute:
@@ -106,9 +168,12 @@ def _merged(logged: Attribute, current: Attribute | None, relation: Relation) ->
     return replace(logged, not_null=current.not_null or is_key, default=default)
 
 
-def _key(relation: Relation, current: list[str]) -> list[str]:
+def _key(relation: Relation, current: list[str], attributes: Mapping[str, Attribute]) -> list[str]:
     """Return the key that the table had, as far as the WAL tells, in the order of the ``current`` one."""
-    names, logged = {attribute.name for attribute in relation.attributes}, relation.identity_columns
+    names = {attribute.name for attribute in relation.attributes}
+    logged = relation.identity_columns
+    if any(name not in names and name in attributes and attributes[name].generated for name in current):
+        return []  # The other columns of the key are not unique.
     if relation.identity == "d" and logged and set(logged) != set(current):
         return logged
     if current and names.issuperset(current):
@@ -119,7 +184,8 @@ def _key(relation: Relation, current: list[str]) -> list[str]:
 def _placeholder(column: Column, text: str) -> Any:
     """Return what stands for an unchanged value of a column, or None if its type has nothing for that."""
     data = bytes.fromhex(text[4:]) if text.startswith("hex:") else text.encode()
-    text, schema = data.decode(errors="replace"), column.type.schema
+    text = data.decode(errors="replace")
+    schema = column.type.schema
     if column.type_name == "hstore":
         return {text: text} if schema.kind == "map" else msgspec.json.encode({text: text}).decode()
     if schema.kind != "array":

@@ -18,14 +18,13 @@ from ottla.connect.connectors.debezium.settings import select_overrides
 from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import ConversionError, Row, TableSchema
 from ottla.connect.connectors.postgres.catalog import Table
-from ottla.connect.connectors.postgres.connection import WAIT_SECONDS, identifier, literal, row_of
+from ottla.connect.connectors.postgres.connection import TABLE_ERRORS, WAIT_SECONDS, identifier, literal, row_of
 from ottla.connect.connectors.postgres.database import Database
 from ottla.connect.connectors.postgres.literals import copy_row
 from ottla.connect.connectors.postgres.slot import wal_end
+from ottla.connect.connectors.postgres.tracking.topics import Topics
 
 SUBJECT: Final = "Initial Snapshot"
-_TABLE_ERRORS: Final = (psycopg.ProgrammingError, psycopg.DataError, psycopg.NotSupportedError, psycopg.InternalError)
-"""The fault of one table or its query, not of the connection."""
 
 
 class _RewrittenError(Exception):
@@ -33,24 +32,30 @@ class _RewrittenError(Exception):
 
 
 class _Scan:
-    """The query for one request, and the decoding of its rows."""
+    """The query for one request, and the decoding of its rows. It reads the columns and rows that are published."""
 
     def __init__(self, database: Database, table: Table, request: Request, query: str | None) -> None:
-        attributes, key = database.catalog.attributes(table.oid), database.catalog.key(table.oid)
-        self._database, self._request = database, request
+        catalog = database.catalog
+        published = database.published_columns()
+        attributes = [column for column in catalog.attributes(table.oid) if published.includes(table.oid, column)]
+        self._database = database
+        self._request = request
         self._names = [attribute.name for attribute in attributes]
+        self._row_filter = catalog.row_filter(table.oid, database.publication_names)
+        key = catalog.key(table.oid)
+        if not set(key).issubset(self._names):
+            key = []
         self._from = f"{'' if table.is_partitioned else 'ONLY '}{identifier(*table.id)}"
         self._absent: set[str] = set()
         if query is not None:
             self._from = f"({query.strip().rstrip(';')}\n) AS selected"
-            self._absent = set(self._names) - set(
-                database.connection.query_text(f"SELECT * FROM {self._from} LIMIT 0")[0]
-            )
+            selected, _ = database.connection.query_text(f"SELECT * FROM {self._from} LIMIT 0")
+            self._absent = set(self._names) - set(selected)
         self.schema = database.schema(table.id, attributes, key)
         required = {attribute.name for attribute in attributes if attribute.not_null}
         # A query of the user's keeps its own order.
         self._order = [self._names.index(name) for name in key] if query is None and required.issuperset(key) else []
-        self._key = row_of(identifier(self._names[index]) for index in self._order)
+        self._key = ", ".join(identifier(self._names[index]) for index in self._order)
         self.has_unique_event_key = bool(self._order) and set(self._order) <= set(self.schema.key_indexes)
 
     def select(self, end_key: Sequence[str] | None = None) -> str:
@@ -61,10 +66,12 @@ class _Scan:
             for index, name in enumerate(self._names)
         )
         conditions = [f"({self._request.condition}\n)" if self._request.condition else "true"]
+        if self._row_filter is not None:
+            conditions.append(f"({self._row_filter})")
         for operator, bound in ((">", self._request.last_key), ("<=", end_key)):
             if bound and len(bound) == len(self._order):
-                conditions.append(f"{self._key} {operator} {row_of(map(literal, bound))}")
-        order = f" ORDER BY {self._key[1:-1]}" if self._order else ""
+                conditions.append(f"({self._key}) {operator} {row_of(map(literal, bound))}")
+        order = f" ORDER BY {self._key}" if self._order else ""
         return f"SELECT {', '.join(columns)} FROM {self._from} WHERE {' AND '.join(conditions)}{order}"
 
     def probe(self) -> str:
@@ -73,14 +80,16 @@ class _Scan:
 
     def highest_key(self) -> list[Any] | None:
         descending = ", ".join(f"{identifier(self._names[index])} DESC" for index in self._order)
-        sql = f"SELECT {self._key[1:-1]} FROM {self._from} ORDER BY {descending} LIMIT 1"
+        sql = f"SELECT {self._key} FROM {self._from} ORDER BY {descending} LIMIT 1"
         return next(iter(self._database.connection.query_text(sql)[1]), None)
 
     def key_of(self, values: Sequence[Any]) -> list[str] | None:
         return [values[index] for index in self._order] or None
 
     def decode(self, rows: Sequence[Sequence[str | None]]) -> list[tuple[Row | None, Row]]:
-        decode, partial, decoded = self.schema.decode, bool(self._absent), []
+        decode = self.schema.decode
+        partial = bool(self._absent)
+        decoded = []
         for values in rows:
             try:
                 decoded.append(decode(values, partial=partial))
@@ -93,9 +102,14 @@ class _Scan:
 class Snapshots:
     """Serves the requests of a queue. ``has_streamed`` tells whether the stream has reached an LSN."""
 
-    def __init__(self, database: Database, queue: SnapshotQueue, has_streamed: Callable[[int], bool]) -> None:
+    def __init__(
+        self, database: Database, queue: SnapshotQueue, topics: Topics, has_streamed: Callable[[int], bool]
+    ) -> None:
         self.has_streamed = has_streamed
-        self._database, self._queue, self._connection = database, queue, database.connection
+        self._database = database
+        self._queue = queue
+        self._topics = topics
+        self._connection = database.connection
         self._overrides = select_overrides(database.config)
         self._batch_size: int = database.config["max.batch.size"]
         self._writers: dict[TableId, set[str]] = {}
@@ -103,7 +117,8 @@ class Snapshots:
 
     def read_blocking(self, lsn: int) -> Iterator[bool]:
         """Serve the blocking requests, within the current transaction. Yield after each batch."""
-        database, tables = self._database, self._database.catalog.tables()
+        database = self._database
+        tables = database.catalog.tables()
         micros, xid = self._connection.query(
             "SELECT (extract(epoch FROM now()) * 1e6)::bigint, txid_snapshot_xmax(txid_current_snapshot())"
         )[0]
@@ -111,14 +126,14 @@ class Snapshots:
         scans = []
         for request in self._queue.requests("blocking"):
             if request.table not in tables:
-                self._queue.forget([request.table])
+                self._topics.record_absence(request.table)
             elif (scan := (yield from self._open(tables[request.table], request))) is not None:
                 scans.append((request, scan))
         for request, scan in scans:
             source = database.source(request.table, micros, sequence=f'[null,"{lsn}"]', txId=xid, lsn=lsn)
             try:
                 yield from self._copy(request, scan, source, is_first=scan is scans[0][1], is_last=scan is scans[-1][1])
-            except _TABLE_ERRORS as error:
+            except TABLE_ERRORS as error:
                 if not (request.query or request.condition):
                     raise
                 # A signal's query would fail after every restart, and no signal is read until it has succeeded.
@@ -130,17 +145,19 @@ class Snapshots:
     def read_chunk(self, request: Request) -> Chunk | None:
         """Implements ``ChunkReader``."""
         database = self._database
+        if request.table in self._topics.awaited:
+            return None
         try:
             if request.last_key is None:
                 self._wait_for_writers(request.table)
             with self._connection.transaction():
                 self._connection.query("SET LOCAL lock_timeout = '1s'")
                 if (table := database.catalog.table(request.table)) is None:
-                    self._queue.forget([request.table])
+                    self._topics.record_absence(request.table)
                 elif database.sees_streamed_changes():
                     return self._read_chunk(table, request)
-        except (*_TABLE_ERRORS, psycopg.errors.LockNotAvailable) as error:
-            raise UnreadableTableError(error.diag.message_primary) from error
+        except (*TABLE_ERRORS, psycopg.errors.LockNotAvailable) as error:
+            raise UnreadableTableError(self._explain(error, request.table)) from error
         except _RewrittenError:
             pass
         return None
@@ -154,9 +171,20 @@ class Snapshots:
                 if (found := database.catalog.table(table)) is None:
                     return None
                 schema = self._scan(found, Request(table, "incremental")).schema
-        except (*_TABLE_ERRORS, psycopg.errors.LockNotAvailable) as error:
-            raise UnreadableTableError(error.diag.message_primary) from error
+        except (*TABLE_ERRORS, psycopg.errors.LockNotAvailable) as error:
+            raise UnreadableTableError(self._explain(error, table)) from error
         return schema, database.source(table, time.time_ns() // 1000, snapshot="incremental")
+
+    def _explain(self, error: psycopg.Error, table: TableId) -> str:
+        """Return why a table cannot be read, with the fix if it is a matter of privileges."""
+        reason = error.diag.message_primary or str(error)
+        if not isinstance(error, psycopg.errors.InsufficientPrivilege):
+            return reason
+        role = identifier(self._database.config["database.user"])
+        if error.diag.source_function == "check_enable_rls":  # The message may be translated.
+            return f"{reason}: ALTER ROLE {role} BYPASSRLS"
+        schema = identifier(table.namespace)
+        return f"{reason}: GRANT USAGE ON SCHEMA {schema} TO {role} and GRANT SELECT ON {identifier(*table)} TO {role}"
 
     def _wait_for_writers(self, table: TableId) -> None:
         """Raise while a transaction from before the snapshot is open: it may predate the table's publication.
@@ -185,15 +213,23 @@ class Snapshots:
         return Chunk(table=scan.schema, rows=scan.decode(rows), source=source, position=position, rest=rest)
 
     def _scan(self, table: Table, request: Request) -> _Scan:
-        return _Scan(self._database, table, request, request.query or self._overrides.get(str(table.id)))
+        scan = _Scan(self._database, table, request, request.query or self._overrides.get(str(table.id)))
+        self._topics.record_events(table.oid, scan.schema)
+        return scan
 
     def _check_storage(self, table: Table) -> None:
-        """Raise if a table was rewritten between the snapshot and its lock: to the snapshot it then looks empty."""
+        """Raise if a table was rewritten or replaced between the snapshot and its lock: it then looks empty."""
         sql = (
-            "SELECT bool_or(relfilenode <> pg_relation_filenode(oid)) FROM pg_class "
+            "SELECT oid::bigint, relfilenode <> pg_relation_filenode(oid) FROM pg_class "
             f"WHERE oid = {table.oid} OR oid IN (SELECT relid FROM pg_partition_tree({table.oid}::oid::regclass))"
         )
-        if self._connection.value(sql):
+        for oid, is_rewritten in self._connection.query(sql):
+            if is_rewritten:
+                raise _RewrittenError
+            if oid != table.oid:
+                self._topics.record_partition(table.id, oid)
+        # The query has found the table by its name, which is not subject to the snapshot.
+        if self._connection.value(f"SELECT to_regclass({literal(identifier(*table.id))})::oid") != table.oid:
             raise _RewrittenError
 
     def _open(self, table: Table, request: Request) -> Generator[bool, None, _Scan | None]:
@@ -203,7 +239,7 @@ class Snapshots:
             scan = self._scan(table, request)
             rows = yield from self._connection.run(scan.probe())
             self._check_storage(table)
-        except (*_TABLE_ERRORS, _RewrittenError):
+        except (*TABLE_ERRORS, _RewrittenError):
             # The incremental snapshot reports the error and retries, while the other tables are streamed.
             self._connection.query("ROLLBACK TO probe")
             self._queue.put(replace(request, mode="incremental"))
@@ -215,7 +251,11 @@ class Snapshots:
 
     def _copy(self, request: Request, scan: _Scan, source: Row, *, is_first: bool, is_last: bool) -> Iterator[bool]:
         yield from self._connection.run(f"COPY ({scan.select()}) TO STDOUT")
-        events, total, ended = self._database.events, 0, False
+        events = self._database.events
+        total = 0
+        ended = False
+        first_marker = "first" if is_first else "first_in_data_collection"
+        last_marker = "last" if is_last else "last_in_data_collection"
         held: list[bytes] = []  # The last row, whose marker depends on whether another one follows.
         while not ended:
             lines, ended = self._connection.copy_data(max(self._batch_size - len(events.records), 1))
@@ -226,9 +266,7 @@ class Snapshots:
             held = [] if ended else [lines.pop()]
             values = [copy_row(line) for line in lines]
             rows = scan.decode(values)
-            starts = "" if total else "first" if is_first else "first_in_data_collection"
-            ends = "" if not ended else "last" if is_last else "last_in_data_collection"
-            events.read_marked(scan.schema, rows, source, starts, ends)
+            events.read_marked(scan.schema, rows, source, "" if total else first_marker, last_marker if ended else "")
             total += len(rows)
             if ended:
                 self._complete(request.table, total)

@@ -2,7 +2,7 @@
 
 import time
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from ottla.connect.api import PermanentError
@@ -17,8 +17,9 @@ from ottla.connect.connectors.postgres import pgoutput
 from ottla.connect.connectors.postgres.database import SOURCE, Database
 from ottla.connect.connectors.postgres.pgoutput import FIRST_TUPLE, KIND, parse_tuple, unpack_change, unpack_lsn
 from ottla.connect.connectors.postgres.position import Position, format_lsn
-from ottla.connect.connectors.postgres.relations import StreamedTable
+from ottla.connect.connectors.postgres.relations import StreamedTable, Tuple
 from ottla.connect.connectors.postgres.slot import Slot
+from ottla.connect.connectors.postgres.tracking.topics import Topics
 
 _PACKAGE: Final = "io.debezium.connector.postgresql."
 _MESSAGE_KEY: Final = named_struct(f"{_PACKAGE}MessageKey", prefix=optional(STRING))
@@ -37,14 +38,19 @@ class Stream:
         queue: SnapshotQueue,
         snapshot: IncrementalSnapshot,
         signals: Signals,
-        on_new_table: Callable[[pgoutput.Relation], None],
+        topics: Topics,
     ) -> None:
         self.in_transaction = False
         self.has_effects = False
         """Whether something other than a record depends on the position being committed. The task resets it."""
-        self._database, self._events, self._slot, self._position = database, database.events, slot, position
-        self._queue, self._snapshot, self._signals = queue, snapshot, signals
-        self._on_new_table = on_new_table
+        self._database = database
+        self._events = database.events
+        self._slot = slot
+        self._position = position
+        self._queue = queue
+        self._snapshot = snapshot
+        self._signals = signals
+        self._topics = topics
         config = database.config
         self._batch_size: int = config["max.batch.size"]
         self._reads_signals = "source" in config["signal.enabled.channels"]
@@ -55,6 +61,8 @@ class Stream:
         self._message_schema = named_struct(f"{_PACKAGE}MessageValue", 1, None, **fields, message=content)
         self._received: deque[bytes] = deque()
         self._tables: dict[int, StreamedTable] = {}
+        self._described: list[pgoutput.Relation] = []
+        """The Relation messages since the last change."""
         self._signal_tables: set[int] = set()
         self._transaction_source: Row = {}
         self._handlers: dict[int, Callable[[bytes], None]] = {
@@ -73,7 +81,9 @@ class Stream:
 
         While a snapshot is pending, it returns at the end of each transaction.
         """
-        received, handlers, pending = self._received, self._handlers, self._queue.pending
+        received = self._received
+        handlers = self._handlers
+        pending = self._queue.pending
         if not received:
             received.extend(self._slot.receive(max(self._batch_size - len(self._events.records), 1), seconds))
         if not received:
@@ -115,18 +125,36 @@ class Stream:
         self._transaction_source["origin"], self._transaction_source["origin_lsn"] = pgoutput.parse_origin(data)
 
     def _relation(self, data: bytes) -> None:
-        relation = pgoutput.parse_relation(data)
+        self._described.append(pgoutput.parse_relation(data))
+
+    def _take_relations(self, changed: Sequence[int]) -> None:
+        """Process the Relation messages before a change to the tables with these OIDs.
+
+        If a change is published via its root, the server describes the root and then the partition.
+        """
+        table = None
+        for relation in self._described:
+            if relation.oid in changed:
+                table = relation.id
+                self._describe(relation)
+            elif table is not None:
+                self._topics.record_name(relation.oid, table)
+                self._topics.record_partition(table, relation.oid)
+        self._described.clear()
+
+    def _describe(self, relation: pgoutput.Relation) -> None:
+        self._topics.record_name(relation.oid, relation.id)
         if self._reads_signals and str(relation.id) in self._database.signal_tables:
             self._signal_tables.add(relation.oid)
         if relation.id not in self._database.filter:
             self._tables.pop(relation.oid, None)
             return
-        self._tables[relation.oid] = StreamedTable(self._database, relation)
-        if relation.id not in self._queue.known:
-            self._on_new_table(relation)
+        self._tables[relation.oid] = StreamedTable(self._database, self._topics, relation)
 
     def _row(self, data: bytes) -> None:
         lsn, oid = unpack_change(data)
+        if self._described:
+            self._take_relations((oid,))
         if not self._position.change(lsn):
             return
         kind = data[KIND]
@@ -137,18 +165,36 @@ class Stream:
         source = self._source(table.relation.id, lsn)
         try:
             if kind == pgoutput.INSERT:
-                key, row = table.decode(parse_tuple(data, FIRST_TUPLE)[0])
-                self._events.create(table.schema, key, row, source)
-                self._changed(table, key)
+                self._insert(table, data, source)
             elif kind == pgoutput.UPDATE:
                 self._update(table, data, source)
             else:
-                key, row = _old_row(table, data, parse_tuple(data, FIRST_TUPLE)[0])
-                self._events.delete(table.schema, key, row, source)
-                self._changed(table, key)
+                self._delete(table, data, source)
         except ConversionError as error:
             self.has_effects = True
             self._events.reject(error, error.row, {"table": str(table.relation.id), "lsn": format_lsn(lsn)})
+
+    def _insert(self, table: StreamedTable, data: bytes, source: Row) -> None:
+        values, unchanged, _ = parse_tuple(data, FIRST_TUPLE)
+        if table.enum_columns:
+            table.record_labels(values)
+        if unchanged:  # It is an update that has brought the row into the publication's row filter.
+            key, row, _ = table.decode_toasted(values, unchanged, is_moved=True)
+        else:
+            key, row = table.decode(values)
+        self._events.create(table.schema, key, row, source)
+        self._changed(table, key)
+
+    def _delete(self, table: StreamedTable, data: bytes, source: Row) -> None:
+        values, _, _ = parse_tuple(data, FIRST_TUPLE)
+        if table.has_table_key and table.lacks_key(values):
+            # An event would need an invented key, and would delete another row.
+            self._topics.record_loss(table.relation.id, "a delete lacked the key, which is not in the replica identity")
+            self.has_effects = True
+            return
+        key, row = _old_row(table, data, values)
+        self._events.delete(table.schema, key, row, source)
+        self._changed(table, key)
 
     def _update(self, table: StreamedTable, data: bytes, source: Row) -> None:
         old_key = before = None
@@ -160,8 +206,11 @@ class Stream:
             for index in unchanged:
                 values[index] = old_values[index]
             unchanged = [index for index in unchanged if values[index] is None]
-            if not table.logs_key or all(values[index] == old_values[index] for index in table.schema.key_indexes):
+            has_same_key = all(values[index] == old_values[index] for index in table.schema.key_indexes)
+            if has_same_key or not table.logs_key or table.lacks_key(old_values):
                 old_key = None
+        if table.enum_columns:
+            table.record_labels(values)
         absent: Collection[str] = ()
         if unchanged:
             key, after, absent = table.decode_toasted(values, unchanged, is_moved=old_key is not None)
@@ -182,15 +231,19 @@ class Stream:
 
     def _truncate(self, data: bytes) -> None:
         (lsn,) = unpack_lsn(data)
+        oids = pgoutput.parse_truncate(data)
+        self._take_relations(oids)
         if not self._position.change(lsn):
             return
-        for table in filter(None, map(self._tables.get, pgoutput.parse_truncate(data))):
+        for table in filter(None, map(self._tables.get, oids)):
+            self._topics.truncations[table.relation.id] = self._position.xid
             self._events.truncate(table.schema, self._source(table.relation.id, lsn))
             if self._snapshot.table == table.relation.id:
                 self._snapshot.truncated()
 
     def _message(self, data: bytes) -> None:
-        message, (lsn,) = pgoutput.parse_message(data), unpack_lsn(data)
+        message = pgoutput.parse_message(data)
+        (lsn,) = unpack_lsn(data)
         if not message.is_transactional:
             self._position.complete = self._position.last_commit = lsn
             sequence = f'["{lsn}","{lsn}"]'
@@ -200,19 +253,22 @@ class Stream:
         else:
             return
         if message.prefix in self._prefixes:
-            topic, key = f"{self._database.names.prefix}.message", {"prefix": message.prefix}
+            topic = f"{self._database.names.prefix}.message"
+            key = {"prefix": message.prefix}
             content = key | {"content": (self._binary.convert or bytes)(message.content)}
             block = self._events.transaction_block(topic)
             value = {"op": "m", "ts_ms": now_ms(), "source": source, "transaction": block, "message": content}
             self._events.add(topic, key, _MESSAGE_KEY, value, self._message_schema)
 
     def _signal(self, data: bytes) -> None:
-        _, kind, argument, *_ = *parse_tuple(data, FIRST_TUPLE)[0], None, None
-        self._signals.handle(kind or "", argument)
+        values, _, _ = parse_tuple(data, FIRST_TUPLE)
+        signal = dict(zip(("id", "type", "data"), values, strict=False))  # By position, as in Debezium.
+        self._signals.handle(signal.get("type") or "", signal.get("data"))
         self.has_effects = True
 
     def _source(self, table: TableId, lsn: int) -> Row:
-        source, previous = self._transaction_source.copy(), self._position.last_commit
+        source = self._transaction_source.copy()
+        previous = self._position.last_commit
         source["schema"], source["table"] = table
         source["lsn"] = lsn
         source["sequence"] = f'[null,"{lsn}"]' if previous is None else f'["{previous}","{lsn}"]'
@@ -221,7 +277,7 @@ class Stream:
         return source
 
 
-def _old_row(table: StreamedTable, data: bytes, values: list[str | None]) -> tuple[Row | None, Row]:
+def _old_row(table: StreamedTable, data: bytes, values: Tuple) -> tuple[Row | None, Row]:
     is_complete = data[FIRST_TUPLE] == pgoutput.OLD_TUPLE
     return table.decode(values) if is_complete else table.schema.decode(values, partial=True)
 

@@ -27,15 +27,14 @@ from ottla.connect.connectors.debezium.task import WAIT_SECONDS, CaptureLoop
 from ottla.connect.connectors.postgres.connection import literal
 from ottla.connect.connectors.postgres.database import Database
 from ottla.connect.connectors.postgres.position import Position
-from ottla.connect.connectors.postgres.publication import Publication
 from ottla.connect.connectors.postgres.replication.continuity import Continuity, GapError
 from ottla.connect.connectors.postgres.replication.keeper import Keeper
 from ottla.connect.connectors.postgres.replication.setup import Setup, plan_setup, slot_partition
 from ottla.connect.connectors.postgres.settings import VERSION_MIN, Options, SetupError
 from ottla.connect.connectors.postgres.slot import Slot, SlotState, wal_end
 from ottla.connect.connectors.postgres.snapshot import Snapshots
-from ottla.connect.connectors.postgres.snapshot_plan import SnapshotPlan
 from ottla.connect.connectors.postgres.stream import Stream
+from ottla.connect.connectors.postgres.tracking.snapshot_plan import SnapshotPlan
 from ottla.runtime.logging import get_logger
 
 RETAINED_BYTES_REPORTED: Final = 1 << 30
@@ -54,8 +53,8 @@ class PostgresTask(SourceTask):
         self._mode = snapshot_mode(config)
         self._queue = SnapshotQueue(context, config["topic.prefix"])
         self._database = database = Database(config, context)
-        self._plan = SnapshotPlan(database, Publication(database), self._queue)
-        self._snapshots = Snapshots(database, self._queue, self._has_streamed)
+        self._plan = SnapshotPlan(database, self._queue, self._has_streamed)
+        self._snapshots = Snapshots(database, self._queue, self._plan.topics, self._has_streamed)
         self._slot: Slot | None = None
         self._stream: Stream | None = None
         self._position: Position | None = None
@@ -125,7 +124,7 @@ class PostgresTask(SourceTask):
             queue=self._queue,
             snapshot=self._loop.incremental,
             signals=self._loop.signals,
-            on_new_table=self._plan.queue_streamed,
+            topics=self._plan.topics,
         )
         yield from self._loop.follow(self._stream)
 
@@ -150,6 +149,8 @@ class PostgresTask(SourceTask):
 
     def read_stream(self, seconds: float) -> Iterator[bool]:
         assert self._stream is not None
+        if self._plan.step():
+            self._loop.inspect_soon()
         yield self._stream.read(seconds)
 
     def inspect(self) -> Iterator[str]:
@@ -160,13 +161,14 @@ class PostgresTask(SourceTask):
         self._keeper.look()
         self._problems = self._keeper.problems
         yield from self._problems
-        self._plan.forget_uncaptured()
+        self._plan.inspect_soon()  # The keeper may have changed the publications.
+        yield from self._plan.problems
         state = self._slot.state()
         if state is not None and state.retained_bytes >= RETAINED_BYTES_REPORTED:
             yield f"the slot {self._slot.name} retains {state.retained_bytes:,} bytes of WAL"
 
     def execute(self, statement: str) -> None:
-        self._database.connection.query(statement)
+        self._database.connection.query(f"SET LOCAL row_security = on; {statement}")
 
     def received_bytes(self) -> int:
         streamed = 0 if self._slot is None else self._slot.received_bytes
