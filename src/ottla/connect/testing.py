@@ -329,6 +329,9 @@ class SinkTester(_TaskTester):
             if partition in self.offsets
         }
         self._progress.record_commit(stored)
+        counts = self._context.partition_counts
+        for topic, number in partitions:
+            counts[topic] = max(counts.get(topic, 0), number + 1)
         starts = {partition: self.offsets.get(partition, 0) for partition in partitions}
         self._progress.record_start(starts, self.task.assigned(dict(starts)))
 

@@ -51,7 +51,7 @@ def test_mysql_neither_cuts_values_nor_drops_the_connection(mysql: Db) -> None:
     mysql.run("CREATE TABLE t (id TINYINT, a VARCHAR(3))")
     with mysql.sink(TOLERANT) as sink:
         sink.put(rows((128, "x"), (1, "long"), (2, "😀"), (3, "x" * 2**20), (4, "ä")))
-        assert list(dead_letters(sink)) == ["0", "1", "2", "3"]
+        assert sorted(dead_letters(sink)) == ["0", "1", "2", "3"]
     assert mysql.rows() == [(4, "ä")]
 
 

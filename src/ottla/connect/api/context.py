@@ -73,6 +73,11 @@ class SourceContext(TaskContext, Protocol):
 class SinkContext(TaskContext, Protocol):
     """The context of a sink task."""
 
+    @property
+    def partition_counts(self) -> Mapping[str, int]:
+        """The number of partitions of each topic, including those of other tasks. It is kept up to date."""
+        ...
+
     def report(self, record: SinkRecord, error: Exception) -> None:
         """Apply the error policy to a record that can never be written. Raises ``BadRecordError`` unless tolerated.
 

@@ -110,6 +110,12 @@ class SourceTaskContext(Context):
 class SinkTaskContext(Context):
     """Implements ``SinkContext``."""
 
+    def __init__(
+        self, config: ConnectorConfig, policy: ErrorPolicy, kafka: Mapping[str, Any], task: int, task_count: int
+    ) -> None:
+        super().__init__(config, policy, kafka, task, task_count)
+        self.partition_counts: dict[str, int] = {}
+
     def report(self, record: SinkRecord, error: Exception) -> None:
         original = record.original or ConsumerRecord(record.topic, record.partition, record.offset, -1, None, None)
         self._policy.handle(

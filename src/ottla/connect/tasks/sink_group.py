@@ -37,6 +37,7 @@ class Subscription:
         topic_ids: dict[str, object] = {topic.name: topic.topic_id for topic in topics}
         recreated = {name for name, topic_id in topic_ids.items() if self._topic_ids.get(name, topic_id) != topic_id}
         self._topic_ids = topic_ids
+        self._context.partition_counts.update((topic.name, len(topic.partitions)) for topic in topics)
         self.missing = sorted(self._topics - topic_ids.keys()) if self._topics or topics else [self._pattern.pattern]
         partitions = (TopicPartition(topic.name, number) for topic in topics for number in topic.partitions)
         return {partition for partition in partitions if self._context.owns(*partition)}, recreated

@@ -70,6 +70,21 @@ def read_event(record: SinkRecord, *, envelopes: bool = True, markers: bool = Tr
     return ChangeEvent("upsert", value, schema)
 
 
+def is_captured(record: SinkRecord, event: ChangeEvent) -> bool:
+    """Return True if a record is known to come from change data capture, so that its target is the copy of a table.
+
+    An unwrapped row is known by its markers, or by the names that Debezium gives its schemas.
+    """
+    if event.source is not None or event.operation not in ("upsert", "delete"):
+        return True
+    if event.operation == "delete" and event.row is not None:
+        return True
+    key, row = record.key_schema, event.schema
+    if key is not None and key.name is not None and key.name.endswith(".Key"):
+        return True
+    return row is not None and row.name is not None and row.name.endswith(".Value")
+
+
 def is_envelope(value: Mapping[str, Any], schema: DataType | None) -> bool:
     """Return True if a value is a change event in Debezium's envelope."""
     if "op" not in value or "source" not in value:

@@ -49,6 +49,12 @@ class Column(Struct, frozen=True, kw_only=True, cache_hash=True):
     is_array: bool = False
     precision: int | None = None
     scale: int | None = None
+    length: int | None = None
+    """The most characters of a string or bytes of a binary value; None if there is no limit."""
+    fraction_digits: int | None = None
+    """Of the seconds in a time or a timestamp; None if it has microseconds."""
+    is_loose: bool = False
+    """Different values can be equal, as 'a' and 'A' are in a case-insensitive collation."""
     nullable: bool = True
     has_default: bool = False
     generated: bool = False
@@ -62,6 +68,37 @@ class Column(Struct, frozen=True, kw_only=True, cache_hash=True):
     def is_required(self) -> bool:
         """Return True if an INSERT needs a value for it."""
         return not (self.nullable or self.has_default or self.generated or self.auto_increment)
+
+
+class ForeignKey(Struct, frozen=True, kw_only=True):
+    """A foreign key that the database enforces. Tables have the names that ``Constraints.table`` has."""
+
+    name: str
+    child: tuple[str, ...]
+    columns: tuple[str, ...]
+    parent: tuple[str, ...]
+    referenced: tuple[str, ...]
+    cascades: bool
+    """Deleting a parent deletes or changes its children."""
+
+
+class Constraints(Struct, frozen=True, kw_only=True, cache_hash=True):
+    """The constraints that relate a table's rows to other rows."""
+
+    table: tuple[str, ...]
+    """The parts of the table's name, the same however the table was named."""
+    unique_keys: tuple[tuple[str, ...], ...] = ()
+    """The columns of the primary key, and then of each unique index without expressions or a condition."""
+    foreign_keys: tuple[ForeignKey, ...] = ()
+    """Those from this table, and those to it."""
+
+    @property
+    def parents(self) -> list[ForeignKey]:
+        return [key for key in self.foreign_keys if key.child == self.table]
+
+    @property
+    def children(self) -> list[ForeignKey]:
+        return [key for key in self.foreign_keys if key.parent == self.table]
 
 
 class Database(Protocol):
@@ -95,12 +132,20 @@ class Database(Protocol):
         """Return the columns of the table with this possibly qualified name; none if there is no such table."""
         ...
 
+    def constraints(self, *parts: str) -> Constraints:
+        """Return the constraints of an existing table."""
+        ...
+
     def result_columns(self, query: str) -> tuple[Column, ...]:
         """Return the columns of a query's result."""
         ...
 
     def fault(self, error: Exception) -> Fault | None:
         """Return what an error of the driver is about; None for any other exception."""
+        ...
+
+    def is_conflict(self, error: Exception) -> bool:
+        """Return True if an error is the violation of a foreign key or of a unique index."""
         ...
 
     def close(self) -> None: ...

@@ -13,13 +13,31 @@ from pymysql.constants import CLIENT, FIELD_TYPE, FLAG
 from pymysql.converters import conversions
 from pymysql.cursors import SSCursor
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Dialect, Family, Fault, Row, TableName
+from ottla.connect.connectors.jdbc.databases.model import (
+    Column,
+    Constraints,
+    Dialect,
+    Family,
+    Fault,
+    ForeignKey,
+    Row,
+    TableName,
+)
 
 _TABLES: Final = """
 SELECT table_schema, table_name, IF(table_type = 'VIEW', 'VIEW', 'TABLE') FROM information_schema.tables
 WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED', 'VIEW')
 AND table_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') ORDER BY 1, 2
 """
+_FOREIGN_KEYS: Final = """
+SELECT k.constraint_name, k.table_name, k.referenced_table_schema, k.referenced_table_name, r.delete_rule,
+  k.column_name, k.referenced_column_name
+FROM information_schema.key_column_usage k JOIN information_schema.referential_constraints r
+  ON r.constraint_name = k.constraint_name AND r.table_name = k.table_name
+WHERE k.table_schema = %(schema)s AND r.constraint_schema = %(schema)s AND k.referenced_table_name IS NOT NULL
+ORDER BY k.ordinal_position
+"""
+"""Of one database only, because MariaDB opens every table that the conditions leave."""
 _FAMILIES: Final[Mapping[str, Family]] = {
     **dict.fromkeys(("tinyint", "smallint", "mediumint", "int", "bigint", "year"), "integer"),
     **dict.fromkeys(("float", "double"), "float"),
@@ -55,6 +73,15 @@ _RESULT_TYPES: Final = {
     FIELD_TYPE.JSON: "json",
     FIELD_TYPE.BIT: "bit",
 }
+_LARGE_OBJECT_BYTES: Final = {
+    **dict.fromkeys(("tinytext", "tinyblob"), 2**8 - 1),
+    **dict.fromkeys(("text", "blob"), 2**16 - 1),
+    **dict.fromkeys(("mediumtext", "mediumblob"), 2**24 - 1),
+}
+_EXACT_COLLATIONS: Final = ("_nopad_bin", "_0900_bin")
+"""All others ignore at least trailing spaces."""
+_MICROSECOND_DIGITS: Final = 6
+_CONFLICT_ERRORS: Final = frozenset({1062, 1451, 1452, 1586})
 _BINARY_CHARSET: Final = 63
 _NO_SUCH_TABLE: Final = 1146
 _ROW_ERRORS: Final = frozenset(
@@ -144,17 +171,14 @@ class Mysql:
 
     def columns(self, *parts: str) -> tuple[Column, ...]:
         try:
-            rows = self.execute(f"SHOW COLUMNS FROM {self.quote(*parts)}")
+            rows = self.execute(f"SHOW FULL COLUMNS FROM {self.quote(*parts)}")
         except pymysql.ProgrammingError as error:
             if error.args[0] != _NO_SUCH_TABLE:
                 raise
             return ()
         columns = []
         for row in rows:
-            # Some versions of MySQL 8 return these as blobs.
-            name, declaration, null, _, default, extra = (
-                cell.decode(errors="replace") if isinstance(cell, bytes) else cell for cell in row
-            )
+            name, declaration, collation, null, _, default, extra, *_ = _decoded(row)
             extras = (extra or "").upper().replace(",", " ").split()
             columns.append(
                 _column(
@@ -164,9 +188,42 @@ class Mysql:
                     has_default=default is not None or declaration.startswith("enum"),
                     generated="GENERATED" in extras,
                     auto_increment="AUTO_INCREMENT" in extras,
+                    is_loose=bool(collation) and not collation.endswith(_EXACT_COLLATIONS),
                 )
             )
         return tuple(columns)
+
+    def constraints(self, *parts: str) -> Constraints:
+        ((folds_case,),) = self.execute("SELECT @@lower_case_table_names")
+
+        def table_name(*names: str) -> tuple[str, ...]:
+            return tuple(name.lower() for name in names) if folds_case else names
+
+        table = table_name(*(self.name, *parts)[-2:])
+        indexes: dict[str, list[str]] = {}
+        for row in self.execute(f"SHOW INDEX FROM {self.quote(*parts)} WHERE non_unique = 0"):
+            _, _, index, _, column, *_ = _decoded(row)
+            indexes.setdefault(index, []).append(column)
+        pairs: dict[Row, list[Row]] = {}
+        for row in map(_decoded, self.execute(_FOREIGN_KEYS % {"schema": self.literal(table[0])})):
+            pairs.setdefault(row[:-2], []).append(row[-2:])
+        foreign_keys = [
+            ForeignKey(
+                name=name,
+                child=table_name(table[0], child),
+                columns=tuple(column for column, _ in columns),
+                parent=table_name(parent_schema, parent),
+                referenced=tuple(referenced for _, referenced in columns),
+                cascades=rule not in ("RESTRICT", "NO ACTION"),
+            )
+            for (name, child, parent_schema, parent, rule), columns in pairs.items()
+        ]
+        return Constraints(
+            table=table,
+            # The primary key is listed first. An expression has no column name.
+            unique_keys=tuple(tuple(columns) for columns in indexes.values() if all(columns)),
+            foreign_keys=tuple(key for key in foreign_keys if table in (key.child, key.parent)),
+        )
 
     def result_columns(self, query: str) -> tuple[Column, ...]:
         with self.connection.cursor() as cursor:
@@ -181,9 +238,17 @@ class Mysql:
             return "row"
         return "outage" if code in _OUTAGE_ERRORS or code in _CLIENT_ERRORS or not self.connection.open else "table"
 
+    def is_conflict(self, error: Exception) -> bool:
+        return isinstance(error, pymysql.MySQLError) and bool(error.args) and error.args[0] in _CONFLICT_ERRORS
+
     def close(self) -> None:
         if self.connection.open:
             self.connection.close()
+
+
+def _decoded(row: Row) -> Row:
+    """Return a row of metadata with strings. Some versions of MySQL 8 return them as blobs."""
+    return tuple(cell.decode(errors="replace") if isinstance(cell, bytes) else cell for cell in row)
 
 
 def _result(cursor: Any) -> Any:
@@ -204,6 +269,9 @@ def _column(name: str, declaration: str, **constraints: Any) -> Column:
     type_name, _, arguments = declaration.partition(" ")[0].partition("(")
     family = _FAMILIES.get(type_name, "other")
     precision, _, scale = arguments.rstrip(")").partition(",") if family in ("decimal", "bit") else ("", "", "")
+    size = int(arguments.rstrip(")")) if arguments.rstrip(")").isdigit() else 0
+    has_length = type_name in ("char", "varchar", "binary", "varbinary")
+    has_fraction = family in ("time", "timestamp", "instant")
     return Column(
         name=name,
         type=type_name,
@@ -211,5 +279,7 @@ def _column(name: str, declaration: str, **constraints: Any) -> Column:
         declaration=declaration,
         precision=int(precision) if precision else None,
         scale=int(scale) if scale else None,
+        length=size if has_length else _LARGE_OBJECT_BYTES.get(type_name),
+        fraction_digits=size if has_fraction and size < _MICROSECOND_DIGITS else None,
         **constraints,
     )

@@ -6,7 +6,17 @@ from typing import Any, Final
 import psycopg
 from psycopg import sql
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Dialect, Family, Fault, Row, TableName, double_quoted
+from ottla.connect.connectors.jdbc.databases.model import (
+    Column,
+    Constraints,
+    Dialect,
+    Family,
+    Fault,
+    ForeignKey,
+    Row,
+    TableName,
+    double_quoted,
+)
 
 _DEFAULTS: Final = {"connect_timeout": "10", "keepalives_idle": "60", "fallback_application_name": "ottla-connect"}
 _SESSION: Final = {
@@ -27,10 +37,35 @@ AND n.nspname <> 'information_schema' AND n.nspname !~ '^pg_' ORDER BY c.oid
 _COLUMNS: Final = """
 SELECT a.attname, a.atttypid::bigint, a.atttypmod, a.attnotnull, a.atthasdef, a.attgenerated <> '', a.attidentity::text,
   coalesce(pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%%', false),
-  has_column_privilege(a.attrelid, a.attnum, 'SELECT')
+  has_column_privilege(a.attrelid, a.attnum, 'SELECT'), coalesce(NOT c.collisdeterministic, false)
 FROM pg_attribute a LEFT JOIN pg_attrdef d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum)
+LEFT JOIN pg_collation c ON c.oid = a.attcollation
 WHERE a.attrelid = to_regclass(%s) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum
 """
+_NAME: Final = """
+SELECT n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = to_regclass(%s)
+"""
+_UNIQUE_KEYS: Final = """
+SELECT ARRAY(SELECT attname::text FROM pg_attribute
+  WHERE attrelid = indrelid AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]) ORDER BY attnum)
+FROM pg_index WHERE indrelid = to_regclass(%s) AND indisunique AND indexprs IS NULL AND indpred IS NULL
+ORDER BY NOT indisprimary, indexrelid
+"""
+_FOREIGN_KEYS: Final = """
+SELECT k.conname, ARRAY[cn.nspname, c.relname]::text[],
+  ARRAY(SELECT attname::text FROM unnest(k.conkey) WITH ORDINALITY AS u (number, position)
+    JOIN pg_attribute ON (attrelid, attnum) = (k.conrelid, number) ORDER BY position),
+  ARRAY[pn.nspname, p.relname]::text[],
+  ARRAY(SELECT attname::text FROM unnest(k.confkey) WITH ORDINALITY AS u (number, position)
+    JOIN pg_attribute ON (attrelid, attnum) = (k.confrelid, number) ORDER BY position),
+  k.confdeltype IN ('c', 'n', 'd')
+FROM pg_constraint k
+JOIN pg_class c ON c.oid = coalesce(pg_partition_root(k.conrelid), k.conrelid)
+JOIN pg_namespace cn ON cn.oid = c.relnamespace
+JOIN pg_class p ON p.oid = k.confrelid JOIN pg_namespace pn ON pn.oid = p.relnamespace
+WHERE k.contype = 'f' AND k.conparentid = 0 AND to_regclass(%s) IN (c.oid, p.oid) ORDER BY k.oid
+"""
+"""The foreign key of a single partition counts as one of its partitioned table, through which rows are written."""
 _TYPE: Final = """
 SELECT typname, typbasetype::bigint, typtypmod, CASE typcategory WHEN 'A' THEN typelem::bigint ELSE 0 END
 FROM pg_type WHERE oid = %s::bigint::oid
@@ -53,6 +88,9 @@ _FAMILIES: Final[Mapping[str, Family]] = {
 }
 _ROW_STATES: Final = ("21", "22", "23", "44", "54", "P0001")
 """Cardinality, data, integrity and check option violations, program limits, and a trigger's RAISE."""
+_CONFLICT_STATES: Final = ("23001", "23503", "23505", "23P01")
+"""Violations of RESTRICT, a foreign key, a unique index and an exclusion constraint."""
+_MICROSECOND_DIGITS: Final = 6
 _READ_ONLY: Final = "25006"
 
 
@@ -112,8 +150,25 @@ class Postgres:
                 auto_increment=bool(identity) or serial,
                 identity_always=identity == "a",
                 readable=readable,
+                is_loose=loose,
             )
-            for name, oid, modifier, not_null, has_default, generated, identity, serial, readable in rows
+            for name, oid, modifier, not_null, has_default, generated, identity, serial, readable, loose in rows
+        )
+
+    def constraints(self, *parts: str) -> Constraints:
+        arguments = (self.quote(*parts),)
+        unique_keys = self.connection.execute(_UNIQUE_KEYS, arguments).fetchall()
+        foreign_keys: dict[object, ForeignKey] = {}
+        for name, *lists, cascades in self.connection.execute(_FOREIGN_KEYS, arguments).fetchall():
+            child, columns, parent, referenced = map(tuple, lists)
+            # Several partitions may each have the same one.
+            foreign_keys[child, columns, parent, referenced] = ForeignKey(
+                name=name, child=child, columns=columns, parent=parent, referenced=referenced, cascades=cascades
+            )
+        return Constraints(
+            table=self.connection.execute(_NAME, arguments).fetchone() or parts,
+            unique_keys=tuple(tuple(columns) for (columns,) in unique_keys),
+            foreign_keys=tuple(foreign_keys.values()),
         )
 
     def result_columns(self, query: str) -> tuple[Column, ...]:
@@ -133,10 +188,13 @@ class Postgres:
         is_outage = self.connection.closed or isinstance(error, psycopg.OperationalError) or state == _READ_ONLY
         return "outage" if is_outage else "table"
 
+    def is_conflict(self, error: Exception) -> bool:
+        return isinstance(error, psycopg.Error) and error.sqlstate in _CONFLICT_STATES
+
     def close(self) -> None:
         self.connection.close()
 
-    def _column(self, name: str, oid: int, modifier: int, **constraints: Any) -> Column:
+    def _column(self, name: str, oid: int, modifier: int, *, is_loose: bool = False, **constraints: Any) -> Column:
         declaration, is_array = f"{oid}({modifier})", False
         while True:
             if oid not in self._types:
@@ -145,12 +203,16 @@ class Postgres:
             if not (base or element):
                 break
             oid, modifier, is_array = (base, base_modifier, is_array) if base else (element, modifier, True)
-        precision = scale = None
+        precision = scale = length = fraction_digits = None
         if type_name == "numeric" and modifier >= 0:
             # The scale is a signed number of 11 bits.
             precision, scale = (modifier - 4) >> 16, (((modifier - 4) & 0x7FF) ^ 0x400) - 0x400
         elif type_name == "bit" and modifier >= 0:
             precision = modifier
+        elif type_name in ("varchar", "bpchar") and modifier >= 0:
+            length = modifier - 4
+        elif type_name.startswith("time") and 0 <= modifier < _MICROSECOND_DIGITS:
+            fraction_digits = modifier
         return Column(
             name=name,
             type=type_name,
@@ -159,5 +221,8 @@ class Postgres:
             is_array=is_array,
             precision=precision,
             scale=scale,
+            length=length,
+            fraction_digits=fraction_digits,
+            is_loose=is_loose or type_name == "citext",
             **constraints,
         )

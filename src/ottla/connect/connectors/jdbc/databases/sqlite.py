@@ -3,15 +3,35 @@
 import re
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, contextmanager
 from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Dialect, Family, Fault, Row, TableName, double_quoted
+from ottla.connect.connectors.jdbc.databases.model import (
+    Column,
+    Constraints,
+    Dialect,
+    Family,
+    Fault,
+    ForeignKey,
+    Row,
+    TableName,
+    double_quoted,
+)
 
 _TABLES: Final = r"""
 SELECT name, upper(type) FROM sqlite_master WHERE type IN ('table', 'view') AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
+"""
+_INDEXED_COLUMNS: Final = """
+SELECT i.name, c.name, c.coll FROM pragma_index_list(?) AS i, pragma_index_xinfo(i.name) AS c
+WHERE i."unique" AND NOT i.partial AND c.key ORDER BY c.seqno
+"""
+_FOREIGN_KEYS: Final = """
+SELECT t.name, k.id, k."table", k.on_delete, k."from", k."to"
+FROM sqlite_master AS t, pragma_foreign_key_list(t.name) AS k
+WHERE t.type = 'table' AND ? COLLATE NOCASE IN (t.name, k."table") AND (SELECT * FROM pragma_foreign_keys)
+ORDER BY k.seq
 """
 _DECIMAL: Final = re.compile(r"(?:NUMERIC|DECIMAL)\s*\(\s*(\d+)\s*(?:,\s*(\d+)\s*)?\)")
 _FAMILIES: Final[Mapping[str, Family]] = {
@@ -73,6 +93,8 @@ class Sqlite:
     def columns(self, *parts: str) -> tuple[Column, ...]:
         rows = self.execute(f"PRAGMA table_xinfo({self.quote(parts[-1])})")
         key_size = sum(bool(row[5]) for row in rows)
+        indexed = self.connection.execute(_INDEXED_COLUMNS, parts[-1:])
+        loose = {name for _, name, collation in indexed if collation.upper() != "BINARY"}
         return tuple(
             _column(
                 name,
@@ -81,9 +103,36 @@ class Sqlite:
                 has_default=default is not None,
                 generated=bool(hidden),
                 auto_increment=bool(in_key) and key_size == 1 and declaration.upper() == "INTEGER",
+                is_loose=name in loose,
             )
             for _, name, declaration, not_null, default, in_key, hidden in rows
             if hidden != 1  # A hidden column of a virtual table.
+        )
+
+    def constraints(self, *parts: str) -> Constraints:
+        indexes: dict[str, list[str]] = {}
+        for index, column, _ in self.connection.execute(_INDEXED_COLUMNS, parts[-1:]):
+            indexes.setdefault(index, []).append(column)
+        keys = [self._primary_key(parts[-1]), *map(tuple, indexes.values())]
+        pairs: dict[Row, list[Row]] = {}
+        for row in self.connection.execute(_FOREIGN_KEYS, parts[-1:]):
+            pairs.setdefault(row[:-2], []).append(row[-2:])
+        foreign_keys = [
+            ForeignKey(
+                name=f"{child}({', '.join(column for column, _ in columns)})",
+                child=_folded(child),
+                columns=tuple(column for column, _ in columns),
+                parent=_folded(parent),
+                referenced=tuple(referenced for _, referenced in columns if referenced) or self._primary_key(parent),
+                cascades=rule not in ("RESTRICT", "NO ACTION"),
+            )
+            for (child, _, parent, rule), columns in pairs.items()
+        ]
+        return Constraints(
+            table=_folded(parts[-1]),
+            # An expression has no column name.
+            unique_keys=tuple(dict.fromkeys(key for key in keys if key and all(key))),
+            foreign_keys=tuple(foreign_keys),
         )
 
     def result_columns(self, query: str) -> tuple[Column, ...]:
@@ -107,8 +156,30 @@ class Sqlite:
             return "row"
         return "outage" if getattr(error, "sqlite_errorname", "").startswith(_OUTAGES) else "table"
 
+    def is_conflict(self, error: Exception) -> bool:
+        return isinstance(error, sqlite3.IntegrityError) and str(error).startswith(("UNIQUE", "FOREIGN KEY"))
+
+    @contextmanager
+    def without_foreign_keys(self) -> Iterator[None]:
+        """Neither check foreign keys nor run their actions. This has no effect within a transaction."""
+        ((enforced,),) = self.execute("PRAGMA foreign_keys")
+        self.execute("PRAGMA foreign_keys = OFF")
+        try:
+            yield
+        finally:
+            self.execute(f"PRAGMA foreign_keys = {int(enforced)}")
+
     def close(self) -> None:
         self.connection.close()
+
+    def _primary_key(self, table: str) -> tuple[str, ...]:
+        rows = self.connection.execute("SELECT name FROM pragma_table_info(?) WHERE pk ORDER BY pk", (table,))
+        return tuple(name for (name,) in rows)
+
+
+def _folded(table: str) -> tuple[str]:
+    """Return the one spelling of a table's name. SQLite ignores the case of ASCII letters only."""
+    return (table.encode().lower().decode(),)
 
 
 def _text_or_bytes(data: bytes) -> str | bytes:

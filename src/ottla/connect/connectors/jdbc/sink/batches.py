@@ -1,13 +1,15 @@
 """The order in which rows are written: as few statements as give the same result as one statement for each row."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from decimal import Decimal
 from functools import lru_cache
 from typing import Any
 
 from msgspec import Struct
 
 from ottla.connect.api import SinkRecord
-from ottla.connect.connectors.jdbc.databases.model import Column
+from ottla.connect.connectors.changes.merging import NetChanges
+from ottla.connect.connectors.jdbc.databases.model import Column, Constraints
 from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX
 from ottla.connect.connectors.jdbc.sink.options import Action
 
@@ -19,6 +21,7 @@ class Table(Struct, frozen=True, cache_hash=True):
     """As the connector's settings give it."""
     sql: str
     columns: tuple[Column, ...]
+    constraints: Constraints
 
 
 class Statement(Struct, frozen=True, cache_hash=True):
@@ -28,6 +31,20 @@ class Statement(Struct, frozen=True, cache_hash=True):
     table: Table
     columns: tuple[Column, ...]
     key_size: int
+    is_captured: bool = False
+    """Its rows are change events."""
+    unchanged: tuple[str, ...] = ()
+    """The columns for which the events have only the placeholder. Such a row cannot be inserted."""
+
+    @property
+    def has_loose_key(self) -> bool:
+        """Return True if the table takes some different keys for the same, so that keys have to be compared exactly."""
+        return any(column.is_loose for column in self.keys)
+
+    @property
+    def needs_row(self) -> bool:
+        """Return True if it is an upsert that is right only for a row that exists."""
+        return self.action == "upsert" and self.is_captured and bool(self.unchanged)
 
     @property
     def keys(self) -> tuple[Column, ...]:
@@ -41,7 +58,8 @@ class Statement(Struct, frozen=True, cache_hash=True):
     @property
     def missing(self) -> list[Column]:
         """The columns without which no new row can be inserted."""
-        return [column for column in self.table.columns if column.is_required and column not in self.columns]
+        names = {column.name for column in self.columns}
+        return [column for column in self.table.columns if column.is_required and column.name not in names]
 
 
 class Row(Struct, frozen=True, gc=False):
@@ -51,19 +69,39 @@ class Row(Struct, frozen=True, gc=False):
     statement: Statement
     values: Sequence[Any]
 
+    @property
+    def key(self) -> tuple[Any, ...]:
+        key = tuple(self.values[: self.statement.key_size])
+        # 1.0 and 1.00 are equal in Python, but they are different keys in Kafka.
+        return tuple(map(repr, key)) if Decimal in map(type, key) else key
+
+    @property
+    def by_name(self) -> dict[str, Any]:
+        return {column.name: value for column, value in zip(self.statement.columns, self.values, strict=True)}
+
     def without(self, positions: Sequence[int]) -> "Row":
-        """Return the row without some of its columns."""
-        kept = [position for position in range(len(self.values)) if position not in positions]
-        return self._with_columns({self.statement.columns[position]: self.values[position] for position in kept})
+        """Return the row without the columns whose values are unchanged."""
+        columns = self.statement.columns
+        kept = [position for position in range(len(columns)) if position not in positions]
+        unchanged = tuple(columns[position].name for position in positions)
+        return self._with({columns[position]: self.values[position] for position in kept}, unchanged)
 
     def after(self, earlier: "Row") -> "Row":
         """Return the row with the effect of writing an earlier row of the same key and then this one."""
-        values = dict(zip(earlier.statement.columns, earlier.values, strict=True))
-        return self._with_columns(values | dict(zip(self.statement.columns, self.values, strict=True)))
+        if earlier.statement is self.statement:
+            return self
+        values = dict(zip(self.statement.columns, self.values, strict=True))
+        names = {column.name for column in values}
+        for column, value in zip(earlier.statement.columns, earlier.values, strict=True):
+            if column.name not in names:
+                values[column] = value
+                names.add(column.name)
+        return self._with(values, tuple(name for name in self.statement.unchanged if name not in names))
 
-    def _with_columns(self, values: dict[Column, Any]) -> "Row":
+    def _with(self, values: dict[Column, Any], unchanged: tuple[str, ...]) -> "Row":
         old = self.statement
-        return Row(self.record, statement(old.action, old.table, tuple(values), old.key_size), list(values.values()))
+        new = statement(old.action, old.table, tuple(values), old.key_size, old.is_captured, unchanged)
+        return Row(self.record, new, list(values.values()))
 
 
 Batch = tuple[Statement, list[Sequence[Any]]]
@@ -78,7 +116,7 @@ def in_order(rows: Iterable[Row]) -> Iterator[Batch]:
     batch: Batch | None = None
     keys: set[tuple[Any, ...]] = set()
     for row in rows:
-        key = () if row.statement.action == "insert" else tuple(row.values[: row.statement.key_size])
+        key = () if row.statement.action == "insert" else row.key
         if batch is None or row.statement != batch[0] or key in keys:
             if batch is not None:
                 yield batch
@@ -95,22 +133,29 @@ def merged(rows: Iterable[Row]) -> Iterator[Batch]:
 
     A row that is deleted and written again is still deleted first, which resets its other columns.
     """
+    tables: dict[str, NetChanges[tuple[Any, ...], Row]] = {}
     truncates: dict[str, Row] = {}
-    deletes: dict[tuple[Any, ...], Row] = {}
-    writes: dict[tuple[Any, ...], Row] = {}
+    deletes: dict[tuple[str, tuple[Any, ...]], Row] = {}
     for row in rows:
-        current = row.statement
-        key = (current.table.sql, *row.values[: current.key_size])
-        earlier = writes.pop(key, None)
-        if current.action == "delete":
-            deletes[key] = row
-        elif current.action == "truncate":
-            truncates[current.table.sql] = row
-            writes = {other: write for other, write in writes.items() if other[0] != current.table.sql}
+        table, action = row.statement.table.sql, row.statement.action
+        if table not in tables:
+            tables[table] = NetChanges(lambda earlier, later: later.after(earlier))
+        if action == "delete":
+            tables[table].delete(row.key)
+            deletes[table, row.key] = row
+        elif action == "truncate":
+            tables[table].truncate()
+            truncates[table] = row
         else:
-            writes[key] = row if earlier is None or earlier.statement is current else row.after(earlier)
-    for phase in (truncates.values(), deletes.values(), writes.values()):
-        batches: dict[Statement, list[Sequence[Any]]] = {}
-        for row in phase:
-            batches.setdefault(row.statement, []).append(row.values)
-        yield from batches.items()
+            tables[table].write(row.key, row)
+    yield from by_statement(truncates.values())
+    yield from by_statement(deletes[table, key] for table, net in tables.items() for key in net.deletes)
+    yield from by_statement(row for net in tables.values() for row in net.writes.values())
+
+
+def by_statement(rows: Iterable[Row]) -> list[Batch]:
+    """Return a batch for each statement of rows whose order does not matter."""
+    batches: dict[Statement, list[Sequence[Any]]] = {}
+    for row in rows:
+        batches.setdefault(row.statement, []).append(row.values)
+    return list(batches.items())

@@ -4,13 +4,14 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
 from operator import itemgetter
+from types import MappingProxyType
 from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import ConfigError, DataType, Field, SinkRecord, struct_of
-from ottla.connect.connectors.changes.events import read_event
+from ottla.connect.connectors.changes.events import is_captured, read_event
 from ottla.connect.connectors.jdbc.sink.options import Action, Options
 from ottla.formats.types.debezium import TIME, VARIABLE_SCALE_DECIMAL
 
@@ -29,6 +30,8 @@ class Layout(Struct, frozen=True, eq=False):
 
     fields: tuple[Field, ...]
     key_size: int
+    is_captured: bool = False
+    """The records are change events."""
 
 
 class Change(Struct, frozen=True, gc=False):
@@ -48,12 +51,15 @@ _NO_FIELDS: Final = Layout((), 0)
 class ChangeReader:
     """Turns records into changes."""
 
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: Options, partition_counts: Mapping[str, int] = MappingProxyType({})) -> None:
         self._options = options
+        self._partition_counts = partition_counts
         self._table_format = lru_cache(LAYOUTS_MAX)(options.table_format)
         self._layout = lru_cache(LAYOUTS_MAX)(self._compile)
         names = options.key_fields if options.key_mode == "kafka" and options.key_fields else _COORDINATES
         self._coordinates = struct_of(zip(names, _COORDINATE_TYPES, strict=True))
+        self.skipped: dict[tuple[str, Action], str] = {}
+        """For the status: why the deletes or truncates of a topic were not applied."""
 
     def read(self, record: SinkRecord) -> Change | None:
         """Return a record's change, or None if it asks for none.
@@ -63,7 +69,8 @@ class ChangeReader:
         options = self._options
         if record.value is None and not (options.deletes or options.reads_envelopes):
             raise ValueError("its value is null: set delete.enabled=true, or filter out tombstones")
-        event = read_event(record, envelopes=options.reads_envelopes, markers=False)
+        # Without deletes, a row with the marker is stored: that is how soft deletes are configured.
+        event = read_event(record, envelopes=options.reads_envelopes, markers=options.deletes)
         if event is None:
             return None
         action: Action = options.mode
@@ -78,7 +85,8 @@ class ChangeReader:
             return Change(record, table, action, _NO_FIELDS, ())
         value, form = ({}, ()) if event.row is None and action == "delete" else self._value(event.row, event.schema)
         key, key_form = self._key(record, value, form)
-        layout, extract = self._layout(record.topic, key_form, () if action == "delete" else form)
+        value_form = () if action == "delete" else form
+        layout, extract = self._layout(record.topic, key_form, value_form, is_captured(record, event))
         values = extract(key, value)
         if action != "insert" and None in values[: layout.key_size]:
             raise ValueError("a field of its primary key is null")
@@ -86,11 +94,22 @@ class ChangeReader:
 
     def _skips(self, action: Action, record: SinkRecord, table: str) -> bool:
         options = self._options
-        if action == "truncate":
-            return not options.truncates
-        # A tombstone that lacks the key or the table's name follows a delete event that had them.
-        needs_value = options.key_mode == "record_value" or "${source." in table
-        return not options.deletes or (record.value is None and needs_value)
+        topic = record.topic_partition.topic
+        if action == "truncate" and not options.truncates:
+            reason = "set truncate.enabled=true"
+        elif action == "truncate" and self._partition_counts.get(topic, 1) > 1:
+            reason = (
+                "it has several partitions, so the event has no order with their rows; "
+                "the table is right only if the source also sends deletes, as Ottla's do"
+            )
+        elif action == "delete" and not options.deletes:
+            reason = "set delete.enabled=true"
+        else:
+            # A tombstone that lacks the key or the table's name follows a delete event that had them.
+            needs_value = options.key_mode == "record_value" or "${source." in table
+            return record.value is None and needs_value
+        self.skipped[topic, action] = f"a {action} in {topic} was skipped: {reason}"
+        return True
 
     def _value(self, value: Any, schema: DataType | None) -> tuple[Mapping[str, Any], Form]:
         if isinstance(value, dict):
@@ -122,7 +141,7 @@ class ChangeReader:
             case "none":
                 return {}, ()
 
-    def _compile(self, topic: str, key_form: Form, value_form: Form) -> tuple[Layout, Extract]:
+    def _compile(self, topic: str, key_form: Form, value_form: Form, captured: bool) -> tuple[Layout, Extract]:
         options = self._options
         available = self._fields(key_form)
         # JSON objects with the same fields in another order are the same key.
@@ -138,7 +157,7 @@ class ChangeReader:
             for name, field in self._fields(value_form).items()
             if name not in key_names and options.includes(topic, name)
         ]
-        layout = Layout((*(available[name] for name in key_names), *others), len(key_names))
+        layout = Layout((*(available[name] for name in key_names), *others), len(key_names), captured)
         get_key, get_value = _getter(key_names), _getter([field.name for field in others])
         defaults = {index: field.type.default for index, field in enumerate(layout.fields) if field.type.default}
 

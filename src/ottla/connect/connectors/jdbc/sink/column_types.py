@@ -1,10 +1,11 @@
 """The types of the columns that a sink creates."""
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final
 
 from ottla.connect.api import DataType
-from ottla.connect.connectors.jdbc.databases.model import Dialect, double_quoted
+from ottla.connect.connectors.jdbc.databases.model import Column, Dialect, Family, double_quoted
 from ottla.connect.connectors.jdbc.sink.encoders import BITS, GEOMETRY, kind_of
 from ottla.formats.types.debezium import TIME, logical_type
 
@@ -37,8 +38,23 @@ _TYPES: Final[Mapping[str | None, tuple[str, str, str]]] = {
     f"{GEOMETRY}Geography": ("geography", "GEOMETRY", "TEXT"),
 }
 """By kind or semantic name, for each of the dialects."""
-_MYSQL_KEYS: Final = {"LONGTEXT": "VARCHAR(255) COLLATE utf8mb4_bin", "LONGBLOB": "VARBINARY(255)"}
-"""A key needs a length. MySQL's default collation would take keys that differ in case for the same."""
+_MYSQL_KEYS: Final = {"LONGTEXT": "VARCHAR(255)", "LONGBLOB": "VARBINARY(255)"}
+"""A key needs a length."""
+_FAMILIES: Final[Mapping[str, Family]] = {
+    **dict.fromkeys(("TINYINT", "SMALLINT", "INT", "INTEGER", "BIGINT"), "integer"),
+    **dict.fromkeys(("REAL", "FLOAT", "DOUBLE"), "float"),
+    **dict.fromkeys(("NUMERIC", "DECIMAL"), "decimal"),
+    **dict.fromkeys(("TEXT", "LONGTEXT", "CHAR", "VARCHAR"), "text"),
+    **dict.fromkeys(("BYTEA", "BLOB", "LONGBLOB", "VARBINARY"), "binary"),
+    **dict.fromkeys(("JSON", "JSONB"), "json"),
+    **dict.fromkeys(("BIT", "VARBIT"), "bit"),
+    **dict.fromkeys(("TIMESTAMP", "DATETIME"), "timestamp"),
+    "BOOLEAN": "boolean",
+    "DATE": "date",
+    "TIME": "time",
+    "TIMESTAMPTZ": "instant",
+    "INTERVAL": "interval",
+}
 _DOUBLE_DIGITS: Final = 15
 _MYSQL_BITS_MAX: Final = 64
 
@@ -68,6 +84,19 @@ def inferred_type(field: DataType, value: Any, dialect: Dialect, *, is_key: bool
     if field.name is None and (kind == "float64" or (kind == "int64" and not is_key)):
         return _named("number", dialect)
     return column_type(DataType("int64" if field.name else kind, name=field.name), dialect, is_key=is_key)
+
+
+def new_column(name: str, declaration: str) -> Column:
+    """Return what a column of one of these types will be, as far as the encoding of its values depends on it."""
+    type_name, *numbers = re.findall(r"[A-Za-z]+|\d+", declaration)
+    family = _FAMILIES.get(type_name, "other")
+    return Column(
+        name=name,
+        type=type_name.lower(),
+        family=family,
+        is_array=declaration.endswith("[]"),
+        precision=int(numbers[0]) if family == "bit" and numbers else None,
+    )
 
 
 def _named(name: str | None, dialect: Dialect) -> str:

@@ -105,6 +105,7 @@ def _shared_options(config: Values) -> dict[str, Any]:
         "mode": "insert" if config["insert.mode"] == "multi" else config["insert.mode"],
         "deletes": config["delete.enabled"],
         "merges": config["use.reduction.buffer"],
+        "is_tolerant": config["errors.tolerance"] == "all",
         "placeholder": config["unavailable.value.placeholder"],
     }
 

@@ -1,37 +1,46 @@
-"""Destination tables: finding, creating and extending them, and matching fields with their columns."""
+"""Destination tables: finding, creating, extending and altering them, and matching fields with their columns."""
 
-import struct
+import time
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
-from ottla.connect.api import DataType, Field
+from msgspec import Struct
+from msgspec.structs import astuple, replace
+
+from ottla.connect.api import Field
 from ottla.connect.connectors.changes.unchanged import Placeholders
-from ottla.connect.connectors.jdbc.databases.model import Column, Database, find_column
+from ottla.connect.connectors.jdbc.databases.model import Column, Constraints, Database, find_column
+from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration
 from ottla.connect.connectors.jdbc.sink.batches import Row, Statement, Table, statement
 from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX, Change, Layout
-from ottla.connect.connectors.jdbc.sink.column_types import column_type, inferred_type
-from ottla.connect.connectors.jdbc.sink.encoders import Encoders
+from ottla.connect.connectors.jdbc.sink.encoders import ENCODING_ERRORS, Encoders
+from ottla.connect.connectors.jdbc.sink.fitting import Check, Fitting, MisfitError
+from ottla.connect.connectors.jdbc.sink.new_columns import NewColumns
 from ottla.connect.connectors.jdbc.sink.options import Action, Options
 from ottla.formats.types.conversion import Convert
+from ottla.formats.types.debezium import VARIABLE_SCALE_DECIMAL
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
 
 Encode = Callable[[Change], Row]
-"""Raises ``ValueError`` for a bad record."""
+"""Raises ``MisfitError``, and ``ValueError`` for a bad record."""
 
 _POSTGRES_NAME_BYTES: Final = 63
-_MYSQL_NAME_LENGTH: Final = 64
-_ENCODING_ERRORS: Final = (
-    ValueError,
-    TypeError,
-    ArithmeticError,
-    LookupError,
-    AttributeError,
-    RecursionError,
-    struct.error,
-)
+_CONSTRAINTS_SECONDS: Final = 10.0
+"""How long a table's constraints are cached, unless a row conflicts with them."""
+
+
+class _Step(Struct, frozen=True):
+    """What is done with one value of a row."""
+
+    position: int
+    field_name: str
+    placeholders: tuple[Any, ...]
+    check: Check | None
+    convert: Convert | None
+    forbids_null: bool
 
 
 class TableError(Exception):
@@ -42,14 +51,23 @@ class TableError(Exception):
         self.table = table
 
 
+class _MissingFieldError(MisfitError):
+    """No record with this schema can be inserted."""
+
+
 class Destinations:
     """The tables of one connection."""
 
-    def __init__(self, database: Database, options: Options) -> None:
+    def __init__(self, database: Database, options: Options, *, waits: bool = True) -> None:
+        """Without ``waits``, change events are written like any other record."""
+        self._waits = waits
         self._database = database
         self._options = options
         self._placeholders = Placeholders(options.placeholder)
         self._encoders = Encoders(database.dialect, options.zone)
+        self._definitions = NewColumns(database, options)
+        self._constraints: dict[tuple[str, ...], Constraints] = {}
+        self._constraints_expiry = 0.0
         self.encoder: Callable[[Table, Layout, Action], Encode] = lru_cache(LAYOUTS_MAX)(self._compile)
         """Returns the function that makes rows of changes. Raises ``TableError``, or ``ValueError`` for bad records."""
 
@@ -60,14 +78,17 @@ class Destinations:
         """
         database, parts = self._database, self._parts(name)
         sql, columns = database.quote(*parts), database.columns(*parts)
+        if not columns or time.monotonic() >= self._constraints_expiry:
+            self.forget_constraints()
         if not columns and not self._options.creates:
             raise TableError(name, "it does not exist: create it, or let the connector create tables")
         if columns and not self._options.evolves:
-            return Table(name, sql, columns)
-        layouts = dict.fromkeys(change.layout for change in changes if change.action not in ("delete", "truncate"))
-        definitions = self._new_columns(columns, list(layouts), changes)
+            return self._table(name, parts, columns)
+        writes = [change for change in changes if change.action not in ("delete", "truncate")]
+        layouts = dict.fromkeys(change.layout for change in writes)
+        definitions = self._new_columns(columns, list(layouts), writes)
         if not definitions:
-            return Table(name, sql, columns) if columns else None
+            return self._table(name, parts, columns) if columns else None
         if columns:
             statements = [f"ALTER TABLE {sql} ADD COLUMN {definition}" for definition in definitions]
         else:
@@ -77,6 +98,46 @@ class Destinations:
             charset = " CHARACTER SET utf8mb4" if database.dialect == "mysql" else ""
             statements = [f"CREATE TABLE {sql} ({', '.join(definitions)}){charset}"]
         return self._change(name, parts, statements, changes, columns)
+
+    def alter(self, table: Table, layout: Layout, misfit: MisfitError) -> Table:
+        """Return a table after changing the column that a record does not fit, if the options allow that.
+
+        Otherwise raises an error with the SQL: ``ValueError`` if the record is to blame, or else ``TableError``.
+        """
+        database, options, parts = self._database, self._options, self._parts(table.name)
+        statements = alteration(database, table, misfit.column, misfit.new_type)
+        advice = f"{misfit}: run {'; '.join(statements)}"
+        is_table_to_blame = layout.is_captured or isinstance(misfit, _MissingFieldError)
+        if not is_table_to_blame and (options.is_tolerant or _is_schemaless(layout) or not options.evolves):
+            raise ValueError(advice)
+        if not options.evolves:
+            raise TableError(table.name, advice)
+        try:
+            apply_alteration(database, statements)
+        except Exception as error:
+            if database.fault(error) not in ("table", "row"):
+                raise
+            raise TableError(table.name, f"{advice}, which has failed with: {error}") from error
+        log.info("changed a table", statement="; ".join(statements))
+        columns = database.columns(*parts)
+        if columns == table.columns:
+            raise TableError(table.name, f"{misfit}, and altering the column has had no effect")
+        return self._table(table.name, parts, columns)
+
+    def related_table(self, parts: tuple[str, ...]) -> Table:
+        """Return a table that a constraint names."""
+        return self._table(parts[-1], parts, self._database.columns(*parts))
+
+    def forget_constraints(self) -> None:
+        self._constraints.clear()
+        self._constraints_expiry = time.monotonic() + _CONSTRAINTS_SECONDS
+
+    def _table(self, name: str, parts: Sequence[str], columns: tuple[Column, ...]) -> Table:
+        key = tuple(parts)
+        if key not in self._constraints:
+            is_needed = bool(columns) and self._options.mode == "upsert"
+            self._constraints[key] = self._database.constraints(*parts) if is_needed else Constraints(table=key)
+        return Table(name, self._database.quote(*parts), columns, self._constraints[key])
 
     def _change(
         self, name: str, parts: list[str], statements: list[str], changes: Sequence[Change], old: tuple[Column, ...]
@@ -91,7 +152,7 @@ class Destinations:
             if database.fault(error) not in ("table", "row") or database.columns(*parts) == old:
                 raise
             return self.prepare(name, changes)
-        return Table(name, database.quote(*parts), database.columns(*parts))
+        return self._table(name, parts, database.columns(*parts))
 
     def _parts(self, name: str) -> list[str]:
         database = self._database
@@ -121,84 +182,85 @@ class Destinations:
         return column
 
     def _new_columns(self, columns: Sequence[Column], layouts: list[Layout], changes: Sequence[Change]) -> list[str]:
-        """Return the definitions of missing columns. A field without a schema gets one when it first has a value."""
+        """Return the definitions of missing columns."""
         known, definitions = list(columns), []
         for layout in layouts:
             for index, field in enumerate(layout.fields):
                 if self._column(known, field, layout) is not None:
                     continue
-                is_key, dialect = index < layout.key_size, self._database.dialect
-                if field.type.kind == "any":
-                    values = (change.values[index] for change in changes if change.layout is layout)
-                    sample = next((value for value in values if value is not None), None)
-                    if sample is None or not _is_portable_name(field.name):
-                        continue
-                    definition = inferred_type(field.type, sample, dialect, is_key=is_key)
-                else:
-                    postgis = self._options.postgis_schema
-                    definition = column_type(field.type, dialect, is_key=is_key, postgis_schema=postgis)
-                    # Existing rows have no value for a new column, nor have the rows of other layouts.
-                    definition += self._constraints(field.type, nullable=bool(columns) or len(layouts) > 1)
-                known.append(Column(name=self._name(field.name), type="", family="other"))
-                definitions.append(f"{self._database.quote(known[-1].name)} {definition}")
+                definition = self._definitions.definition(layout, index, changes, is_added=bool(columns))
+                if definition is not None:
+                    known.append(Column(name=self._name(field.name), type="", family="other"))
+                    definitions.append(f"{self._database.quote(known[-1].name)} {definition}")
         return definitions
-
-    def _constraints(self, field: DataType, *, nullable: bool) -> str:
-        text = "" if nullable or field.optional else " NOT NULL"
-        # Debezium gives a named type the epoch or zero as its default where the source has an expression.
-        if field.default is None or field.name or not isinstance(value := field.default.value, int | float | str):
-            return text
-        literal = self._database.literal(value)
-        is_expression = self._database.dialect == "mysql" and isinstance(value, str)
-        return f"{text} DEFAULT ({literal})" if is_expression else f"{text} DEFAULT {literal}"
 
     def _compile(self, table: Table, layout: Layout, action: Action) -> Encode:
         matches = [self._column(table.columns, field, layout) for field in layout.fields]
         self._check(table, layout, action, matches)
-        unknown = [index for index, column in enumerate(matches) if column is None]
         written = {index: column for index, column in enumerate(matches) if column is not None}
         written = {
             index: column for index, column in written.items() if index < layout.key_size or not column.generated
         }
-        target = statement(action, table, tuple(written.values()), layout.key_size)
-        if action in ("insert", "upsert") and target.missing and not _is_schemaless(layout):
-            raise TableError(table.name, f"the records have no field for the NOT NULL column {target.missing[0].name}")
         fields = [layout.fields[index] for index in written]
-        steps = self._steps(fields, target)
-        is_whole = len(written) == len(matches)
+        columns = list(written.values())
+        for position in range(layout.key_size):
+            if self._keeps_scale(fields[position], columns[position]):
+                columns[position] = replace(columns[position], is_loose=True)
+        target = statement(action, table, tuple(columns), layout.key_size, layout.is_captured and self._waits)
+        if target.is_captured and self._options.mode == "upsert" and action != "truncate":
+            self._check_key(target)
+        if action in ("insert", "upsert") and target.missing and (target.is_captured or not _is_schemaless(layout)):
+            column = target.missing[0]
+            raise _MissingFieldError(column, f"the records have no field for the NOT NULL column {column.name}")
+        unknown = {index: layout.fields[index].name for index, column in enumerate(matches) if column is None}
+        return _row_encoder(target, list(written), unknown, self._steps(fields, target))
 
-        def encode(change: Change) -> Row:
-            for index in unknown:
-                if change.values[index] is not None:
-                    raise ValueError(f"table {table.name} has no column for the field {layout.fields[index].name!r}")
-            values = list(change.values) if is_whole else [change.values[index] for index in written]
-            unavailable = []
-            for position, placeholders, convert in steps:
-                value = values[position]
-                if value in placeholders:
-                    unavailable.append(position)
-                elif convert is not None and value is not None:
-                    try:
-                        values[position] = convert(value)
-                    except _ENCODING_ERRORS as error:
-                        raise ValueError(
-                            f"the field {fields[position].name} does not fit its column: {error}"
-                        ) from None
-            if action != "truncate" and len(unavailable) == len(values):
-                raise ValueError(f"it has no value for any column of table {table.name}")
-            row = Row(change.record, target, values)
-            return row.without(unavailable) if unavailable else row
-
-        return encode
-
-    def _steps(self, fields: list[Field], target: Statement) -> list[tuple[int, tuple[Any, ...], Convert | None]]:
-        """Return the position, the placeholders and the encoder of each value that may need attention."""
+    def _steps(self, fields: list[Field], target: Statement) -> list[_Step]:
+        """Return a step for each value that may need attention."""
         steps = []
+        dialect = self._database.dialect
         for position, (field, column) in enumerate(zip(fields, target.columns, strict=True)):
-            placeholders = self._placeholders.forms(field.type) if position >= target.key_size else ()
-            if (convert := self._encoders.of(field.type, column)) or placeholders:
-                steps.append((position, placeholders, convert))
+            is_key = position < target.key_size
+            placeholders = () if is_key else self._placeholders.forms(field.type)
+            convert = self._encoders.of(field.type, column)
+            is_exact = is_key or target.is_captured
+            fitting = Fitting(field=field.type, column=column, dialect=dialect, is_key=is_key, is_exact=is_exact)
+            check = fitting.check(convert)
+            if is_key and column.type == "char" and dialect == "mysql" and field.type.kind in ("string", "any"):
+                convert = _without_padding
+            # A trigger may replace the null of any other record.
+            is_relaxed = target.is_captured or (self._options.evolves and not self._options.is_tolerant)
+            has_nulls = field.type.optional and (target.is_captured or field.type.kind != "any")
+            forbids_null = is_relaxed and has_nulls and not (is_key or column.nullable or column.auto_increment)
+            if placeholders or check or convert or forbids_null:
+                steps.append(_Step(position, field.name, placeholders, check, convert, forbids_null))
         return steps
+
+    def _keeps_scale(self, field: Field, column: Column) -> bool:
+        """Return True if 1.0 and 1.00 are different values of a field, and its column stores them as they are."""
+        is_variable = field.type.name == VARIABLE_SCALE_DECIMAL or field.type.kind == "string"
+        return (
+            is_variable and column.type == "numeric" and column.scale is None and self._database.dialect == "postgres"
+        )
+
+    def _check_key(self, target: Statement) -> None:
+        """Raise ``TableError`` unless the key of the change events identifies the table's rows."""
+        table, database = target.table, self._database
+        names = {column.name.lower() for column in target.keys}
+        unique_keys = table.constraints.unique_keys
+        if any(names == {name.lower() for name in unique_key} for unique_key in unique_keys):
+            return
+        if any(other.kind == "VIEW" and other.short == table.constraints.table[-1] for other in database.tables()):
+            return
+        self.forget_constraints()
+        key = ", ".join(database.quote(column.name) for column in target.keys)
+        if unique_keys:
+            own = ", ".join(unique_keys[0])
+            reason = f"the key of the records is ({key}), but its own is ({own}): change its primary key"
+        else:
+            index = database.quote(f"{table.constraints.table[-1]}_key")
+            reason = f"it has no key: run CREATE UNIQUE INDEX {index} ON {table.sql} ({key})"
+        raise TableError(table.name, reason)
 
     def _check(self, table: Table, layout: Layout, action: Action, matches: Sequence[Column | None]) -> None:
         missing = [
@@ -222,13 +284,55 @@ class Destinations:
         raise TableError(table.name, reason)
 
 
+def _row_encoder(target: Statement, written: list[int], unknown: dict[int, str], steps: list[_Step]) -> Encode:
+    """Return the encoder, given the indexes of the fields that are written and of those without a column."""
+    table = target.table
+    unpacked_steps = [astuple(step) for step in steps]
+
+    def encode(change: Change) -> Row:
+        for index, name in unknown.items():
+            if change.values[index] is not None:
+                raise ValueError(f"table {table.name} has no column for the field {name!r}")
+        is_whole = len(written) == len(change.values)
+        values = list(change.values) if is_whole else [change.values[index] for index in written]
+        unavailable = _convert(values, unpacked_steps, target)
+        if target.action != "truncate" and len(unavailable) == len(values):
+            raise ValueError(f"it has no value for any column of table {table.name}")
+        row = Row(change.record, target, values)
+        return row.without(unavailable) if unavailable else row
+
+    return encode
+
+
+def _convert(values: list[Any], steps: list[tuple[Any, ...]], target: Statement) -> list[int]:
+    """Check and encode values in place, and return the positions of the placeholders."""
+    unavailable = []
+    for position, field_name, placeholders, check, convert, forbids_null in steps:
+        value = values[position]
+        if value is None:
+            if forbids_null:
+                column = target.columns[position]
+                raise MisfitError(column, f"the NOT NULL column {column.name} cannot hold null")
+        elif value in placeholders:
+            unavailable.append(position)
+        else:
+            try:
+                if check is not None:
+                    check(value)
+                if convert is not None:
+                    values[position] = convert(value)
+            except MisfitError:
+                raise
+            except ENCODING_ERRORS as error:
+                raise ValueError(f"the field {field_name} does not fit its column: {error}") from None
+    return unavailable
+
+
 def _is_schemaless(layout: Layout) -> bool:
     """Return True if each record has fields of its own, so that a mismatch is that record's fault."""
     return all(field.type.kind == "any" for field in layout.fields[layout.key_size :] or layout.fields)
 
 
-def _is_portable_name(name: str) -> bool:
-    """Return True if every database accepts a column of this name."""
-    return (
-        0 < len(name) <= _MYSQL_NAME_LENGTH and name.isprintable() and name == name.rstrip() and max(name) <= "\uffff"
-    )
+def _without_padding(value: Any) -> str:
+    """Return a string as MySQL returns it from a CHAR column."""
+    return str(value).rstrip(" ")

@@ -33,6 +33,16 @@ from ottla.formats.values.json_numbers import encode_json
 
 BITS: Final = "io.debezium.data.Bits"
 GEOMETRY: Final = "io.debezium.data.geometry."
+ENCODING_ERRORS: Final = (
+    ValueError,
+    TypeError,
+    ArithmeticError,
+    LookupError,
+    AttributeError,
+    RecursionError,
+    struct.error,
+)
+"""What an encoder raises for a value that its field's type does not describe."""
 _NUMERIC_FAMILIES: Final = ("integer", "float", "decimal")
 _INFINITIES: Final = {"POSITIVE_INFINITY": "Infinity", "NEGATIVE_INFINITY": "-Infinity"}
 """As Debezium writes them with `decimal.handling.mode=string`."""

@@ -25,6 +25,8 @@ class Options(Struct, frozen=True, kw_only=True):
     """It unwraps Debezium's change events, and skips the events that it is not asked to apply."""
     merges: bool = True
     """It writes only the last state of each key in a batch."""
+    is_tolerant: bool = False
+    """Bad records are skipped."""
     placeholder: str
     """What Debezium sends for a value that has not changed and that it does not know."""
 
