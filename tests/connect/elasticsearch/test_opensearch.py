@@ -31,6 +31,7 @@ def test_sinks_against_opensearch(server: OpenSearch) -> None:
     schemas_become_mappings(server)
     a_replay_changes_nothing(server)
     upserts_merge(server)
+    change_events_are_applied(server)
     only_bad_documents_are_dead_letters(server)
     data_streams_store_each_record_once(server)
 
@@ -86,6 +87,22 @@ def upserts_merge(server: OpenSearch) -> None:
     ) as tester:
         tester.put(records("merged", (1, {"a": 1, "b": 1}), (2, {"a": 2}), (1, {"b": 2}), (2, None)))
     assert server.documents("merged") == {"1": {"a": 1, "b": 2}}
+
+
+def change_events_are_applied(server: OpenSearch) -> None:
+    first, second, unchanged = {"b": "x", "a": 1}, {"id": 2}, "__debezium_unavailable_value"
+    changes = [
+        (first, {"n": 1, "large": "long\ntext"}),
+        (second, {"n": 1, "large": "text"}),
+        (first, {"n": 2, "large": unchanged}),
+        (first, {"n": None, "large": unchanged}),
+        (second, {"n": 1, "__deleted": "true"}),
+    ]
+    for method in ("insert", "upsert"):
+        for _ in range(2):
+            with sink(server, {"behavior.on.null.values": "delete", "write.method": method}) as tester:
+                tester.put(records(f"cdc-{method}", *changes))
+            assert server.documents(f"cdc-{method}") == {'[1,"x"]': {"n": None, "large": "long\ntext"}}
 
 
 def only_bad_documents_are_dead_letters(server: OpenSearch) -> None:

@@ -149,7 +149,7 @@ def test_a_fault_of_the_cluster_is_never_tolerated(server: Stub, failure: tuple[
         ),
         ("t", "k", None, "the value is null", "behavior.on.null.values"),
         ("t", None, {}, "key.ignore", "drop.invalid.message"),
-        ("t", {"id": 1}, {}, "ExtractField", "drop.invalid.message"),
+        ("t", [1], {}, "ExtractField", "drop.invalid.message"),
         ("t", "k", [1], "HoistField", "drop.invalid.message"),
         ("t", "k", "{", "not valid JSON", "drop.invalid.message"),
         ("a,*", "k", {}, "not a valid index name", "drop.invalid.message"),

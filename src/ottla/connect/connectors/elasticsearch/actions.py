@@ -8,9 +8,13 @@ from collections.abc import Mapping
 from functools import lru_cache, partial
 from typing import Any, Final, Literal
 
+import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.connect.api import DataType, SinkRecord, Values
+from ottla.connect.connectors.changes.events import read_event
+from ottla.connect.connectors.changes.unchanged import PLACEHOLDER, Placeholders
 from ottla.connect.connectors.elasticsearch.mappings import document_writer
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.values.json_numbers import decode_json, encode_decimals
@@ -57,6 +61,17 @@ class Action(Struct, frozen=True, gc=False):
     """What the index's mapping is made from."""
     is_ordered: bool
     """The result depends on the order of the actions for this document, because they have no version."""
+    unchanged: tuple[str, ...] = ()
+    """The fields that the document lacks until ``completed`` takes them from the stored one."""
+
+    def completed(self, stored: Mapping[str, msgspec.Raw]) -> "Action":
+        """Return the action with the stored document's values for its unchanged fields."""
+        header, document, _ = self.lines.split(b"\n")
+        fields = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
+        fields |= {name: stored[name] for name in self.unchanged if name in stored}
+        # Another writer's document may have line breaks between its tokens.
+        encoded = msgspec.json.encode(fields).replace(b"\n", b" ")
+        return replace(self, lines=b"%b\n%b\n" % (header, encoded))
 
 
 class Actions:
@@ -65,6 +80,8 @@ class Actions:
     def __init__(self, config: Values, layout: Layout) -> None:
         self._config, self._layout = config, layout
         self._upserts = config["write.method"] == "upsert"
+        self._placeholders = Placeholders(config[PLACEHOLDER.name])
+        self._deletes = config["behavior.on.null.values"] == "delete"
         self._index = lru_cache(_CACHED_MAX)(self._index_of)
         self._writer = lru_cache(_CACHED_MAX)(partial(document_writer, compact_maps=config["compact.map.entries"]))
 
@@ -72,6 +89,9 @@ class Actions:
         """Return a record's action, or None for a tombstone that identifies no document. Raises ``ValueError``."""
         layout = self._layout
         ids = layout.ids_without_key if self._ignores("key", record.topic) else layout.ids
+        event = read_event(record, envelopes=False, markers=self._deletes and ids == "record.key")
+        if event is not None and event.operation == "delete":
+            record = replace(record, value=None)
         if record.value is None and (record.key is None or ids != "record.key"):
             return None
         index, document_id = self._index(record.topic), _document_id(record, ids)
@@ -79,17 +99,25 @@ class Actions:
         if ids == "record.key" and not self._upserts and layout.data_streams is None:
             target |= {"version": self._version(record), "version_type": "external"}
         schema = None if record.value is None or self._ignores("schema", record.topic) else record.value_schema
+        unchanged = self._unchanged(record)
         lines: list[dict[str, Any]]
         if record.value is None:
             lines = [{"delete": target}]
         elif self._upserts:
-            document = self._document(record, mapped=schema is not None)
+            document = self._document(record, unchanged, mapped=schema is not None)
             lines = [{"update": target | {"retry_on_conflict": 5}}, {"doc": document, "doc_as_upsert": True}]
         else:
             operation = "index" if layout.data_streams is None else "create"
-            lines = [{operation: target}, self._document(record, mapped=schema is not None)]
+            lines = [{operation: target}, self._document(record, unchanged, mapped=schema is not None)]
         encoded = b"".join([encode_decimals(line) + b"\n" for line in lines])
-        return Action(record, index, document_id, encoded, schema, is_ordered=self._upserts)
+        # An upsert keeps the fields that it omits. Only a versioned document replaces the stored one.
+        to_read = unchanged if "version" in target else ()
+        return Action(record, index, document_id, encoded, schema, is_ordered=self._upserts, unchanged=to_read)
+
+    def _unchanged(self, record: SinkRecord) -> tuple[str, ...]:
+        if not isinstance(record.value, dict):
+            return ()
+        return tuple(self._placeholders.unchanged_fields(record.value, record.value_schema))
 
     def _ignores(self, part: Literal["key", "schema"], topic: str) -> bool:
         return self._config[f"{part}.ignore"] or topic in self._config[f"topic.{part}.ignore"]
@@ -116,7 +144,7 @@ class Actions:
             raise ValueError(f"the header {name} is missing or is not a version from 0 to 2^63 - 1")
         return int(text)
 
-    def _document(self, record: SinkRecord, *, mapped: bool) -> dict[str, Any]:
+    def _document(self, record: SinkRecord, unchanged: tuple[str, ...], *, mapped: bool) -> dict[str, Any]:
         value, schema = record.value, record.value_schema
         if isinstance(value, str | bytes):
             try:
@@ -129,6 +157,8 @@ class Actions:
             value = write(value)
         if not isinstance(value, dict):
             raise ValueError(f"a document is an object, not {type(value).__name__}: wrap it with HoistField")
+        if unchanged:
+            value = {name: item for name, item in value.items() if name not in unchanged}
         streams = self._layout.data_streams
         if streams is None:
             return value
@@ -151,12 +181,23 @@ def _document_id(record: SinkRecord, ids: IdStrategy) -> str | None:
         return f"{record.topic_partition.topic}+{record.partition}+{record.offset}"
     if record.key is None or record.key == "":
         raise ValueError("the key is the document's id, but the record has none: set key.ignore=true")
-    if type(record.key) not in (str, int):
+    if isinstance(record.key, dict) and record.key:
+        document_id = _struct_id(record.key)
+    elif type(record.key) in (str, int):
+        document_id = str(record.key)
+    else:
         raise ValueError(
-            f"a document's id is a string or an integer, but the key is {type(record.key).__name__}: "
+            f"a document's id is a string, an integer or a struct, but the key is {type(record.key).__name__}: "
             "use ExtractField$Key, or set key.ignore=true"
         )
-    document_id = str(record.key)
     if len(document_id.encode()) > _ID_BYTES_MAX:
         raise ValueError(f"the key is longer than the {_ID_BYTES_MAX} bytes that a document's id may have")
     return document_id
+
+
+def _struct_id(key: dict[str, Any]) -> str:
+    """Return the only field of a key as ExtractField would give it, or else a JSON array of the fields, by name."""
+    values = [key[name] for name in sorted(key)]
+    if len(values) == 1 and type(values[0]) in (str, int) and values[0] != "":
+        return str(values[0])
+    return encode_decimals(schemaless_json(values)).decode()

@@ -10,7 +10,7 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
-from ottla.connect.connectors.elasticsearch.actions import DataStreams
+from ottla.connect.connectors.elasticsearch.actions import Action, DataStreams
 from ottla.runtime.http_client import HttpClient, Response, TransportError, is_transient
 
 Outcome = Literal["written", "conflict", "malformed", "retriable", "failed"]
@@ -58,6 +58,15 @@ class _BulkResponse(Struct):
     items: list[dict[str, Item]]
 
 
+class _Document(Struct):
+    source: dict[str, msgspec.Raw] = msgspec.field(name="_source", default_factory=dict)
+    error: ItemError | None = None
+
+
+class _Documents(Struct):
+    docs: list[_Document]
+
+
 class Cluster:
     """Calls one node until that fails. Methods raise ``UnavailableError`` and ``RequestError``."""
 
@@ -78,6 +87,16 @@ class Cluster:
         if len(items) != len(actions):
             raise RequestError(f"the bulk response has {len(items)} results for {len(actions)} actions")
         return items
+
+    def stored_fields(self, actions: list[Action]) -> list[dict[str, msgspec.Raw]]:
+        """Return the stored values of each action's unchanged fields; none for a document that does not exist."""
+        wanted = [{"_index": action.index, "_id": action.id, "_source": action.unchanged} for action in actions]
+        response = self._request("POST", "/_mget", msgspec.json.encode({"docs": wanted}))
+        documents = _decode(response, _Documents, "read unchanged values").docs
+        for document in documents:
+            if document.error is not None:
+                raise UnavailableError(f"cannot read unchanged values: {document.error}")
+        return [document.source for document in documents]
 
     def has_mapping(self, index: str) -> bool | None:
         """Return whether an index, an alias or a data stream has a mapping; None if it does not exist."""

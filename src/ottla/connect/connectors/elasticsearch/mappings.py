@@ -2,6 +2,8 @@
 
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from ottla.formats.types.conversion import Convert, to_entries, within
 from ottla.formats.types.json_values import JsonStyle, is_object, json_writer
 from ottla.formats.types.model import DataType, Kind, entry_of
@@ -38,7 +40,12 @@ def mapping_of(schema: DataType, *, compact_maps: bool) -> dict[str, Any] | None
         case "map" if not (compact_maps and is_object(schema)):
             return mapping_of(entry_of(schema), compact_maps=compact_maps)
         case "struct":
-            fields = {field.name: mapping_of(field.type, compact_maps=compact_maps) for field in schema.fields}
+            # In a captured row, null is SQL's NULL, and a search for the column's default must not find it.
+            is_captured = (schema.name or "").endswith(".Value")
+            types = {
+                field.name: replace(field.type, default=None) if is_captured else field.type for field in schema.fields
+            }
+            fields = {name: mapping_of(data_type, compact_maps=compact_maps) for name, data_type in types.items()}
             return {"properties": {name: mapping for name, mapping in fields.items() if mapping}}
         case kind if kind in _PRIMITIVES:
             default = {} if schema.default is None else {"null_value": schema.default.value}

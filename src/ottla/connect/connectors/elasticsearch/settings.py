@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
+from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
 from ottla.connect.connectors.http.transport import Transport
 from ottla.runtime.http_client import parse_endpoint
 from ottla.settings.definition import Definition
@@ -89,6 +90,7 @@ _DOCUMENTS: Final = group(
     Setting("topic.index.map", Type.LIST, "Index names, as `TOPIC:INDEX`.", (), validator=topic_map),
     *ignored("type.name", "mapping types were removed in Elasticsearch 7"),
     *ignored("auto.create.indices.at.start", "an index is created with its first record"),
+    PLACEHOLDER,
 )
 
 

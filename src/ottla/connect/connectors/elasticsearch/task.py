@@ -16,6 +16,8 @@ log = get_logger(__name__)
 
 _BACKOFF_MS_MAX: Final = 60_000
 _REQUESTS_PER_PUT: Final = 8
+_READS_MAX: Final = 100
+"""The documents of a batch whose unchanged values are read. Those values are large."""
 
 
 class BulkTask(ResumableTask[Action]):
@@ -51,7 +53,7 @@ class BulkTask(ResumableTask[Action]):
         try:
             for action in batch:
                 self._prepare(action)
-            items = self._cluster.bulk([action.lines for action in batch])
+            items = self._cluster.bulk(self._lines(batch))
             self._settle(batch, items)
         except (BadRecordError, RequestError) as error:
             if any(action.id is None and item.error is None for action, item in zip(batch, items, strict=False)):
@@ -69,12 +71,38 @@ class BulkTask(ResumableTask[Action]):
     def _next_batch(self) -> list[Action]:
         room = math.inf if self._config["bulk.size.bytes"] < 0 else self._config["bulk.size.bytes"]
         batch: list[Action] = []
+        documents: set[tuple[str, str | None]] = set()
+        incomplete = 0
         for action in self.pending:
+            # Unchanged values are read before the batch is written, so they must not come from the batch itself.
+            if action.unchanged and ((action.index, action.id) in documents or incomplete == _READS_MAX):
+                break
+            if action.unchanged:
+                incomplete += 1
+            documents.add((action.index, action.id))
             room -= len(action.lines)
             if batch and (room < 0 or len(batch) == self._config["batch.size"]):
                 break
             batch.append(action)
         return batch
+
+    def _lines(self, batch: list[Action]) -> list[bytes]:
+        """Return the lines of each action, with the stored values in place of unchanged ones."""
+        incomplete = [action for action in batch if action.unchanged]
+        stored = iter(self._cluster.stored_fields(incomplete) if incomplete else ())
+        lines = []
+        for action in batch:
+            if not action.unchanged:
+                lines.append(action.lines)
+                continue
+            fields = next(stored)
+            lines.append(action.completed(fields).lines)
+            if lacking := [name for name in action.unchanged if name not in fields]:
+                self.context.waiting(
+                    f"the document {action.id} of {action.index} may lack {', '.join(lacking)}: "
+                    "its event had no value, nor had the index; take a snapshot of the source's table"
+                )
+        return lines
 
     def _prepare(self, action: Action) -> None:
         """Create an action's destination if it is missing, and its mapping unless it or a template has one."""
