@@ -110,6 +110,8 @@ def test_change_events_are_transformed_as_by_debezium(java: ConnectOracle, name:
         config, record = {key: value for key, value in choices.items() if value is not None}, change_event(random)
         expected = java.apply(class_name, config, record)
         if expected != INVALID and not any(text in java.last_error for text in JAVA_BUGS):
-            assert apply_ours(class_name, config, record) == expected, (config, record.value, java.last_error)
+            # The default of this setting differs from Debezium's on purpose.
+            own = {"replace.null.with.default": "true"} | config if name == "ExtractNewRecordState" else config
+            assert apply_ours(class_name, own, record) == expected, (config, record.value, java.last_error)
             transformed += expected not in (FAILS, None)
     assert transformed >= 40

@@ -100,7 +100,7 @@ class ExtractNewRecordState(Transform):
         Setting("drop.fields.header.name", Type.STRING, "A header that lists fields to remove."),
         Setting("drop.fields.from.key", Type.BOOLEAN, "Whether they are removed from the key too.", default=False),
         Setting("drop.fields.keep.schema.compatible", Type.BOOLEAN, "Whether required fields stay.", default=True),
-        Setting("replace.null.with.default", Type.BOOLEAN, "Whether defaults replace nulls in rewritten rows.", True),
+        Setting("replace.null.with.default", Type.BOOLEAN, "Whether defaults replace nulls in rewritten rows.", False),
         Setting(
             "delete.handling.mode",
             Type.STRING,

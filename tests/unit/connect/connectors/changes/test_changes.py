@@ -6,11 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ottla.connect.api import DataType, SinkRecord, array_of, map_of, struct_of
+from ottla.connect.api import DataType, Default, SinkRecord, array_of, map_of, struct_of
 from ottla.connect.connectors.changes.events import read_event
 from ottla.connect.connectors.changes.evolution import common_type, schema_changes
 from ottla.connect.connectors.changes.merging import NetChanges
 from ottla.connect.connectors.changes.unchanged import UNCHANGED, Placeholders, fill_unchanged
+from ottla.connect.transforms.debezium.new_state import ExtractNewRecordState
 
 TEXT = "__debezium_unavailable_value"
 INT32, INT64, STRING = DataType("int32"), DataType("int64"), DataType("string")
@@ -123,3 +124,13 @@ def test_schema_changes_are_classified() -> None:
         ("new", "added"),
         ("gone", "dropped"),
     ]
+
+
+def test_a_rewritten_row_keeps_null_beside_a_default() -> None:
+    row = struct_of([("n", DataType("int32", True, Default(5)))], optional=True)
+    envelope = struct_of([("before", row), ("after", row), ("op", STRING)], name="shop.t.Envelope")
+    unwrap = ExtractNewRecordState(ExtractNewRecordState.settings.parse({"delete.tombstone.handling.mode": "rewrite"}))
+    event = {"before": None, "after": {"n": None}, "op": "c"}
+    record = unwrap(SinkRecord(topic="t", value=event, value_schema=envelope))
+    assert record is not None
+    assert record.value == {"n": None, "__deleted": "false"}
