@@ -31,6 +31,7 @@ def test_sinks_against_opensearch(server: OpenSearch) -> None:
     schemas_become_mappings(server)
     a_replay_changes_nothing(server)
     upserts_merge(server)
+    semantic_types_follow_the_index(server)
     change_events_are_applied(server)
     only_bad_documents_are_dead_letters(server)
     data_streams_store_each_record_once(server)
@@ -103,6 +104,19 @@ def change_events_are_applied(server: OpenSearch) -> None:
             with sink(server, {"behavior.on.null.values": "delete", "write.method": method}) as tester:
                 tester.put(records(f"cdc-{method}", *changes))
             assert server.documents(f"cdc-{method}") == {'[1,"x"]': {"n": None, "large": "long\ntext"}}
+
+
+def semantic_types_follow_the_index(server: OpenSearch) -> None:
+    moment = DataType("int64", name="io.debezium.time.MicroTimestamp")
+    parts = [("scale", DataType("int32")), ("value", DataType("bytes"))]
+    schema = struct_of([("at", moment), ("price", struct_of(parts, name="io.debezium.data.VariableScaleDecimal"))])
+    server.call("PUT", "/older", {"mappings": {"properties": {"at": {"type": "long"}}}})
+    for index, method in (("newer", "insert"), ("older", "upsert")):
+        with sink(server, {"write.method": method}) as tester:
+            tester.send(index, {"at": 1, "price": {"scale": 1, "value": bytes([15])}}, schema, key=1)
+    assert server.documents("newer") == {"1": {"at": "1970-01-01T00:00:00.000001", "price": 1.5}}
+    assert server.documents("older") == {"1": {"at": 1, "price": 1.5}}
+    assert server.call("POST", "/newer/_count", {"query": {"range": {"at": {"lt": "1971-01-01"}}}})["count"] == 1
 
 
 def only_bad_documents_are_dead_letters(server: OpenSearch) -> None:

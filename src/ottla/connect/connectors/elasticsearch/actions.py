@@ -4,7 +4,7 @@ Whatever would make the server reject a whole request, such as an id that is too
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import lru_cache, partial
 from typing import Any, Final, Literal
 
@@ -16,6 +16,7 @@ from ottla.connect.api import DataType, SinkRecord, Values
 from ottla.connect.connectors.changes.events import read_event
 from ottla.connect.connectors.changes.unchanged import PLACEHOLDER, Placeholders
 from ottla.connect.connectors.elasticsearch.mappings import document_writer
+from ottla.connect.connectors.elasticsearch.semantic_fields import converted_fields
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.values.json_numbers import decode_json, encode_decimals
 
@@ -63,6 +64,17 @@ class Action(Struct, frozen=True, gc=False):
     """The result depends on the order of the actions for this document, because they have no version."""
     unchanged: tuple[str, ...] = ()
     """The fields that the document lacks until ``completed`` takes them from the stored one."""
+
+    def with_logical_values(self, names: Collection[str]) -> "Action":
+        """Return the action with dates and numbers in these semantic fields."""
+        assert self.schema is not None
+        values = converted_fields(self.record.value, self.schema, names)
+        header, body, _ = self.lines.split(b"\n")
+        outer = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
+        fields = msgspec.json.decode(outer["doc"], type=dict[str, msgspec.Raw]) if self.is_ordered else outer
+        fields |= {name: msgspec.Raw(encode_decimals(value)) for name, value in values.items() if name in fields}
+        body = msgspec.json.encode({**outer, "doc": fields} if self.is_ordered else fields)
+        return replace(self, lines=b"%b\n%b\n" % (header, body))
 
     def completed(self, stored: Mapping[str, msgspec.Raw]) -> "Action":
         """Return the action with the stored document's values for its unchanged fields."""

@@ -106,6 +106,13 @@ class Cluster:
         indexes = _decode(response, dict[str, dict[str, Any]], f"read the mapping of {index}")
         return any(described.get("mappings") for described in indexes.values())
 
+    def field_mappings(self, index: str) -> dict[str, Any]:
+        """Return the mapping of each top-level field. Of several indexes, the one whose name sorts last decides."""
+        response = self._request("GET", f"/{_segment(index)}/_mapping")
+        indexes = _decode(response, dict[str, dict[str, Any]], f"read the mapping of {index}")
+        fields: dict[str, Any] = indexes[max(indexes)].get("mappings", {}).get("properties", {}) if indexes else {}
+        return fields
+
     def put_mapping(self, index: str, mapping: dict[str, Any]) -> None:
         self._put(f"/{_segment(index)}/_mapping", mapping, f"create the mapping of {index}")
 

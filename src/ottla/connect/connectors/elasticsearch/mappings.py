@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from ottla.connect.connectors.elasticsearch.semantic_fields import semantic_fields
 from ottla.formats.types.conversion import Convert, to_entries, within
 from ottla.formats.types.json_values import JsonStyle, is_object, json_writer
 from ottla.formats.types.model import DataType, Kind, entry_of
@@ -51,6 +52,13 @@ def mapping_of(schema: DataType, *, compact_maps: bool) -> dict[str, Any] | None
             default = {} if schema.default is None else {"null_value": schema.default.value}
             return {"type": _PRIMITIVES[kind], **default}
     return {"type": _OTHERS[schema.kind]} if schema.kind in _OTHERS else None
+
+
+def index_mapping(schema: DataType, *, compact_maps: bool) -> dict[str, Any]:
+    """Return the mapping of a new index for rows of a struct."""
+    mapping = mapping_of(schema, compact_maps=compact_maps) or {}
+    semantic = {name: field.mapping for name, field in semantic_fields(schema).items()}
+    return {"properties": mapping["properties"] | semantic}
 
 
 def document_writer(schema: DataType, *, compact_maps: bool, mapped: bool) -> Convert | None:

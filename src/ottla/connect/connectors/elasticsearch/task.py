@@ -2,12 +2,15 @@
 
 import math
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import lru_cache
 from typing import Final
 
-from ottla.connect.api import BadRecordError, PermanentError, RetriableError, SinkContext, SinkRecord, Values
+from ottla.connect.api import BadRecordError, DataType, PermanentError, RetriableError, SinkContext, SinkRecord, Values
 from ottla.connect.connectors.elasticsearch.actions import Action, Actions, Layout
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, Item, RequestError, UnavailableError
-from ottla.connect.connectors.elasticsearch.mappings import mapping_of
+from ottla.connect.connectors.elasticsearch.mappings import index_mapping
+from ottla.connect.connectors.elasticsearch.semantic_fields import semantic_fields
 from ottla.connect.connectors.http.resumable import ResumableTask
 from ottla.model.backoff import backoff_delay
 from ottla.runtime.logging import get_logger
@@ -16,6 +19,7 @@ log = get_logger(__name__)
 
 _BACKOFF_MS_MAX: Final = 60_000
 _REQUESTS_PER_PUT: Final = 8
+_SCHEMAS_MAX: Final = 1000
 _READS_MAX: Final = 100
 """The documents of a batch whose unchanged values are read. Those values are large."""
 
@@ -28,6 +32,7 @@ class BulkTask(ResumableTask[Action]):
         self.records_max = _REQUESTS_PER_PUT * config["batch.size"]
         self._config, self._layout, self._cluster = config, layout, cluster
         self._actions = Actions(config, layout)
+        self._logical_fields = lru_cache(_SCHEMAS_MAX)(self._map_semantic_fields)
         self._prepared: set[tuple[str, bool]] = set()
         """Indexes that exist, and whether that was checked for a record with a schema."""
 
@@ -91,7 +96,7 @@ class BulkTask(ResumableTask[Action]):
         incomplete = [action for action in batch if action.unchanged]
         stored = iter(self._cluster.stored_fields(incomplete) if incomplete else ())
         lines = []
-        for action in batch:
+        for action in map(self._with_logical_values, batch):
             if not action.unchanged:
                 lines.append(action.lines)
                 continue
@@ -103,6 +108,24 @@ class BulkTask(ResumableTask[Action]):
                     "its event had no value, nor had the index; take a snapshot of the source's table"
                 )
         return lines
+
+    def _with_logical_values(self, action: Action) -> Action:
+        if action.schema is None or not (names := self._logical_fields(action.index, action.schema)):
+            return action
+        return action.with_logical_values(names)
+
+    def _map_semantic_fields(self, index: str, schema: DataType) -> list[str]:
+        """Map the semantic fields that an index lacks, and return those that it has as dates and numbers."""
+        fields = semantic_fields(schema)
+        if not fields:
+            return []
+        existing = self._cluster.field_mappings(index)
+        if new := {name: field.mapping for name, field in fields.items() if name not in existing}:
+            # The user may lack the privilege, or a task with an older release may have been faster.
+            with suppress(RequestError):
+                self._cluster.put_mapping(index, {"properties": new})
+            existing = self._cluster.field_mappings(index)
+        return [name for name, field in fields.items() if existing.get(name) == field.mapping]
 
     def _prepare(self, action: Action) -> None:
         """Create an action's destination if it is missing, and its mapping unless it or a template has one."""
@@ -119,7 +142,7 @@ class BulkTask(ResumableTask[Action]):
                 cluster.create_data_stream(index, self._layout.data_streams)
             has_mapping = cluster.has_mapping(index)
         if not has_mapping and schema is not None and schema.kind == "struct":
-            cluster.put_mapping(index, mapping_of(schema, compact_maps=self._config["compact.map.entries"]) or {})
+            cluster.put_mapping(index, index_mapping(schema, compact_maps=self._config["compact.map.entries"]))
         self._prepared.add((index, schema is not None))
 
     def _settle(self, batch: list[Action], items: list[Item]) -> None:
