@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from ottla.connect.api import DataType, SinkRecord, Values
 from ottla.connect.connectors.changes.events import read_event
-from ottla.connect.connectors.changes.unchanged import PLACEHOLDER, Placeholders
+from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.elasticsearch.mappings import document_writer
 from ottla.connect.connectors.elasticsearch.semantic_fields import converted_fields
 from ottla.formats.types.json_values import schemaless_json
@@ -92,7 +92,7 @@ class Actions:
     def __init__(self, config: Values, layout: Layout) -> None:
         self._config, self._layout = config, layout
         self._upserts = config["write.method"] == "upsert"
-        self._placeholders = Placeholders(config[PLACEHOLDER.name])
+        self._placeholders = Placeholders(config["unavailable.value.placeholder"])
         self._deletes = config["behavior.on.null.values"] == "delete"
         self._index = lru_cache(_CACHED_MAX)(self._index_of)
         self._writer = lru_cache(_CACHED_MAX)(partial(document_writer, compact_maps=config["compact.map.entries"]))

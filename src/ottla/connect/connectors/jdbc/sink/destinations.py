@@ -207,7 +207,8 @@ class Destinations:
             if self._keeps_scale(fields[position], columns[position]):
                 columns[position] = replace(columns[position], is_loose=True)
         target = statement(action, table, tuple(columns), layout.key_size, layout.is_captured and self._waits)
-        if target.is_captured and self._options.mode == "upsert" and action != "truncate":
+        # After a change of the key's columns, the source still sends deletes with the old key.
+        if target.is_captured and action == "upsert":
             self._check_key(target)
         if action in ("insert", "upsert") and target.missing and (target.is_captured or not _is_schemaless(layout)):
             column = target.missing[0]
