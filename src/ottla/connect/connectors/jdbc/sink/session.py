@@ -102,10 +102,12 @@ class Session:
         for truncate in [row for row in rows if row.statement.action == "truncate"]:
             table = truncate.statement.table
             self._store.remove_table(table.name)
-            if not table.constraints.children:
-                continue
             position = next(position for position, row in enumerate(rows) if row is truncate)
-            rows = [row for row in rows[:position] if row.statement.table.name != table.name] + rows[position + 1 :]
+            earlier = [row for row in rows[:position] if row.statement.table.name != table.name]
+            if not table.constraints.children:
+                rows = earlier + rows[position:]
+                continue
+            rows = earlier + rows[position + 1 :]
             names = self._store.key_names(table) or table.constraints.unique_keys[0]
             keys = tuple(column for name in names if (column := find_column(table.columns, name)))
             delete = statement("delete", table, keys, len(keys), True)
@@ -150,13 +152,12 @@ class Session:
         tables = self._store.counts().keys() | {each.table.name for each in risky}
         if not tables:
             return rows
+        # All changes of such a key are stored, also earlier ones, which could otherwise be stored after it.
+        risky_keys = {identity_of(row) for row in rows if row.statement in risky}
         others = []
         for row in rows:
-            current = row.statement
-            if current.action == "truncate":
-                self._store.remove_table(current.table.name)
-                others.append(row)
-            elif current in risky or (current.table.name in tables and self._store.has(identity_of(row))):
+            may_wait = row.statement.table.name in tables and row.statement.action != "truncate"
+            if may_wait and ((identity := identity_of(row)) in risky_keys or self._store.has(identity)):
                 self._store.add(row, time.monotonic())
             else:
                 others.append(row)
