@@ -52,6 +52,7 @@ BACKFILLED = {
     "moved_in": Case(PLAIN + "ALTER TABLE {t} SET SCHEMA elsewhere", ["ALTER TABLE elsewhere.{t} SET SCHEMA public"]),
     "swapped": Case(TWINS, [UPDATE, "DELETE FROM {t} WHERE id = 2", SWAP]),
     "swapped_and_back": Case(TWINS, [SWAP, UPDATE, SWAP]),
+    "created_and_swapped": Case("SELECT", [TWINS, SWAP]),
     "created_again": Case(
         PLAIN, ["DROP TABLE {t}", "CREATE TABLE {t} (id int PRIMARY KEY); INSERT INTO {t} VALUES (2)"]
     ),

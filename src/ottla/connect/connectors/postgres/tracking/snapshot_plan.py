@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.settings import snapshot_mode
-from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
+from ottla.connect.connectors.debezium.snapshot_queue import Backfill, Request, SnapshotQueue
 from ottla.connect.connectors.postgres.database import Database
 from ottla.connect.connectors.postgres.position import parse_lsn
 from ottla.connect.connectors.postgres.slot import wal_end
@@ -173,6 +173,10 @@ class SnapshotPlan:
             # Its snapshot has not begun, or the offset is from before there were fingerprints.
             if table in topics.awaited and table in topics.outdated:
                 return False
+            request = self._queue.pending.get(table)
+            if table in topics.awaited and request is not None and request.is_whole_table and request.last_key is None:
+                # The events since its request may be another table's, so their keys must not count as live.
+                self._queue.begin(table, Backfill(), request.mode)
             topics.store(table, current)
             topics.awaited.discard(table)
             return True
