@@ -207,3 +207,13 @@ def test_a_snapshot_writes_nothing_and_ignores_the_limits_of_applications(databa
     assert state(source.read(20)) == database.sql("SELECT id, v FROM t ORDER BY id")
     source.poll()
     assert database.sql("SHOW BINARY LOGS")[-1][1] - binlog[-1][1] < 50  # MariaDB may add a checkpoint.
+
+
+def test_truncate_becomes_a_delete_of_each_key_that_is_gone(database: CdcDatabase) -> None:
+    database.sql(TABLE, ROWS)
+    source = database.source({"include.schema.changes": "false"})
+    records = source.read(20)
+    database.sql("TRUNCATE t", "INSERT INTO t VALUES (3, 1)")
+    while sum(operation == "d" for operation, _ in changes(records)) < 19:
+        records += source.read(1)
+    assert state(records) == [(3, 1)]

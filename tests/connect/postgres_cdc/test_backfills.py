@@ -249,13 +249,29 @@ def test_the_status_names_null_values_and_invalid_signals(database: CdcDatabase)
     assert status(source) == ""
 
 
-@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(3, 40))])
-def test_a_backfill_converges_through_kills_and_writes_and_deletes_no_live_row(
-    database: CdcDatabase, seed: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # The stream gets a turn wherever a sweep allows it.
+@pytest.fixture
+def short_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give the stream a turn wherever a sweep allows it."""
     monkeypatch.setattr("ottla.connect.connectors.debezium.sweep.HOLD_SECONDS", 0)
     monkeypatch.setattr("ottla.connect.connectors.debezium.backfills._TURN_SECONDS", 0)
+
+
+@pytest.mark.usefixtures("short_turns")
+def test_a_stale_key_that_is_inserted_before_its_delete_is_kept(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 100), 0")
+    source = start(database, SMALL)
+    database.sql("TRUNCATE t")
+    read_until(source, changes)
+    database.sql("INSERT INTO t SELECT generate_series(1, 100), 1")
+    database.drain(source)
+    assert copy_of(source.topics) == database.sql("SELECT * FROM t ORDER BY id")
+
+
+@pytest.mark.usefixtures("short_turns")
+@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(3, 40))])
+def test_a_backfill_converges_through_kills_and_writes_and_deletes_no_live_row(
+    database: CdcDatabase, seed: int
+) -> None:
     generator = random.Random(seed)
     database.sql(f"CREATE TABLE t (id int PRIMARY KEY, n int); {SIGNALS}")
     database.sql("INSERT INTO t SELECT generate_series(1, 60), 0")

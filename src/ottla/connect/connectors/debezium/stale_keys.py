@@ -122,7 +122,8 @@ def _exact(value: Any) -> str:
 def _folded(value: Any) -> str:
     if not isinstance(value, str):
         return _exact(value)
-    if not value.isascii():
-        letters = unicodedata.normalize("NFKD", value)
-        value = "".join(letter for letter in letters if not unicodedata.combining(letter))
-    return value.casefold().rstrip()
+    text: str = value
+    if not text.isascii():
+        letters = unicodedata.normalize("NFKD", text)
+        text = "".join(letter for letter in letters if not unicodedata.combining(letter))
+    return text.casefold().rstrip()
