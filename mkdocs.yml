@@ -32,6 +32,7 @@ nav:
       - connect/change-capture.md
       - connect/jdbc-source.md
       - connect/jdbc-sink.md
+      - connect/verify.md
       - connect/elasticsearch.md
       - connect/http.md
       - connect/object-stores.md

@@ -63,6 +63,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/connect/postgres_cdc/test_in_a_worker.py": ("registry",),
     "tests/connect/postgres_cdc/test_preflight.py": ("cli", "console"),
     "tests/connect/postgres_cdc/test_pipeline.py": ("registry",),
+    "tests/connect/verify/*": ("cli", "registry"),
     "tests/docs/*": PLATFORM,
     "tests/fuzz/*": (),
     "tests/hostile/*": (),

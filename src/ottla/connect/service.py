@@ -57,7 +57,7 @@ class Connect:
         self._status_writer = StatusWriter(self.statuses, self._status_driver)
         self._fencing = asyncio.Lock()
         self._supervisor: Supervisor
-        api = ConnectApi(self)
+        self._api = api = ConnectApi(self)
         self.metrics = ServiceMetrics(
             "connect", partial(add_worker_metrics, self._runners, api.statuses), self.not_ready
         )
@@ -81,6 +81,7 @@ class Connect:
         """Stop the connectors and disconnect."""
         if self._authenticator is not None:
             self._authenticator.close()
+        await self._api.verifications.stop()
         if self.worker is not None:
             await self.worker.stop()
             await self._supervisor.stop()
@@ -169,6 +170,10 @@ class Connect:
         if self.worker is None:
             return
         self.worker.changed()
+        if self.configs.recaptured is not None:
+            name, request = self.configs.recaptured
+            if (runner := self.worker.runners.get(TaskId(name, 0))) is not None:
+                self._supervisor.spawn(runner.send_recapture(request), "recapture")
         for logger, (offset, level) in self.configs.log_levels.items():
             if offset == self.configs.offset and level in LEVELS:
                 self.set_log_level(logger, level)

@@ -1,4 +1,4 @@
-"""`ottla connect`: start, list, create, status, pause, resume, stop, restart, offsets, delete, run."""
+"""`ottla connect`: start, list, create, status, pause, resume, stop, restart, offsets, verify, delete, run."""
 
 import functools
 from collections.abc import Callable
@@ -21,6 +21,7 @@ from ottla.cli.options import (
 )
 from ottla.cli.output.printing import Column, count_text, print_columns, print_data, put, say, show_all
 from ottla.cli.output.rows import ConnectorOffsetRow, ConnectorRow
+from ottla.connect.verify.reports import LIMIT_MAX, TIMEOUT_SECONDS_MAX, Report, VerifyRequest
 
 if TYPE_CHECKING:
     from ottla.cli.connect.client import ConnectClient
@@ -192,6 +193,44 @@ def offsets(name: str, *, reset: bool, file: BinaryIO | None, yes: bool, worker:
     else:
         changed = worker.call("GET", name, "/offsets")
     show_all(output, msgspec.convert(changed["offsets"], list[ConnectorOffsetRow]), OFFSETS)
+
+
+@command.command()
+@name_argument
+@click.option("--table", "tables", metavar="TABLE", multiple=True, help="Compare only this table; repeatable.")
+@click.option("--repair", is_flag=True, help="Copy the differing keys again, and verify them again.")
+@click.option(
+    "--timeout",
+    type=Number(1, TIMEOUT_SECONDS_MAX),
+    default=VerifyRequest().timeout_seconds,
+    show_default=True,
+    help="Seconds to wait for a connector that is behind.",
+)
+@click.option(
+    "--limit",
+    type=Number(0, LIMIT_MAX),
+    default=VerifyRequest().limit,
+    show_default=True,
+    help="The most keys to list for each table.",
+)
+@worker_option
+@output_option(Report)
+def verify(
+    name: str, *, tables: tuple[str, ...], repair: bool, timeout: int, limit: int, worker: "ConnectClient", output: str
+) -> None:
+    """Compare a PostgreSQL or MySQL source's tables with its topics, or a JDBC sink's topics with its tables.
+
+    Writes may continue. Exits with 0 if they are equal or were repaired, 1 if keys differ, and 4 if it cannot tell.
+    """
+    from ottla.cli.connect import verification
+
+    request = VerifyRequest(tables=tables, repair=repair, timeout_seconds=timeout, limit=limit)
+    report = verification.follow(name, worker.verify(name, request))
+    if output in ("table", "wide"):
+        verification.print_report(report)
+    else:
+        print_data(output, msgspec.to_builtins(report))
+    raise click.exceptions.Exit(verification.EXIT_CODES[report.verdict])
 
 
 @command.command()

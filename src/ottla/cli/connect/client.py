@@ -1,7 +1,7 @@
 """The REST API of a Connect worker, Ottla's or Apache Kafka's."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote
@@ -13,6 +13,7 @@ from ottla.cli.output.printing import say
 from ottla.cli.output.rows import ConnectorRow, ConnectorTaskRow
 from ottla.cli.service_address import ServiceAddress
 from ottla.cli.service_login import service_login
+from ottla.connect.verify.reports import Line, Report, VerifyRequest
 from ottla.runtime.http_client import TransportError
 
 CONNECT_SECONDS: Final = 10.0
@@ -53,6 +54,26 @@ class ConnectClient:
             "PUT", f"/connector-plugins/{plugin}/config/check", config, not_found=unsupported
         )
         return report
+
+    def verify(self, name: str, request: VerifyRequest) -> Iterator[Line]:
+        """Yield the lines of a verification as they arrive. A refusal becomes its report. Raises ``Failure``."""
+        path = f"/connectors/{quote(name, safe='')}/verify"
+        headers = {"Content-Type": "application/json"}
+        try:
+            with self._http.stream("POST", path, msgspec.json.encode(request), headers) as response:
+                if response.status == HTTPStatus.OK:
+                    yield from (msgspec.json.decode(line, type=Line) for line in response.lines())
+                    return
+                refusal = response.read()
+        except TransportError as error:
+            raise _WORKER.failure(self._http.url, error) from None
+        try:
+            reason = str(msgspec.json.decode(refusal.body)["message"])
+        except (msgspec.DecodeError, KeyError, TypeError):
+            reason = f"{self._http.url} answers {refusal.status_text}"
+        if refusal.status == HTTPStatus.NOT_FOUND and not reason.startswith("Connector "):
+            reason += ": verify needs an Ottla worker"
+        yield Line(report=Report(connector=name, verdict="unknown", reason=reason))
 
     def call(self, method: str, name: str, path: str = "", body: object = None) -> Any:
         """Send a request about one connector and return its JSON. Raises ``Failure``."""

@@ -1,5 +1,6 @@
 """Apache Kafka's JsonConverter: JSON, in an envelope with its schema unless ``schemas.enable`` is false."""
 
+from collections.abc import Callable
 from functools import lru_cache, partial
 from typing import Any, Final
 
@@ -26,7 +27,7 @@ class JsonCodec:
     """With ``replace_nulls``, a null in a field that has a default becomes that default."""
 
     def __init__(self, *, schemas: bool, decimals_as_numbers: bool = False, replace_nulls: bool = False) -> None:
-        self._schemas = schemas
+        self.has_schemas = schemas
         self._replace_nulls = replace_nulls
         self._style = JsonStyle(decimals_as_numbers=decimals_as_numbers, entries_as_pairs=True)
         self._encode = encode_decimals if decimals_as_numbers else encode_json
@@ -38,12 +39,12 @@ class JsonCodec:
         if value is None and schema is None:
             return None
         text, write = (_NULL, schemaless_json) if schema is None else self._writer(schema)
-        return self._encode({"schema": text, "payload": write(value)} if self._schemas else write(value))
+        return self._encode({"schema": text, "payload": write(value)} if self.has_schemas else write(value))
 
     def from_bytes(self, topic: str, data: bytes | None) -> tuple[Any, DataType | None]:
         if data is None:
             return None, None
-        if not self._schemas:
+        if not self.has_schemas:
             return decode_json(data), None
         try:
             envelope = _split_envelope(data)
@@ -59,8 +60,14 @@ class JsonCodec:
         read, schema = self._reader(bytes(envelope["schema"]))
         return read(decode_json(bytes(envelope["payload"]))), schema
 
+    def payload_encoder(self, schema: DataType) -> Callable[[Any], bytes]:
+        """Return the function that writes the values of a schema without the envelope."""
+        _, write = self._writer(schema)
+        encode = self._encode
+        return lambda value: encode(write(value))
+
     def _compile_writer(self, schema: DataType) -> tuple[msgspec.Raw, Convert]:
-        text = msgspec.Raw(self._encode(to_envelope_schema(schema, self._style))) if self._schemas else _NULL
+        text = msgspec.Raw(self._encode(to_envelope_schema(schema, self._style))) if self.has_schemas else _NULL
         write = json_writer(schema, self._style)
         return text, _chain(with_defaults(schema), write) if self._replace_nulls else write
 

@@ -19,6 +19,7 @@ from ottla.connect.rest.herder import Herder
 from ottla.connect.rest.loggers_api import LoggersApi
 from ottla.connect.rest.offsets_api import OffsetsApi
 from ottla.connect.rest.plugins_api import PluginsApi
+from ottla.connect.rest.verify_api import VerifyApi
 from ottla.connect.runtime.config_store import Stored, TargetState
 from ottla.connect.runtime.stored_json import TaskId
 from ottla.runtime.logging import get_logger
@@ -53,6 +54,7 @@ class ConnectApi:
         self._offsets = OffsetsApi(connect)
         self._plugins = PluginsApi(connect)
         self._loggers = LoggersApi(connect)
+        self.verifications = VerifyApi(connect)
 
     def routes(self) -> list[HttpRoute]:
         """Return the routes. Changes need an administrator: a connector has the worker's credentials and files."""
@@ -81,6 +83,7 @@ class ConnectApi:
             ("GET", f"{connector}/offsets"): (self._reader, self._offsets.show),
             ("PATCH", f"{connector}/offsets"): (administrator, self._offsets.alter),
             ("DELETE", f"{connector}/offsets"): (administrator, self._offsets.reset),
+            ("POST", f"{connector}/verify"): (administrator, self.verifications.verify),
             ("GET", "/connector-plugins"): (authenticated, self._plugins.every),
             ("GET", f"{plugin}/config"): (authenticated, self._plugins.settings),
             ("PUT", f"{plugin}/config/validate"): (administrator, self._plugins.validate),

@@ -14,6 +14,7 @@ from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.connector_config import ConnectorConfig, Restrictions, task_count
 from ottla.connect.config.secrets import restored
 from ottla.connect.runtime.stored_json import TaskId, json_record, read_value, set_or_delete
+from ottla.connect.tasks.messages import Recapture
 from ottla.model.machine import Decision
 from ottla.services.http import HttpError
 from ottla.services.topic_machine import TopicRecord
@@ -52,6 +53,8 @@ class Configs:
         """By connector and task; None stands for all tasks."""
         self.log_levels: dict[str, tuple[int, str]] = {}
         """For each logger, the offset of the last request for all workers, and its level."""
+        self.recaptured: tuple[str, Recapture] | None = None
+        """The connector and the request, if the last record asks for a repair."""
         self.authors: dict[str, str] = {}
         """For a connector, the principal whose permissions are checked while it exists."""
         self.revoked: dict[str, str] = {}
@@ -131,6 +134,11 @@ class Configs:
         self.find(name)
         return _written(json_record(f"restart-connector-{name}", _RestartRequest(True, only_failed, task)))
 
+    def recapture(self, name: str, request: Recapture) -> Decision[TopicRecord, bool]:
+        """Ask the worker that has a source's task to pass a repair on. The tombstone is for compaction."""
+        self.find(name)
+        return _written(json_record(f"recapture-{name}", request), json_record(f"recapture-{name}", None))
+
     def record_fencing(self, name: str, count: int) -> Decision[TopicRecord, bool]:
         """Record that a source's earlier producers are fenced, and that ``count`` tasks may start."""
         return _written(json_record(f"tasks-fencing-{name}", _Fencing(count)))
@@ -141,6 +149,7 @@ class Configs:
     def apply(self, record: TopicRecord, offset: int) -> None:
         """Fold one record of the topic. Raises ``ValueError`` for one that is not understood."""
         self.offset = offset
+        self.recaptured = None
         key = record.key.decode()
         if (name := key.removeprefix("connector-")) != key:
             stored = read_value(record, _Properties)
@@ -153,6 +162,9 @@ class Configs:
         elif (name := key.removeprefix("restart-connector-")) != key:
             if request := read_value(record, _RestartRequest):
                 self.restarts[name, request.task] = Restart(offset, request.only_failed)
+        elif (name := key.removeprefix("recapture-")) != key:
+            recapture = read_value(record, Recapture)
+            self.recaptured = recapture and (name, recapture)
         elif (name := key.removeprefix("tasks-fencing-")) != key:
             fencing = read_value(record, _Fencing)
             set_or_delete(self.fenced_counts, name, fencing and fencing.task_count)

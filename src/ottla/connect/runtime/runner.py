@@ -24,6 +24,8 @@ from ottla.connect.tasks.messages import (
     LevelsRequest,
     OffsetsRequest,
     Progress,
+    Recapture,
+    RecaptureCall,
     TakeoverRequest,
     TaskMessage,
     task_specification,
@@ -99,6 +101,11 @@ class Runner:
         """Pass changed log levels to the task's process. A task that is not running asks for them at its start."""
         with suppress(TimeoutError, JobUnavailableError):
             await self._job.call(self._host.log_levels.changes, type(None), seconds=CALL_SECONDS)
+
+    async def send_recapture(self, request: Recapture) -> None:
+        """Pass a repair to the task. If the task is not running, the verification sends it again."""
+        with suppress(TimeoutError, JobUnavailableError):
+            await self._job.call(RecaptureCall(request), type(None), seconds=CALL_SECONDS)
 
     async def counts(self) -> Counts | None:
         """Return the counts of the current run, or None if there is none or it does not reply."""

@@ -20,6 +20,7 @@ from ottla.connect.tasks.messages import (
     LevelsRequest,
     OffsetsRequest,
     Progress,
+    RecaptureCall,
     TakeoverRequest,
     TaskSpecification,
 )
@@ -40,13 +41,16 @@ async def run_task(context: JobContext) -> None:
     owner = _Owner(context, partial(without_secrets, config=given.config))
     run: Run | None = None
 
-    async def answer(request: CountsRequest | dict[str, int]) -> Counts | None:
+    async def answer(request: CountsRequest | RecaptureCall | dict[str, int]) -> Counts | None:
         if isinstance(request, CountsRequest):
             return Counts() if run is None else replace(run.counts, skipped=run.policy.skipped)
-        _set_levels(request)
+        if not isinstance(request, RecaptureCall):
+            _set_levels(request)
+        elif run is not None:
+            run.recaptures.append(request.request)
         return None
 
-    context.serve(CountsRequest | dict[str, int], answer)
+    context.serve(CountsRequest | RecaptureCall | dict[str, int], answer)
     _set_levels(await context.call(LevelsRequest(), dict[str, int]))
     try:
         config = ConnectorConfig(given.config, given.restrictions, stored=True)

@@ -14,6 +14,7 @@ from ottla.connect.config.worker_settings import WorkerSettings
 
 ENTRY_POINT: Final = "ottla.connect.tasks.job:run_task"
 PREFLIGHT_ENTRY_POINT: Final = "ottla.connect.tasks.preflight:run_preflight"
+RECAPTURE_PARTITION: Final = {"ottla": "repair"}
 
 
 class TaskSpecification(Struct, frozen=True, kw_only=True):
@@ -106,7 +107,31 @@ class Failed(Struct, frozen=True, tag=True, kw_only=True):
     permanent: bool = False
 
 
-class CountsRequest(Struct, frozen=True, array_like=True):
+class RecapturedTable(Struct, frozen=True):
+    """Rows that a change-capture task has to capture again."""
+
+    namespace: str
+    name: str
+    condition: str | None
+    """In SQL. None selects all rows."""
+    has_stale_keys: bool
+    """Whether the topic has keys that the table has not."""
+
+
+class Recapture(Struct, frozen=True, tag=True):
+    """Asks a source's task for a repair. It commits the ``id`` under ``RECAPTURE_PARTITION`` to accept it."""
+
+    id: str
+    table: RecapturedTable
+
+
+class RecaptureCall(Struct, frozen=True, array_like=True, tag=True):
+    """Carries a ``Recapture`` to a task."""
+
+    request: Recapture
+
+
+class CountsRequest(Struct, frozen=True, array_like=True, tag=True):
     """Asks a task for its ``Counts``."""
 
 

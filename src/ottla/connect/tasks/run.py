@@ -13,7 +13,7 @@ from ottla.connect.config.client_settings import ConnectorClients
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.tasks.contexts import Context
 from ottla.connect.tasks.error_policy import RECORD_BYTES_MAX, ErrorPolicy
-from ottla.connect.tasks.messages import Counts, Progress, TaskSpecification
+from ottla.connect.tasks.messages import Counts, Progress, Recapture, TaskSpecification
 from ottla.connect.tasks.thread import TaskThread
 from ottla.runtime.backoff import Backoff
 from ottla.runtime.futures import wait_for
@@ -73,6 +73,8 @@ class Run:
         """The topics that were written or read since the last report."""
         self.has_committed = False
         self.counts = Counts()
+        self.recaptures: list[Recapture] = []
+        """The repairs that a source's task gets before its next poll."""
         self.reason: str | None = None
         """What the runtime is waiting for."""
         self._retry_reason: str | None = None

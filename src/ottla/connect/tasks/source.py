@@ -7,10 +7,11 @@ The next batch is polled and converted while the previous one is being committed
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from functools import partial
 from itertools import groupby
 from operator import attrgetter
 from time import time_ns
-from typing import Any, Final, cast
+from typing import Any, Final, Protocol, cast, runtime_checkable
 
 from msgspec import Struct
 
@@ -20,6 +21,7 @@ from ottla.connect.api.errors import PermanentError
 from ottla.connect.api.records import SourceRecord
 from ottla.connect.tasks.background import BackgroundWrite
 from ottla.connect.tasks.contexts import OffsetUpdates, SourceTaskContext
+from ottla.connect.tasks.messages import RECAPTURE_PARTITION, Recapture
 from ottla.connect.tasks.offsets import offset_record, transactional_id
 from ottla.connect.tasks.output import KafkaTopics, TaskOutput
 from ottla.connect.tasks.pipeline import Outgoing, Pipeline
@@ -91,6 +93,13 @@ async def _check_cluster(run: Run) -> None:
             raise PermanentError("producer.override.bootstrap.servers: a source writes only to the worker's cluster")
 
 
+@runtime_checkable
+class _Recapturing(Protocol):
+    """A change-capture task, which can read rows again for `ottla connect verify --repair`."""
+
+    def recapture(self, namespace: str, table: str, condition: str | None, *, stale_keys: bool) -> None: ...
+
+
 class _Batch(Struct, frozen=True, kw_only=True):
     """The result of one poll."""
 
@@ -139,7 +148,16 @@ class _Source:
             self._writing.start(self._transactions.finish())
             await self._finish_write()
 
+    def _recapture(self, request: Recapture) -> None:
+        """Pass a repair to the task. Its id is committed with the next poll, and so with the task's note of it."""
+        if isinstance(self._task, _Recapturing):
+            table = request.table
+            self._task.recapture(table.namespace, table.name, table.condition, stale_keys=table.has_stale_keys)
+            self._context.advance(RECAPTURE_PARTITION, {"id": request.id})
+
     async def _poll(self) -> _Batch:
+        while self._run.recaptures:
+            await self._run.call(partial(self._recapture, self._run.recaptures.pop(0)))
         polled = await self._run.call(self._task.poll)
         self._run.counts.read += len(polled)
         offsets, ends_transaction = self._context.end_poll(polled)

@@ -58,6 +58,10 @@ class BinlogTask(SourceTask):
     def poll(self) -> list[SourceRecord]:
         return self._loop.poll()
 
+    def recapture(self, namespace: str, table: str, condition: str | None, *, stale_keys: bool) -> None:
+        """Read rows again, for a repair."""
+        self._loop.recapture(TableId(namespace, table), condition, stale_keys=stale_keys)
+
     def close(self) -> None:
         self._loop.close()
         self._snapshots.close()

@@ -31,7 +31,7 @@ class _RewrittenError(Exception):
     """A table has to be read with a later snapshot."""
 
 
-class _Scan:
+class Scan:
     """The query for one request, and the decoding of its rows. It reads the columns and rows that are published."""
 
     def __init__(self, database: Database, table: Table, request: Request, query: str | None) -> None:
@@ -212,8 +212,8 @@ class Snapshots:
         position = wal_end(self._connection)
         return Chunk(table=scan.schema, rows=scan.decode(rows), source=source, position=position, rest=rest)
 
-    def _scan(self, table: Table, request: Request) -> _Scan:
-        scan = _Scan(self._database, table, request, request.query or self._overrides.get(str(table.id)))
+    def _scan(self, table: Table, request: Request) -> Scan:
+        scan = Scan(self._database, table, request, request.query or self._overrides.get(str(table.id)))
         self._topics.record_events(table.oid, scan.schema)
         return scan
 
@@ -232,7 +232,7 @@ class Snapshots:
         if self._connection.value(f"SELECT to_regclass({literal(identifier(*table.id))})::oid") != table.oid:
             raise _RewrittenError
 
-    def _open(self, table: Table, request: Request) -> Generator[bool, None, _Scan | None]:
+    def _open(self, table: Table, request: Request) -> Generator[bool, None, Scan | None]:
         """Return the scan of a table that has rows. The probe also locks it against being rewritten."""
         self._connection.query("SAVEPOINT probe")
         try:
@@ -249,7 +249,7 @@ class Snapshots:
             self._complete(table.id, 0)
         return scan if rows else None
 
-    def _copy(self, request: Request, scan: _Scan, source: Row, *, is_first: bool, is_last: bool) -> Iterator[bool]:
+    def _copy(self, request: Request, scan: Scan, source: Row, *, is_first: bool, is_last: bool) -> Iterator[bool]:
         yield from self._connection.run(f"COPY ({scan.select()}) TO STDOUT")
         events = self._database.events
         total = 0

@@ -86,6 +86,10 @@ class PostgresTask(SourceTask):
             elif partition == slot_partition(self._config):
                 self._is_slot_marked = True
 
+    def recapture(self, namespace: str, table: str, condition: str | None, *, stale_keys: bool) -> None:
+        """Read rows again, for a repair."""
+        self._loop.recapture(TableId(namespace, table), condition, stale_keys=stale_keys)
+
     def close(self) -> None:
         with suppress(psycopg.Error):
             self._loop.close()

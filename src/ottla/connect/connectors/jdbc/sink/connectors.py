@@ -22,8 +22,11 @@ class JdbcSinkConnector(SinkConnector):
     def files(self, config: Values) -> list[tuple[str, str]]:
         return connection_files(config)
 
+    def options(self, config: Values) -> Options:
+        return _confluent_options(config)
+
     def open(self, config: Values, context: SinkContext) -> JdbcSinkTask:
-        return JdbcSinkTask(address_of(config), _confluent_options(config), context)
+        return JdbcSinkTask(address_of(config), self.options(config), context)
 
 
 class DebeziumJdbcSinkConnector(SinkConnector):
@@ -40,8 +43,11 @@ class DebeziumJdbcSinkConnector(SinkConnector):
     def files(self, config: Values) -> list[tuple[str, str]]:
         return connection_files(config)
 
+    def options(self, config: Values) -> Options:
+        return _debezium_options(config)
+
     def open(self, config: Values, context: SinkContext) -> JdbcSinkTask:
-        return JdbcSinkTask(address_of(config), _debezium_options(config), context)
+        return JdbcSinkTask(address_of(config), self.options(config), context)
 
 
 def _confluent_options(config: Values) -> Options:

@@ -102,7 +102,7 @@ class PostgresWriter(Writer):
 
     def begin(self) -> None:
         if len(self._stages) > _STAGES_MAX:
-            self._database.execute("DISCARD TEMP")
+            self._database.execute(f"DROP TABLE IF EXISTS {', '.join(self._stages)}")
             self._stages.clear()
         self._database.execute("BEGIN")
 

@@ -1,0 +1,132 @@
+"""``POST /connectors/NAME/verify``, which Kafka Connect does not have.
+
+The response is a JSON line each second, and the report as the last one. The verification has a process of its own, so
+that it takes no time from tasks, and ends when the client goes away.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Final
+
+import msgspec
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+
+from ottla.connect.rest.herder import Herder
+from ottla.connect.tasks.messages import Recapture, task_specification
+from ottla.connect.verify.messages import (
+    ENTRY_POINT,
+    ConnectorState,
+    Output,
+    StateRequest,
+    VerifyMessage,
+    VerifySpecification,
+)
+from ottla.connect.verify.reports import Line, Report, VerifyRequest
+from ottla.runtime.supervisor import Supervisor
+from ottla.services.http import HttpError, path_value, read_json
+from ottla.services.pool.errors import JobUnavailableError, RemoteError
+from ottla.services.pool.job import Job
+from ottla.services.pool.pool import WorkerPool
+
+VERIFICATIONS_MAX: Final = 4
+"""At one worker at a time."""
+_LINES_MAX: Final = 16
+
+
+class VerifyApi:
+    """The verifications of one worker."""
+
+    def __init__(self, connect: Herder) -> None:
+        self._connect = connect
+        self._running: set[asyncio.Task[None]] = set()
+
+    async def verify(self, request: Request) -> Response:
+        name = path_value(request, "name")
+        config = self._connect.configs.find(name)
+        wanted = await read_json(request, VerifyRequest) if await request.body() else VerifyRequest()
+        if len(self._running) >= VERIFICATIONS_MAX:
+            raise HttpError(409, f"This worker is running {VERIFICATIONS_MAX} verifications: try again later")
+        verification = _Verification(self._connect, name, config, wanted)
+        return StreamingResponse(self._lines(verification), media_type="application/x-ndjson")
+
+    async def stop(self) -> None:
+        """End all verifications with their processes."""
+        for task in self._running:
+            task.cancel()
+        if self._running:
+            await asyncio.wait(self._running)
+
+    async def _lines(self, verification: "_Verification") -> AsyncIterator[bytes]:
+        task = Supervisor().spawn(verification.run(), "verification")
+        self._running.add(task)
+        task.add_done_callback(self._running.discard)
+        try:
+            while (line := await verification.lines.get()) is not None:
+                yield line + b"\n"
+        finally:
+            if not verification.has_ended:
+                task.cancel()
+
+
+class _Verification:
+    """Runs the job, and answers its questions about the connector."""
+
+    def __init__(self, connect: Herder, name: str, config: dict[str, str], request: VerifyRequest) -> None:
+        self.lines: asyncio.Queue[bytes | None] = asyncio.Queue()
+        """None follows the last."""
+        self.has_ended = False
+        self._connect = connect
+        self._name = name
+        self._config = config
+        task = task_specification(connect.settings, name, connect.settings.with_converters(config))
+        self._specification = VerifySpecification(task, request)
+
+    async def run(self) -> None:
+        async with WorkerPool() as pool:
+            job = Job(pool, f"verify {self._name}", ENTRY_POINT, self._specification)
+            job.serve(VerifyMessage, self._answer)
+            try:
+                await job.run()
+            except (RemoteError, JobUnavailableError, OSError) as error:
+                report = Report(connector=self._name, verdict="unknown", reason=f"the verification has failed: {error}")
+                self._send(msgspec.json.encode(Line(report=report)))
+            finally:
+                self.has_ended = True
+                self.lines.put_nowait(None)
+
+    def _send(self, line: bytes) -> None:
+        if self.lines.qsize() >= _LINES_MAX:
+            self.lines.get_nowait()  # The client is not reading, and only misses some progress.
+        self.lines.put_nowait(line)
+
+    async def _answer(self, message: VerifyMessage) -> object:
+        match message:
+            case Output():
+                self._send(message.line)
+            case StateRequest():
+                return self._state()
+            case Recapture():
+                await self._connect.submit(lambda: self._connect.configs.recapture(self._name, message))
+        return None
+
+    def _state(self) -> ConnectorState:
+        configs = self._connect.configs
+        name = self._name
+        if configs.connectors.get(name) != self._config:
+            return ConnectorState(halted="the connector was changed or deleted during the verification")
+        if (target := configs.target(name)) != "STARTED":
+            return ConnectorState(halted=f"the connector is {target.lower()}: resume it")
+        statuses = [self._connect.status_of(task) for task in configs.tasks(name)]
+        for status in statuses:
+            if status.state == "FAILED":
+                return ConnectorState(halted=f"a task has failed: {_first_line(status.trace)}")
+        return ConnectorState(
+            waiting="; ".join(_first_line(status.trace) for status in statuses if status.trace) or None,
+            is_running=all(status.state == "RUNNING" for status in statuses),
+            offsets=self._connect.offsets.every(name),
+        )
+
+
+def _first_line(trace: str | None) -> str:
+    return (trace or "").partition("\n")[0]

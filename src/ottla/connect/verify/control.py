@@ -1,0 +1,80 @@
+"""The connector under verification, as the blocking code of a verification sees it."""
+
+import time
+from collections.abc import Callable, Iterable
+from typing import Final, Protocol
+
+from ottla.connect.tasks.messages import Recapture
+from ottla.connect.verify.messages import ConnectorState
+from ottla.connect.verify.reports import Progress, VerifyRequest
+
+_POLL_SECONDS: Final = 0.05
+_NAMES_SHOWN: Final = 20
+
+
+class CannotTell(Exception):
+    """The two sides cannot be compared. The message says why."""
+
+
+class NotCaughtUp(CannotTell):
+    """The connector is halted or behind, which concerns all of its tables."""
+
+
+class Owner(Protocol):
+    """The Connect worker."""
+
+    def state(self) -> ConnectorState: ...
+
+    def recapture(self, request: Recapture) -> None:
+        """Pass a request on to the source's task, wherever it runs."""
+        ...
+
+
+class Control:
+    """Waits for the connector, and holds the progress."""
+
+    def __init__(self, request: VerifyRequest, owner: Owner) -> None:
+        self.request = request
+        self.owner = owner
+        self.progress = Progress("starting")
+        """Another thread sends it to the client."""
+
+    def state(self) -> ConnectorState:
+        """Return the state of a connector that is not halted. Raises ``NotCaughtUp``."""
+        state = self.owner.state()
+        if state.halted is not None:
+            raise NotCaughtUp(state.halted)
+        return state
+
+    def wait_until(self, obstacle: Callable[[ConnectorState], str | None]) -> None:
+        """Wait until the connector runs and ``obstacle`` returns None. Raises ``NotCaughtUp`` with its last text."""
+        seconds = self.request.timeout_seconds
+        deadline = time.monotonic() + seconds
+        while True:
+            state = self.state()
+            reason = obstacle(state) if state.is_running else "the connector's tasks are not running"
+            if reason is None:
+                return
+            if time.monotonic() >= deadline:
+                status = f"; its status says: {state.waiting}" if state.waiting else ""
+                raise NotCaughtUp(f"after {seconds} s, {reason}{status}")
+            self.progress = Progress(f"waiting: {reason}")
+            time.sleep(_POLL_SECONDS)
+
+    def is_selected(self, table: str) -> bool:
+        """Return True if the request asks for a table, with or without the qualifiers of its name."""
+        return not self.request.tables or any(_names(table, wanted) for wanted in self.request.tables)
+
+    def check_selection(self, tables: Iterable[str]) -> None:
+        """Raise ``CannotTell`` if the request asks for a table that is not one of the connector's."""
+        known = sorted(tables)
+        if not known:
+            raise CannotTell("the connector has no table")
+        for wanted in self.request.tables:
+            if not any(_names(table, wanted) for table in known):
+                more = ", ..." if len(known) > _NAMES_SHOWN else ""
+                raise CannotTell(f"the connector has no table {wanted}; it has {', '.join(known[:_NAMES_SHOWN])}{more}")
+
+
+def _names(table: str, wanted: str) -> bool:
+    return table == wanted or table.endswith(f".{wanted}")

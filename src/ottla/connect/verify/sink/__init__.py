@@ -1,0 +1,1 @@
+"""Compares the topics of a JDBC sink with its tables."""

@@ -1,0 +1,1 @@
+"""Compares the tables of a change-capture connector with its topics."""

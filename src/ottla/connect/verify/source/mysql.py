@@ -1,0 +1,84 @@
+"""Reads the tables of a MySQL or MariaDB source with the queries and decoders of its snapshots."""
+
+import time
+from collections.abc import Sequence
+from typing import Any
+
+from ottla.connect.api import BadRecordError, PermanentError, SourceContext, SourceOffset, Values
+from ottla.connect.connectors.debezium.filters import TableId
+from ottla.connect.connectors.debezium.snapshot_queue import Request
+from ottla.connect.connectors.debezium.tables import Row
+from ottla.connect.connectors.mysql.capture import Capture
+from ottla.connect.connectors.mysql.connection import Connection, RefusedError
+from ottla.connect.connectors.mysql.options import ConnectionOptions
+from ottla.connect.connectors.mysql.position import Coordinates, Position
+from ottla.connect.connectors.mysql.scan import Scan
+from ottla.connect.verify.control import CannotTell
+from ottla.connect.verify.source.database import LOCK_SECONDS, NO_KEY, RANGE_BYTES_MAX, KeyRange, Locator, key_range
+
+
+class MysqlDatabase:
+    """Implements ``SourceDatabase``. Each query is a transaction of its own, and a consistent read without locks."""
+
+    def __init__(self, config: Values, context: SourceContext, connector: str) -> None:
+        self._connection = Connection(ConnectionOptions.parse(config))
+        try:
+            self._connection.query("SET SESSION TRANSACTION READ ONLY")
+            self._connection.query(f"SET lock_wait_timeout = {LOCK_SECONDS}")
+            self._capture = Capture(config, context, self._connection, connector)
+        except BaseException:
+            self._connection.close()
+            raise
+        self.events = self._capture.events
+
+    def tables(self) -> list[TableId]:
+        return list(self._capture.captured())
+
+    def read(self, table: TableId, after: Locator | None, limit: int) -> KeyRange:
+        try:
+            scan = self._scan(table, after)
+            if not scan.has_unique_event_key:
+                raise CannotTell(NO_KEY)
+            rows, size = self._select(f"{scan.select()} LIMIT {limit}")
+            return key_range(scan, rows, size=size, limit=limit)
+        except (RefusedError, BadRecordError, PermanentError, ValueError) as error:
+            raise CannotTell(f"{table} cannot be read: {error}") from error
+
+    def source(self, table: TableId) -> Row:
+        fields = {"snapshot": "incremental", "db": table.namespace, "table": table.name}
+        return self._capture.source(time.time_ns() // 1000, Coordinates("", 0), **fields)
+
+    def position(self) -> Position:
+        return self._capture.server.end()
+
+    def lag(self, offset: SourceOffset, position: Position) -> str | None:
+        stored = Position.restore(offset, is_mariadb=self._connection.is_mariadb)
+        if stored.gtids is not None and position.gtids is not None and stored.gtids.covers(position.gtids):
+            return None
+        if stored.server != position.server:
+            return "the connector's offset is from another server"
+        if stored.coordinates.order >= position.coordinates.order:
+            return None
+        return f"the connector is at {stored.coordinates} in the binlog, which has reached {position.coordinates}"
+
+    def condition(self, table: TableId, rows: Sequence[Locator]) -> str:
+        return self._scan(table, None).among(rows)
+
+    def close(self) -> None:
+        self._connection.close()
+
+    def _scan(self, table: TableId, after: Locator | None) -> Scan:
+        _, definition = self._capture.server.describe(table)
+        return Scan(self._capture, definition, Request(table, "incremental", last_key=after), None)
+
+    def _select(self, query: str) -> tuple[list[Sequence[Any]], int]:
+        """Return the rows of a query up to ``RANGE_BYTES_MAX``, and their size."""
+        connection = self._connection
+        start = connection.received_bytes
+        rows: list[Sequence[Any]] = []
+        size = 0
+        for row in connection.rows(query):
+            if size < RANGE_BYTES_MAX:
+                rows.append(row)
+                size = connection.received_bytes - start
+        return rows, size
