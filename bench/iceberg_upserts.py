@@ -17,13 +17,13 @@ import sys
 from datetime import datetime, timedelta
 from functools import partial
 
-import runs
 from connect import COLUMNS, GENERATED_ROW, Benchmark, run_benchmark
 from harness.iceberg_lake import INTERVAL, Lake
 from harness.services import serving
 from runs import Result, RunFailed, digest, exit_status, report
 
 WORKLOADS = ("ordered", "random")
+TIMEOUT_SECONDS = 3600
 UPDATED_EVERY = 10
 UPDATE_ROWS = 100_000
 EPOCH = datetime.fromisoformat("1970-01-01")
@@ -53,6 +53,7 @@ class IcebergBenchmark(Benchmark):
                 avro, {"name": table, "topics.regex": f"ottla.public.{table}", INTERVAL: "10000"}
             )
             async with self._worker("ottla", f"{table}-sink", {table: config}) as run:
+                run.timeout_seconds = TIMEOUT_SECONDS
                 start = run.progress(0)
                 end = await run.next_commit(partial(self._consumed, table), events - 1)
                 megabytes = run.peak_megabytes()
@@ -68,6 +69,7 @@ class IcebergBenchmark(Benchmark):
         topic = f"ottla.public.{table}"
         config = await self._source_config("ottla", table) | converters
         async with self._worker("ottla", table, {f"{table}-source": config}) as run:
+            run.timeout_seconds = TIMEOUT_SECONDS
             await run.next_commit(partial(self._written, topic), 0)
             updated = 0
             for first in range(0, rows, UPDATE_ROWS):
@@ -104,5 +106,4 @@ def parse_arguments() -> argparse.Namespace:
 
 
 if __name__ == "__main__":
-    runs.TIMEOUT_SECONDS = 3600  # The default size takes about a quarter of an hour.
     sys.exit(exit_status(partial(run_benchmark, parse_arguments(), kind=IcebergBenchmark)))

@@ -72,6 +72,7 @@ class Run:
 
     def __init__(self, name: str, command: Sequence[str], log: Path) -> None:
         self.name = name
+        self.timeout_seconds = TIMEOUT_SECONDS
         self._log = log
         self._launched = time.monotonic()
         self.process = spawn(command, stderr=log)
@@ -79,7 +80,7 @@ class Run:
     def progress(self, records: int) -> Progress:
         """Return the times since the launch. Raises `RunFailed` if the process has exited or takes too long."""
         seconds = time.monotonic() - self._launched
-        if self.process.poll() is not None or seconds > TIMEOUT_SECONDS:
+        if self.process.poll() is not None or seconds > self.timeout_seconds:
             raise RunFailed(f"it exited or timed out after {seconds:.0f} s:\n{self._log.read_text()[-1000:]}")
         cpu_seconds = sum(usage(pid).cpu_seconds for pid in self.pids())
         return Progress(records, seconds, cpu_seconds, self._jit_cpu_seconds())
