@@ -152,6 +152,19 @@ def test_the_port_of_an_address_is_no_secret(url: str, shown: str) -> None:
     assert without_secrets("port 8081 or 5432 does not answer", config) == "port 8081 or 5432 does not answer"
 
 
+@pytest.mark.parametrize(
+    ("password", "shown"),
+    [
+        ("postgres", "io.debezium.connector.postgresql.PostgresConnector: jdbc:postgresql://me:*@db failed"),
+        ("postgres", "-p* password%3D*x '*' io.debezium *"),
+        ("password", "database.password is *"),
+        ("org.apache.x", "*.y"),
+    ],
+)
+def test_a_password_is_masked_everywhere_but_within_public_names(password: str, shown: str) -> None:
+    assert without_secrets(shown.replace("*", password), {"database.password": password}) == shown.replace("*", HIDDEN)
+
+
 def test_a_configuration_that_was_shown_can_be_sent_back() -> None:
     stored = {"connection.password": "s3cret", "connection.url": "jdbc:postgresql://db/shop?password=x1y2"}
     assert restored({**hidden(stored), "mode": "bulk"}, stored) == {**stored, "mode": "bulk"}
