@@ -19,7 +19,7 @@ _STORES: Final = {"s3": "S3Store", "gs": "GCSStore", "az": "AzureStore"}
 _ENDPOINT_OPTIONS: Final = {"s3": "endpoint", "gs": "base_url", "az": "endpoint"}
 _URL: Final = re.compile(r"https?://[A-Za-z0-9._:\[\]-]+(/[A-Za-z0-9._~%/-]*)?")
 _STATUS: Final = re.compile(r"non-2xx status code: (\d{3})")
-_RETRIABLE_STATUSES: Final = frozenset({408, 409, 429, 500, 502, 503, 504})
+RETRIABLE_STATUSES: Final = frozenset({408, 409, 429, 500, 502, 503, 504})
 _QUERY: Final = re.compile(r"(https?://[^\s?]*)\?\S*")
 _MESSAGE_CHARACTERS_MAX: Final = 1000
 
@@ -81,6 +81,9 @@ def open_store(location: StoreLocation) -> "ObjectStore":
         check_endpoint(location.endpoint)
         options[_ENDPOINT_OPTIONS[url.scheme]] = location.endpoint.rstrip("/")
         client["allow_http"] = location.endpoint.startswith("http:")
+    if url.scheme == "s3" and not any(name.endswith("disable_bulk_delete") for name in options):
+        # Objects are deleted one by one, and some providers lack the bulk request.
+        options["disable_bulk_delete"] = True
     backoff = {
         "init_backoff": timedelta(milliseconds=max(location.backoff_ms, 1)),
         "max_backoff": timedelta(milliseconds=max(location.backoff_ms, location.backoff_ms_max)),
@@ -114,7 +117,7 @@ def store_errors() -> Iterator[None]:
         status = _STATUS.search(message := _message(error))
         if status is not None and status[1] == "416":
             raise ObjectRangeError(message) from None
-        is_transient = "HTTP error" in message if status is None else int(status[1]) in _RETRIABLE_STATUSES
+        is_transient = "HTTP error" in message if status is None else int(status[1]) in RETRIABLE_STATUSES
         raise ObjectStoreError(message, retriable=is_transient) from None
     except OSError as error:
         raise ObjectStoreError(_message(error), retriable=True) from None

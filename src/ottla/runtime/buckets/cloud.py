@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from obstore import ObjectMeta
 
 _PARTS_IN_FLIGHT: Final = 2
+_UNPARSABLE_KEY: Final = re.compile(r"contained empty path segment|illegal character sequence")
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x1f\x7f]")
 
 
@@ -33,14 +34,23 @@ class CloudBucket:
     ) -> None:
         """Sends no request yet. Raises ``ValueError``, and ``ImportError`` without the extra ``objectstore``."""
         self.url = location.url.rstrip("/")
+        self._location = location
         self._store = open_store(location)
         self._part_bytes = part_bytes
         self._conditional_writes = conditional_writes
 
     def list(self, directory: str) -> Iterator[StoredObject]:
-        with self._request(directory, is_directory=True):
-            for page in self._store.list(directory or None, chunk_size=1000):
-                yield from map(_stored, page)
+        last = ""
+        try:
+            with self._request(directory, is_directory=True):
+                for page in self._store.list(directory or None, chunk_size=1000):
+                    for stored in map(_stored, page):
+                        last = stored.name
+                        yield stored
+        except ObjectStoreError as error:
+            if not _UNPARSABLE_KEY.search(str(error)):
+                raise
+            yield from self._list_any_keys(directory, last, error)
 
     def find(self, name: str) -> StoredObject | None:
         with suppress(ObjectNotFoundError), self._request(name):
@@ -113,6 +123,17 @@ class CloudBucket:
 
     def close(self) -> None:
         pass
+
+    def _list_any_keys(self, directory: str, after: str, error: ObjectStoreError) -> Iterator[StoredObject]:
+        """Continue a listing that has failed for a key which ``obstore`` cannot represent."""
+        from ottla.runtime.buckets import s3_listing  # noqa: PLC0415 - rarely needed, and imports an XML parser
+
+        key = s3_listing.access_key(self._location)
+        if key is None:
+            remedy = "rename or delete that object, or choose a directory without it; on S3, an access key also works"
+            raise ObjectStoreError(f"{error}: {remedy}") from None
+        with errors_at(self.url, directory):
+            yield from s3_listing.list_objects(self._location, key, directory, after)
 
     @contextmanager
     def _request(self, name: str, *, is_directory: bool = False) -> Iterator[None]:

@@ -42,6 +42,8 @@ class Provider(Struct, frozen=True, kw_only=True):
     """The name of the setting for the bucket, as are the next ones for theirs."""
     part_size: str
     compression: str
+    rewrite_seconds: float = 0.0
+    """The least time between two writes to one object."""
 
 
 def class_among(*names: str) -> Callable[[str], None]:
@@ -217,6 +219,7 @@ GCS: Final = Provider(
     part_size="gcs.part.size",
     compression="gcs.compression.type",
     locate=_locate_gcs,
+    rewrite_seconds=1.0,
     settings=group(
         "Google Cloud Storage",
         Setting("gcs.bucket.name", Type.STRING, "The bucket. Optional for a local folder.", "", importance="HIGH"),

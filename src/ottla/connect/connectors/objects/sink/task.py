@@ -4,6 +4,8 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
+from time import monotonic as now_seconds
+from time import sleep
 from typing import Final
 
 from ottla.connect.api import RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition, Values
@@ -34,6 +36,9 @@ class ObjectSinkTask(SinkTask):
         self._config, self._context, self._bucket = config, context, bucket
         self._layout = Layout(config, provider)
         self._writers: dict[TopicPartition, PartitionWriter] = {}
+        self._rewrite_seconds = provider.rewrite_seconds
+        self._upload_at = now_seconds()
+        """When the journals may be written again. Until then, rotated objects wait in the outbox."""
         self._outbox = Spool()
         self._threads = ThreadPoolExecutor(_UPLOAD_THREADS, f"upload {context.name}")
 
@@ -67,14 +72,15 @@ class ObjectSinkTask(SinkTask):
             # A partition without an offset belongs to a deleted topic.
             if writer.buffer and (closing or now_ms() >= writer.buffer.due_ms or partition not in offsets):
                 writer.rotate(self._outbox)
-        self._upload()
+        if closing or now_seconds() >= self._upload_at:
+            self._upload()
         durable = dict(offsets)
         for partition in offsets.keys() & self._writers.keys():
             writer = self._writers[partition]
+            waiting = [upload.entry.ranges[0] for upload in writer.uploads]
+            durable[partition] = min(waiting, default=writer.buffer.offset if writer.buffer else offsets[partition])
             # The worker commits this before its next call.
-            writer.journal.committed = durable[partition] = (
-                writer.buffer.offset if writer.buffer else offsets[partition]
-            )
+            writer.journal.committed = durable[partition]
         return durable
 
     def close(self) -> None:
@@ -110,8 +116,12 @@ class ObjectSinkTask(SinkTask):
     def _upload(self) -> None:
         deadline = time.monotonic() + _UPLOAD_SECONDS
         writers = [writer for writer in self._writers.values() if writer.uploads or writer.journal.is_obsolete]
+        if writers and (early_seconds := self._upload_at - now_seconds()) > 0:
+            sleep(early_seconds)
         futures = [self._threads.submit(writer.upload, self._bucket, self._outbox, deadline) for writer in writers]
         wait(futures)
+        if writers:
+            self._upload_at = now_seconds() + self._rewrite_seconds
         with self._outages():
             for future in futures:
                 future.result()
