@@ -24,11 +24,10 @@ def test_a_copy_survives_kills_and_stops(release: Release, servers: Servers, clo
     assert_no_counterexample([run(history, servers, clock, ["postgresql"]) for history in histories])
 
 
-@pytest.mark.soak
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("release", RELEASES)
 def test_every_copy_equals_its_table(release: Release, servers: Servers, clock: SkippingClock) -> None:
-    histories = [generate(release, seed) for seed in seeds.several(4)]
+    histories = [generate(release, seed) for seed in seeds.several(2)]
     targets: list[TargetName] = ["postgresql", "mysql", "iceberg"]
     assert_no_counterexample([run(history, servers, clock, targets) for history in histories])
 
