@@ -7,7 +7,7 @@ import pytest
 
 from harness.database_servers import programs_of
 from harness.postgres import Postgres, postgres_server
-from harness.postgres_cdc.database import CdcDatabase, changes, materialized, offset, read_until
+from harness.postgres_cdc.database import PARTITION, CdcDatabase, changes, materialized, offset, read_until
 from ottla.connect.api import PermanentError, SourceRecord
 from ottla.connect.connectors.postgres.position import parse_lsn
 from ottla.connect.testing import SourceTester
@@ -69,6 +69,8 @@ def test_a_failover_that_loses_captured_commits_is_a_gap(capture: Capture) -> No
     capture.move_to(standby)
     with pytest.raises(PermanentError, match=r"is on timeline 1, which the server left at .* lacks commits"):
         capture.source.read(1)
+    capture.source.restart({"snapshot.mode": "when_needed"})
+    capture.converge()
 
 
 def test_a_failover_that_loses_only_other_commits_skips_none_of_the_new_ones(capture: Capture) -> None:
@@ -104,3 +106,20 @@ def test_a_restored_copy_of_the_data_directory_is_a_gap(capture: Capture, lost: 
     capture.source.restart()
     with pytest.raises(PermanentError, match="as after a restore from a backup"):
         capture.source.read(1)
+
+
+def test_after_pg_upgrade_the_tables_are_backfilled_and_the_slot_goes_on(capture: Capture) -> None:
+    server = capture.server
+    capture.catch_up()
+    capture.source.close()
+    server.value("INSERT INTO t VALUES (1)")
+    server.value("SELECT pg_replication_slot_advance('cdc', pg_current_wal_lsn())")  # pg_upgrade demands that.
+    server.upgrade()
+    server.value("INSERT INTO t VALUES (2)")
+    capture.source.restart()
+    with pytest.raises(PermanentError, match="another PostgreSQL cluster"):
+        capture.source.read(1)
+    # Only one version that keeps slots is installed, so the offset has to claim the earlier one.
+    offsets = [*capture.source.offsets, (PARTITION, {**offset(capture.source), "server_version": 17})]
+    capture.source = capture.stack.enter_context(SourceTester(capture.config, offsets=offsets))
+    capture.converge()

@@ -119,7 +119,7 @@ def test_a_table_that_loses_its_identity_leaves_the_main_publication(database: C
     database.sql("UPDATE a SET n = 1; DELETE FROM a")
 
 
-@pytest.mark.parametrize("settings", [{"table.include.list": "public.t"}], ids=["root"])
+@pytest.mark.parametrize("settings", [{}, {"table.include.list": "public.t"}], ids=["all", "root"])
 def test_a_partitioned_table_has_one_topic_with_each_row_once(database: CdcDatabase, settings: dict[str, str]) -> None:
     database.sql("CREATE TABLE t (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE t1 PARTITION OF t DEFAULT")
     database.sql("INSERT INTO t VALUES (1)")
@@ -279,6 +279,31 @@ def test_a_publication_that_is_created_again_is_a_gap(any_database: CdcDatabase,
     converge(database, source, "a", records)
 
 
+def test_the_options_of_its_own_publication_are_restored(database: CdcDatabase) -> None:
+    database.sql(TABLES)
+    source = database.source(ONLY_A)
+    records = source.read(1)
+    database.sql("ALTER PUBLICATION dbz_publication SET (publish = 'insert'); UPDATE a SET n = 1")
+    is_restored = "SELECT true FROM pg_publication WHERE pubname = 'dbz_publication' AND pubupdate"
+    wait_until(lambda: database.sql(is_restored), seconds=SECONDS, what="the options")
+    converge(database, source, "a", records)
+
+
+def test_operations_that_another_publication_lacks_are_named_and_then_backfilled(database: CdcDatabase) -> None:
+    database.sql(f"{TABLES}; CREATE PUBLICATION dbz_publication FOR TABLE a")
+    source = database.source(ONLY_A)
+    records = source.read(1)
+    database.sql("ALTER PUBLICATION dbz_publication SET (publish = 'insert, truncate')")
+    records += wait_for_status(source, "does not publish update or delete")
+    read_until(source, lambda _: str(source.waiting).startswith("the publication"))
+    fix = source.waiting
+    source.close()
+    database.sql("UPDATE a SET n = 1")
+    run_fix(database, fix)
+    source.restart()
+    converge(database, source, "a", records)
+
+
 @pytest.mark.usefixtures("roles")
 def test_errors_have_the_sql_that_grants_the_missing_rights(database: CdcDatabase) -> None:
     database.sql("ALTER ROLE capturer NOREPLICATION")
@@ -316,3 +341,11 @@ def test_a_role_that_can_only_read_is_told_how_a_superuser_creates_the_publicati
     assert len(source.read(2)) == 2
     assert members(database) == {"dbz_publication": ["a", "b"]}
     source.close()
+
+
+@pytest.mark.usefixtures("roles")
+def test_a_role_that_may_not_connect_is_told_the_grant(database: CdcDatabase) -> None:
+    name = database.server.create_database()
+    database.sql(f"REVOKE CONNECT ON DATABASE {name} FROM public")
+    with pytest.raises(SetupError, match=f'GRANT CONNECT ON DATABASE "{name}" TO "capturer"'):
+        database.source({"database.user": "capturer", "database.dbname": name})

@@ -24,6 +24,7 @@ from ottla.connect.connectors.debezium.value_types import (
 )
 from ottla.connect.connectors.postgres import literals
 from ottla.connect.connectors.postgres.catalog import Attribute, SqlType
+from ottla.connect.connectors.postgres.settings import Options
 from ottla.connect.connectors.postgres.spatial_types import SPATIAL_TYPES
 
 _UNLIMITED: Final = 2**31 - 1
@@ -91,18 +92,18 @@ _WHOLE_SECONDS_SIZES: Final = {"time": 8, "timetz": 14, "timestamp": 22, "timest
 class ColumnTypes:
     """The mapping under a connector's handling modes."""
 
-    def __init__(self, config: Values, money_digits: int, *, is_sql_ascii: bool = False) -> None:
+    def __init__(self, config: Values, options: Options, money_digits: int, *, is_sql_ascii: bool = False) -> None:
         self._is_sql_ascii = is_sql_ascii
         self._decimals: str = config["decimal.handling.mode"]
         self._times: str = config["time.precision.mode"]
         binary = binary_type(config["binary.handling.mode"])
         self._unknown = binary.after(str.encode) if config["include.unknown.datatypes"] else None
-        scale: int = config["money.fraction.digits"]
+        scale = options.money_scale
         self._types = _FIXED | {
             "bytea": binary.after(literals.parse_bytea),
             "date": date_type(self._times).after(literals.parse_date),
-            "hstore": _hstore(config["hstore.handling.mode"]),
-            "interval": _interval(config["interval.handling.mode"]),
+            "hstore": _hstore(options.hstore_mode),
+            "interval": _interval(options.interval_mode),
             "money": decimal_type(self._decimals, None, scale).after(
                 lambda text: with_scale(literals.parse_money(text, money_digits), scale)
             ),

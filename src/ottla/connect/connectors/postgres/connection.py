@@ -17,7 +17,7 @@ from psycopg.pq.abc import PGresult
 
 from ottla.connect.api import SourceContext, Values
 from ottla.connect.connectors.postgres.literals import decode_text
-from ottla.connect.connectors.postgres.settings import FILES
+from ottla.connect.connectors.postgres.settings import Address, SetupError
 
 WAIT_SECONDS: Final = 0.1
 BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -61,31 +61,37 @@ def text_array(texts: Iterable[str]) -> str:
 
 
 class Connection:
-    """In autocommit mode. Its methods raise ``psycopg.Error``."""
+    """In autocommit mode. Its methods raise ``psycopg.Error``, and the constructor also ``SetupError``."""
 
     def __init__(self, config: Values, context: SourceContext, *, replication: bool = False) -> None:
-        files = {
-            name.removeprefix("database."): context.directories.resolve(config[name]) for name in FILES if config[name]
-        }
+        address = Address.parse(config)
+        files = {name: context.directories.resolve(path) for name, path in address.ssl_files.items()}
         options: dict[str, Any] = {
-            "host": config["database.hostname"],
-            "port": config["database.port"],
-            "user": config["database.user"],
-            "password": config["database.password"],
-            "dbname": config["database.dbname"],
-            "sslmode": config["database.sslmode"],
-            "sslpassword": config["database.sslpassword"],
+            "host": address.host,
+            "port": address.port,
+            "user": address.user,
+            "password": address.password,
+            "dbname": address.database,
+            "sslmode": address.ssl_mode,
+            "sslpassword": address.ssl_password,
             **files,
             "replication": "database" if replication else None,
             "application_name": f"ottla {context.name}",
             "client_encoding": "UTF8",
             "connect_timeout": 10,
-            "keepalives": int(config["database.tcpKeepAlive"]),
+            "keepalives": int(address.keeps_alive),
             "keepalives_idle": 30,
             "keepalives_interval": 10,
             "tcp_user_timeout": 60_000,
         }
-        self._connection = psycopg.connect(**options, autocommit=True, prepare_threshold=None)
+        try:
+            self._connection = psycopg.connect(**options, autocommit=True, prepare_threshold=None)
+        except psycopg.OperationalError as error:
+            # A failure to connect has no error code.
+            if "CONNECT privilege" not in str(error):
+                raise
+            grant = f"GRANT CONNECT ON DATABASE {identifier(address.database)} TO {identifier(address.user)}"
+            raise SetupError(f"the role {address.user} lacks CONNECT on the database: {grant}") from error
         self.libpq = self._connection.pgconn
         self.version = self.libpq.server_version // 10_000
         self.is_sql_ascii = self.libpq.parameter_status(b"server_encoding") == b"SQL_ASCII"
@@ -97,7 +103,7 @@ class Connection:
             self._selector.register(self.libpq.socket, selectors.EVENT_READ)
             self.money_digits: int = self.value("SELECT scale(0::money::numeric)")
             """The decimal places of `money` in the server's own locale."""
-            self._configure("" if replication else config["database.initial.statements"] or "")
+            self._configure("" if replication else address.initial_statements)
         except BaseException:
             self.close()
             raise

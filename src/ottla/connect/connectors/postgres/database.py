@@ -17,6 +17,7 @@ from ottla.connect.connectors.debezium.value_types import INT64, STRING, optiona
 from ottla.connect.connectors.postgres.catalog import Attribute, Catalog, PublishedColumns
 from ottla.connect.connectors.postgres.column_types import ColumnTypes
 from ottla.connect.connectors.postgres.connection import Connection
+from ottla.connect.connectors.postgres.settings import DEFAULT_PUBLICATION, Options
 
 SOURCE: Final = source_schema(
     "postgresql",
@@ -34,18 +35,21 @@ _RECENT_TRANSACTIONS: Final = 4096
 class Database:
     def __init__(self, config: Values, context: SourceContext) -> None:
         self.config = config
+        self.options = Options.parse(config)
         self.names = Names(config, has_schemas=True)
         self.events = Events(config, context, self.names, "postgresql")
         self.filter = TableFilter(config, "schema")
         self.signal_tables = {name.replace('"', "") for name in config["signal.data.collection"]}
-        self.publication_names: tuple[str, ...] = (config["publication.name"],)
+        self.publication_names: tuple[str, ...] = (self.options.publication or DEFAULT_PUBLICATION,)
         """The publications that are streamed. The task sets them before it plans snapshots."""
         self.streamed: deque[int] = deque(maxlen=_RECENT_TRANSACTIONS)
         """The IDs of the latest transactions in the stream."""
         self._schemas = TableSchemas(config, self.names, SOURCE, self.events.incidents)
         self.connection = Connection(config, context)
         self.catalog = Catalog(self.connection)
-        self._types = ColumnTypes(config, self.connection.money_digits, is_sql_ascii=self.connection.is_sql_ascii)
+        self._types = ColumnTypes(
+            config, self.options, self.connection.money_digits, is_sql_ascii=self.connection.is_sql_ascii
+        )
 
     def captured(self) -> list[TableId]:
         return [table for table in self.catalog.tables() if table in self.filter]
@@ -79,7 +83,7 @@ class Database:
             "name": self.names.prefix,
             "ts_ms": micros // 1000,
             "snapshot": None,
-            "db": self.config["database.dbname"],
+            "db": self.options.database,
             "sequence": None,
             "ts_us": micros,
             "ts_ns": micros * 1000,

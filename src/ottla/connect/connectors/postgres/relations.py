@@ -16,7 +16,6 @@ from ottla.connect.connectors.postgres.connection import TABLE_ERRORS, identifie
 from ottla.connect.connectors.postgres.database import Database
 from ottla.connect.connectors.postgres.literals import parse_array
 from ottla.connect.connectors.postgres.pgoutput import Relation
-from ottla.connect.connectors.postgres.settings import reselected_columns
 from ottla.connect.connectors.postgres.tracking.topics import Topics
 
 Tuple = list[str | None]
@@ -53,7 +52,7 @@ class StreamedTable:
         self.has_table_key = [self._names[index] for index in self.schema.key_indexes] == self._key
         """False if ``message.key.columns`` has chosen another event key."""
         self.enum_columns = list(self._find_enum_columns())
-        self._is_reselected = reselected_columns(database.config)
+        self._is_reselected = database.options.is_reselected
         topics.record_events(relation.oid, self.schema)
 
     def lacks_key(self, old_values: Tuple) -> bool:
@@ -99,7 +98,7 @@ class StreamedTable:
         the row ``is_moved`` to another key or into the publication's row filter, or no snapshot has had it.
         """
         schema = self.schema
-        text = self._database.config["unavailable.value.placeholder"]
+        text = self._database.options.placeholder
         is_unknown = is_moved or self._topics.may_lack_rows(schema.id)
         placeholders = {index: _placeholder(schema.used[index], text) for index in unchanged if index in schema.used}
         wanted = [

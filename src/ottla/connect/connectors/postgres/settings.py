@@ -23,6 +23,38 @@ class SetupError(Exception):
     """The database does not fit the settings. The task restarts with backoff, and proceeds once it does."""
 
 
+class Address(Struct, frozen=True, kw_only=True):
+    """How to connect to the database."""
+
+    host: str
+    port: int
+    user: str
+    password: str | None
+    database: str
+    ssl_mode: str
+    ssl_password: str | None
+    ssl_files: dict[str, str]
+    """Paths by libpq's names for them."""
+    keeps_alive: bool
+    initial_statements: str
+
+    @classmethod
+    def parse(cls, config: Values) -> Self:
+        """Read a valid configuration."""
+        return cls(
+            host=config["database.hostname"],
+            port=config["database.port"],
+            user=config["database.user"],
+            password=config["database.password"],
+            database=config["database.dbname"],
+            ssl_mode=config["database.sslmode"],
+            ssl_password=config["database.sslpassword"],
+            ssl_files={name.removeprefix("database."): config[name] for name in FILES if config[name]},
+            keeps_alive=config["database.tcpKeepAlive"],
+            initial_statements=config["database.initial.statements"] or "",
+        )
+
+
 class Options(Struct, frozen=True, kw_only=True):
     """PostgreSQL's own settings. Those that all of Debezium's connectors have are read by ``debezium``."""
 
@@ -47,6 +79,14 @@ class Options(Struct, frozen=True, kw_only=True):
     identities: list[tuple[Regex, str]]
     """Table patterns, and the replica identities to set."""
 
+    hstore_mode: str
+    interval_mode: str
+    money_scale: int
+    placeholder: str
+    """What stands for an unchanged TOAST value."""
+    is_reselected: Callable[[str], bool]
+    """Returns True if the column `SCHEMA.TABLE:COLUMN` is queried instead."""
+
     @classmethod
     def parse(cls, config: Values) -> Self:
         """Read a valid configuration."""
@@ -66,6 +106,11 @@ class Options(Struct, frozen=True, kw_only=True):
             publication_mode=config["publication.autocreate.mode"],
             publishes_via_root=config["publish.via.partition.root"],
             identities=replica_identities(config["replica.identity.autoset.values"]),
+            hstore_mode=config["hstore.handling.mode"],
+            interval_mode=config["interval.handling.mode"],
+            money_scale=config["money.fraction.digits"],
+            placeholder=config["unavailable.value.placeholder"],
+            is_reselected=reselected_columns(config),
         )
 
 

@@ -180,7 +180,7 @@ class Snapshots:
         reason = error.diag.message_primary or str(error)
         if not isinstance(error, psycopg.errors.InsufficientPrivilege):
             return reason
-        role = identifier(self._database.config["database.user"])
+        role = identifier(self._database.options.user)
         if error.diag.source_function == "check_enable_rls":  # The message may be translated.
             return f"{reason}: ALTER ROLE {role} BYPASSRLS"
         schema = identifier(table.namespace)

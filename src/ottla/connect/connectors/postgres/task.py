@@ -30,7 +30,7 @@ from ottla.connect.connectors.postgres.position import Position
 from ottla.connect.connectors.postgres.replication.continuity import Continuity, GapError
 from ottla.connect.connectors.postgres.replication.keeper import Keeper
 from ottla.connect.connectors.postgres.replication.setup import Setup, plan_setup, slot_partition
-from ottla.connect.connectors.postgres.settings import VERSION_MIN, Options, SetupError
+from ottla.connect.connectors.postgres.settings import VERSION_MIN, SetupError
 from ottla.connect.connectors.postgres.slot import Slot, SlotState, wal_end
 from ottla.connect.connectors.postgres.snapshot import Snapshots
 from ottla.connect.connectors.postgres.stream import Stream
@@ -48,11 +48,11 @@ class PostgresTask(SourceTask):
 
     def __init__(self, config: Values, context: SourceContext) -> None:
         self._config = config
-        self._options = Options.parse(config)
         self._context = context
         self._mode = snapshot_mode(config)
         self._queue = SnapshotQueue(context, config["topic.prefix"])
         self._database = database = Database(config, context)
+        self._options = database.options
         self._plan = SnapshotPlan(database, self._queue, self._has_streamed)
         self._snapshots = Snapshots(database, self._queue, self._plan.topics, self._has_streamed)
         self._slot: Slot | None = None

@@ -183,7 +183,7 @@ class _Inspection:
     def _read_publications(self) -> list[_Publication]:
         rows = self._query(_PUBLICATIONS.format(names=text_array(self._database.publication_names)))
         if not rows:  # A snapshot without a stream needs none. It reads what a new publication would stream.
-            return [_Publication(0, "", 0, True, self._database.config["publish.via.partition.root"] is not False)]
+            return [_Publication(0, "", 0, True, self._database.options.publishes_via_root)]
         return [_Publication(*row) for row in rows]
 
     def _read_members(self) -> dict[tuple[int, int], int]:
