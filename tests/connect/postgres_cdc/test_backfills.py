@@ -9,6 +9,7 @@ import pytest
 
 from harness.postgres_cdc.database import CdcDatabase, changes, read_until
 from ottla.client import ProducerRecord
+from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.testing import MemoryTopics, SourceTester
 
 TOPIC = "shop.public.t"
@@ -223,6 +224,19 @@ def test_a_row_stays_in_its_chunk_if_the_event_of_its_change_is_skipped(database
     database.sql(f"{SNAPSHOT_SIGNAL}; COMMIT; UPDATE t SET n = 1")
     database.drain(source)
     assert copy_of(source.topics) == database.sql("SELECT * FROM t ORDER BY id")
+
+
+@pytest.mark.parametrize("condition", [None, "id = 1"])
+def test_a_repair_during_a_blocking_snapshot_deletes_no_live_row(database: CdcDatabase, condition: str | None) -> None:
+    database.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 20), 0")
+    source = start(database, SMALL)
+    source.close()
+    source = database.source(source.config.text, topics=source.topics)
+    records = read_until(source, changes)
+    source.task._loop.recapture(TableId("public", "t"), condition)
+    records += database.drain(source)
+    assert copy_of(source.topics) == database.sql("SELECT * FROM t ORDER BY id")
+    assert changes(records).count(("r", {"id": 1, "n": 0})) == 2
 
 
 def test_the_status_names_what_hides_stale_keys(database: CdcDatabase) -> None:

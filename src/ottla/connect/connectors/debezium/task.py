@@ -6,7 +6,8 @@ database needs, and then hands over to ``CaptureLoop.follow`` or ``CaptureLoop.s
 """
 
 import time
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
+from functools import partial
 from typing import Any, Final, Protocol
 
 from ottla.connect.api import SourceContext, SourceOffset, SourceRecord
@@ -110,6 +111,7 @@ class CaptureLoop:
             self._kafka_signals = KafkaSignals(options.prefix, options.signal_topic, context)
         self._stream: Stream | None = None
         self._findings: list[str] = []
+        self._postponed_recaptures: list[Callable[[], None]] = []
         self._next_commit = 0.0
         self._next_inspection = 0.0
         self._steps = database.run()
@@ -173,6 +175,10 @@ class CaptureLoop:
         With ``stale_keys``, or without a condition, the table is backfilled: only that can delete keys.
         """
         pending = self._queue.pending.get(table)
+        if pending is not None and pending.mode == "blocking":
+            # Its query would not start over, so the rows that it has passed would be before the new mark.
+            self._postponed_recaptures.append(partial(self.recapture, table, condition, stale_keys=stale_keys))
+            return
         if stale_keys or condition is None or (pending is not None and pending.query):
             self._queue.put(Request(table, "incremental"), is_signalled=True)
             return
@@ -196,6 +202,10 @@ class CaptureLoop:
         if is_between_transactions and self._queue.pending and self._queue.requests("blocking"):
             yield from self._backfills.flush()
             yield from self._database.read_blocking()
+        if recaptures := self._postponed_recaptures:
+            self._postponed_recaptures = []
+            for recapture in recaptures:
+                recapture()
         if self._queue.backfills or self._backfills.is_sweeping:
             yield from self._backfills.step()
         is_reading = is_between_transactions and bool(self._queue.pending) and self.incremental.step()
