@@ -217,6 +217,23 @@ def test_a_live_row_that_a_backfill_leaves_out_is_not_deleted(
     assert cause in status(source)
 
 
+def test_a_snapshot_query_that_is_set_during_a_backfill_deletes_no_live_row(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 20), 0")
+    source = start(database, SMALL)
+    source.close()
+    source = database.source(source.config.text, topics=source.topics)
+    read_until(source, changes)
+    source.close()
+    overrides = {
+        "snapshot.select.statement.overrides": "public.t",
+        "snapshot.select.statement.overrides.public.t": "SELECT * FROM t WHERE id > 15",
+    }
+    source = database.source({**source.config.text, **overrides}, offsets=source.offsets, topics=source.topics)
+    database.drain(source)
+    assert copy_of(source.topics) == database.sql("SELECT * FROM t ORDER BY id")
+    assert "snapshot.select.statement.overrides may leave out rows" in status(source)
+
+
 def test_a_row_stays_in_its_chunk_if_the_event_of_its_change_is_skipped(database: CdcDatabase) -> None:
     database.sql(f"{TABLE}; {SIGNALS}")
     source = start(database, {"skipped.operations": "u", **WITH_SIGNALS})

@@ -67,6 +67,9 @@ class Backfills:
         self._skipped_row: str | None = None
         """The problem of a row whose table is not known."""
         queue.refusal = events.options.snapshot_refusal
+        for table, backfill in queue.backfills.items():
+            if backfill.mark is not None and not backfill.is_read:
+                self._doubt_snapshot_query(table)  # It may have been set since the mark.
 
     @property
     def is_sweeping(self) -> bool:
@@ -175,6 +178,10 @@ class Backfills:
             backfill.doubt = doubt
             self._queue.save(table)
 
+    def _doubt_snapshot_query(self, table: TableId) -> None:
+        if str(table) in self._options.snapshot_queries:
+            self._doubt(table, "snapshot.select.statement.overrides may leave out rows")
+
     def _check_rows_arrive(self) -> None:
         """A live row whose record the worker drops, or sends elsewhere, would look stale."""
         marks = {
@@ -228,8 +235,7 @@ class Backfills:
                 raise
             self._note_unknown_keys(table, backfill, f"its topic cannot be described ({error})")
         if backfill.mark is not None:
-            if str(table) in self._options.snapshot_queries:
-                backfill.doubt = "snapshot.select.statement.overrides may leave out rows"
+            self._doubt_snapshot_query(table)
             self._queue.save(table)
         else:
             self._delete_nothing(table)
