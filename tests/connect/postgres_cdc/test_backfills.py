@@ -178,6 +178,18 @@ def test_the_rows_of_another_table_in_the_same_topic_are_kept(
     assert ("may be another table's" in status(source)) is not converges
 
 
+def test_the_rows_of_another_database_with_the_same_prefix_are_kept(database: CdcDatabase) -> None:
+    database.sql(TABLE)
+    source = start(database, SCHEMALESS)
+    origin = {"name": "shop", "db": "another", "schema": "public", "table": "t"}
+    event = {"op": "c", "after": {"id": 10, "n": 0}, "source": origin}
+    source.topics.append(ProducerRecord(TOPIC, json.dumps(event).encode(), b'{"id":10}'))
+    database.sql("TRUNCATE t")
+    database.drain(source)
+    assert copy_of(source.topics) == [(10, 0)]
+    assert "may be another table's or connector's" in status(source)
+
+
 def test_the_records_of_another_program_in_a_routed_topic_are_kept(database: CdcDatabase) -> None:
     database.sql(TABLE)
     source = start(database, {"transforms": "route,unwrap", **TO_ONE_TOPIC, **UNWRAP, **SCHEMALESS})

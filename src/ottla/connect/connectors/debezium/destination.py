@@ -136,7 +136,10 @@ def owner_of(record: SinkRecord, source: Any, probe: Probe, destination: Destina
     labels = {name: key[name] for name in destination.labels if name in key} if isinstance(key, dict) else {}
     if isinstance(source, dict) and "table" in source:
         names = ("name", _namespace_field(probe.source), "table")
-        return "table" if all(source.get(name) == probe.source[name] for name in names) else "other"
+        if any(source.get(name) != probe.source[name] for name in names):
+            return "other"
+        # PostgreSQL's database may have been renamed, or may be that of another connector with the same prefix.
+        return "table" if source.get("db") == probe.source["db"] else "unknown"
     writer = next((str(header.value) for header in record.headers if header.name == PREFIX_HEADER), None)
     if writer not in (None, prefix) or any(value != destination.labels[name] for name, value in labels.items()):
         return "other"
