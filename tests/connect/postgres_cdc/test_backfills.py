@@ -152,6 +152,12 @@ def test_a_key_of_a_wider_type_is_the_same_key(database: CdcDatabase) -> None:
     assert "keys have moved to other partitions" in status(source)
 
 
+def test_a_row_follows_the_delete_of_its_key_in_another_unit(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE t (at timestamp(3) PRIMARY KEY); INSERT INTO t VALUES ('2020-01-01')")
+    _, records = reset(database, start(database), "ALTER TABLE t ALTER at TYPE timestamp(6)")
+    assert [operation for operation, _ in changes(records)] == ["r", "d", "r"]
+
+
 def test_a_row_follows_the_delete_of_a_key_that_differs_only_in_case(database: CdcDatabase) -> None:
     database.sql("CREATE TABLE t (id text PRIMARY KEY); INSERT INTO t VALUES ('a')")
     _, records = reset(database, start(database), "UPDATE t SET id = 'A'")

@@ -14,6 +14,7 @@ from contextlib import closing
 from enum import Enum, auto
 from typing import Final
 
+from ottla.connect.api import DataType
 from ottla.connect.api.output import SourceOutput, StoredRecord, TopicExtent
 from ottla.connect.api.records import StoredKey
 from ottla.connect.connectors.changes.events import read_event
@@ -73,6 +74,7 @@ class Sweep:
         self._is_shared = is_shared
         self._positions: dict[int, int] = dict(self._mark.ends)
         """How far the records after the mark have been read."""
+        self._fresh_key_schemas: list[DataType] = []
 
     def run(self) -> Generator[Turn, None, None]:
         with closing(StaleKeys()) as keys:
@@ -129,7 +131,7 @@ class Sweep:
         ends = self._extent().ends
         with closing(self._output.topics.read(self._mark.topic, dict(self._positions), ends)) as batches:
             for records in batches:
-                named = ((self._name(record), record.partition) for record in records)
+                named = ((self._name(record, is_fresh=True), record.partition) for record in records)
                 keys.add_fresh((name, partition) for name, partition in named if name is not None)
                 self._positions.update((record.partition, record.offset + 1) for record in records)
                 yield not records
@@ -184,18 +186,29 @@ class Sweep:
         columns = key_columns(schema, key, event.row)
         has_other_fields = (frozenset(key) if isinstance(key, dict) else None) != self._destination.key_fields
         lacks_columns = any(field.name not in columns for field in schema.key_schema.fields)
+        is_ambiguous = has_other_fields or lacks_columns or self._has_other_types(record.key_schema)
         stored_key = StoredKey(stored.partition, stored.key)
-        return True, StaleKey(stored=stored_key, columns=columns, is_ambiguous=has_other_fields or lacks_columns)
+        return True, StaleKey(stored=stored_key, columns=columns, is_ambiguous=is_ambiguous)
 
-    def _name(self, record: StoredRecord) -> KeyName | None:
+    def _has_other_types(self, key_schema: DataType | None) -> bool:
+        """Return True if a live key may be this one in another notation, as microseconds are to milliseconds."""
+        if key_schema is None:
+            return False
+        types = _notations(key_schema)
+        others = map(_notations, self._fresh_key_schemas)
+        return any(other.keys() == types.keys() and other != types for other in others)
+
+    def _name(self, record: StoredRecord, *, is_fresh: bool = False) -> KeyName | None:
         if record.key is None:
             return None
         try:
-            key, _ = self._output.decode_key(record)
+            key, schema = self._output.decode_key(record)
         except Exception as error:
             if not is_bad_record(error):
                 raise
             return KeyName(record.key, record.key)
+        if is_fresh and schema is not None and schema not in self._fresh_key_schemas:
+            self._fresh_key_schemas.append(schema)
         return key_name(key_value(key))
 
     def _extent(self) -> TopicExtent:
@@ -203,3 +216,9 @@ class Sweep:
         if extent is None or extent.topic_id != self._mark.topic_id:
             raise TopicReplacedError
         return extent
+
+
+def _notations(key_schema: DataType) -> dict[str, str]:
+    """Return how each part of a key is written. Integers of all widths are the same."""
+    parts = {field.name: field.type for field in key_schema.fields} or {"": key_schema}
+    return {name: part.name or ("int" if part.kind.startswith("int") else part.kind) for name, part in parts.items()}
