@@ -143,6 +143,7 @@ def test_the_old_keys_are_deleted_and_the_rows_come_last_after_a_change_of_the_k
     source, records = reset(database, start(database), "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, n)")
     assert copy_of(source.topics) == database.sql("SELECT * FROM t ORDER BY id")
     assert [operation for operation, _ in changes(records)] == ["r"] * 6 + ["d"] * 6 + ["r"] * 6
+    assert "a sink may apply an older record last" in status(source), "partitions have no order"
 
 
 def test_a_key_of_a_wider_type_is_the_same_key(database: CdcDatabase) -> None:

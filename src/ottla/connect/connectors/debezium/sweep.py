@@ -125,6 +125,8 @@ class Sweep:
             self.deleted += 1
             if key.is_ambiguous:
                 self._backfill.reads_again = True
+                # The live row may be in another partition, and then does not follow the delete.
+                self.has_moved_keys |= len(self._positions) > 1
 
     def _read_fresh(self, keys: StaleKeys) -> Generator[bool, None, None]:
         """Read on to the current end of the topic. After each batch, yield True if it was empty."""
