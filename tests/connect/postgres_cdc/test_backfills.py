@@ -253,6 +253,17 @@ def test_a_snapshot_query_that_is_set_during_a_backfill_deletes_no_live_row(data
     assert "snapshot.select.statement.overrides may leave out rows" in status(source)
 
 
+def test_a_change_of_the_keys_collation_during_a_backfill_loses_no_row(database: CdcDatabase) -> None:
+    database.sql('CREATE TABLE t (id text COLLATE "C" PRIMARY KEY)')
+    database.sql("INSERT INTO t SELECT 'B' || n FROM generate_series(1, 20) n; INSERT INTO t VALUES ('a')")
+    source = start(database, SMALL)
+    source.task._loop.recapture(TableId("public", "t"), None)
+    read_until(source, changes)
+    database.sql('ALTER TABLE t ALTER id TYPE text COLLATE "und-x-icu"')
+    database.drain(source)
+    assert copy_of(source.topics) == sorted(database.sql("SELECT * FROM t"))
+
+
 def test_a_row_stays_in_its_chunk_if_the_event_of_its_change_is_skipped(database: CdcDatabase) -> None:
     database.sql(f"{TABLE}; {SIGNALS}")
     source = start(database, {"skipped.operations": "u", **WITH_SIGNALS})

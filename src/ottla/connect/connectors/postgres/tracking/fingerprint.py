@@ -26,6 +26,7 @@ class Column(Struct, frozen=True, array_like=True):
     number: int
     name: str
     type_oid: int
+    collation: int = 0
 
 
 class Part(Struct, frozen=True, array_like=True):
@@ -200,6 +201,9 @@ def _changed_columns(stored: Fingerprint, current: Fingerprint) -> Iterator[str]
             yield f"the column {old.name} was renamed to {column.name}"
         elif old.type_oid != column.type_oid and not {old.type_oid, column.type_oid} <= _TEXT_TYPES:
             yield f"the type of the column {column.name} has changed"
+        elif old.collation != column.collation and column.name in current.key:
+            # A backfill that went on from its last key in another order has left out rows, and deleted their keys.
+            yield f"the collation of the key column {column.name} has changed"
 
 
 def _added_columns(stored: Fingerprint, table: InspectedTable) -> Iterator[str]:

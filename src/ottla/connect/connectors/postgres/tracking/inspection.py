@@ -58,8 +58,8 @@ LATERAL (
 WHERE c.oid = ANY ({{oids}})
 """
 _COLUMNS: Final = """
-SELECT attrelid::bigint, attname::text, atttypid::bigint, attnum, attgenerated::text, atthasdef FROM pg_attribute
-WHERE attrelid = ANY ({oids}) AND attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum
+SELECT attrelid::bigint, attname::text, atttypid::bigint, attnum, attgenerated::text, atthasdef, attcollation::bigint
+FROM pg_attribute WHERE attrelid = ANY ({oids}) AND attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum
 """
 _LABELS: Final = """
 WITH RECURSIVE derived (oid, enum) AS (
@@ -158,6 +158,8 @@ class _Inspection:
         self._labels: dict[int, dict[str, int]] = defaultdict(dict)
         self._known_types: dict[int, bool] = {}
         self._defaulted: dict[int, set[str]] = defaultdict(set)
+        self._collations: dict[int, dict[int, int]] = defaultdict(dict)
+        """By table and column number."""
         self._publications = self._read_publications()
         self._is_via_root = any(publication.is_via_root for publication in self._publications)
         self._members = self._read_members()
@@ -169,7 +171,8 @@ class _Inspection:
         for oid, *details in self._query(_DETAILS.format(oids=_oid_array(related))):
             self._details[oid] = _Details(*details)
         columns = self._query(_COLUMNS.format(oids=_oid_array(self._captured)))
-        for oid, name, type_oid, number, generated, has_default in columns:
+        for oid, name, type_oid, number, generated, has_default, collation in columns:
+            self._collations[oid][number] = collation
             if has_default:
                 self._defaulted[oid].add(name)
             self._attributes[oid].append(Attribute(name, type_oid, -1, number=number, generated=generated))
@@ -204,10 +207,14 @@ class _Inspection:
         if is_published:
             problems += [_lacks_key(table.id, part.id, key) for part in unlogged_keys[:1]]
             problems += [_is_not_logged(table.id, part) for part in tree if part.kind == "f" or not part.is_logged]
+        collations = self._collations[table.oid]
+        columns = (
+            Column(column.number, column.name, column.type_oid, collations[column.number]) for column in attributes
+        )
         fingerprint = Fingerprint(
             oid=table.oid,
             membership=self._membership(table, self._publications) if is_published else "",
-            columns=tuple(Column(column.number, column.name, column.type_oid) for column in attributes),
+            columns=tuple(columns),
             last_column=details.last_column,
             key=tuple(key),
             logs_key=not unlogged_keys,
