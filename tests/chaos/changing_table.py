@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import random
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any, Final
 
 import psycopg
@@ -38,14 +36,11 @@ CREATE TRIGGER log_change AFTER INSERT OR UPDATE OR DELETE ON items FOR EACH ROW
 CREATE ROLE cdc LOGIN REPLICATION;
 GRANT SELECT ON items TO cdc;
 CREATE PUBLICATION dbz_publication FOR TABLE items;
-
--- The role's snapshot stops in the middle of the table for as long as the advisory lock is held.
-ALTER TABLE items ENABLE ROW LEVEL SECURITY;
-CREATE POLICY halfway ON items USING (id < {rows} / 2 OR pg_advisory_xact_lock_shared(1) IS NOT NULL);
-ALTER ROLE cdc SET enable_sort = off;
 """
 NEXT: Final = "nextval('numbers')"
 PAUSE_SECONDS: Final = 0.02
+ROW_BYTES: Final = 90
+"""On average, with the TOAST values."""
 
 
 class ChangingTable:
@@ -77,14 +72,10 @@ class ChangingTable:
     def add_column(self) -> None:
         self.execute(f"ALTER TABLE items ADD seen date; UPDATE items SET seen = now(), version = {NEXT} WHERE id < 99")
 
-    @contextmanager
-    def holding_snapshots(self) -> Iterator[None]:
-        connection = self._server.connect()
-        try:
-            connection.execute("SELECT pg_advisory_lock(1)")
-            yield
-        finally:
-            connection.close()
+    @property
+    def snapshot_bytes(self) -> int:
+        """About what the server sends for a snapshot."""
+        return self._rows * ROW_BYTES
 
     def write(self) -> None:
         """Commit small transactions until ``stop``, also across restarts of the server."""

@@ -21,6 +21,7 @@ from typing import Any
 import pytest
 
 from chaos.shop_run import RECOVERY_SECONDS, SETTINGS
+from chaos.stalling_link import StallingLink, stalling_link
 from harness.connect_workers import ConnectWorker, connect_cluster
 from harness.postgres import Postgres, postgres_server, programs
 from harness.processes import children, wait_until
@@ -62,13 +63,17 @@ SINK = {
 class Pipeline:
     """The processes under test."""
 
-    def __init__(self, brokers: OttlaCluster, database: Postgres, workers: list[ConnectWorker], registry: str) -> None:
+    def __init__(
+        self, brokers: OttlaCluster, database: Postgres, workers: list[ConnectWorker], registry: str, link: StallingLink
+    ) -> None:
         self.brokers, self.database, self.workers, self.registry = brokers, database, workers, registry
+        self.link = link
+        """Between the source and the database."""
         self.target = database.create_database()
 
     def create_connectors(self) -> None:
         port = self.database.port
-        source = SOURCE | {"database.port": str(port)}
+        source = SOURCE | {"database.port": str(self.link.port)}
         sink = SINK | {"connection.url": f"jdbc:postgresql://127.0.0.1:{port}/{self.target}"}
         for name, config in (("source", source), ("sink", sink)):
             status, answer = self.workers[0].ask("PUT", f"/connectors/{name}/config", config)
@@ -143,11 +148,12 @@ def running_pipeline(home: Path) -> Iterator[Pipeline]:
         stack.callback(brokers.kill)
         brokers.start()
         database = stack.enter_context(postgres_server(binaries))
+        link = stack.enter_context(stalling_link(f"127.0.0.1:{database.port}"))
         registry = stack.enter_context(serving("registry", brokers.bootstrap, home)).url
         avro = {"": "io.confluent.connect.avro.AvroConverter", ".schema.registry.url": registry}
         converters = {f"{part}.converter{name}": value for part in ("key", "value") for name, value in avro.items()}
         start_worker = stack.enter_context(connect_cluster(brokers.bootstrap, home, "connect", converters))
-        yield Pipeline(brokers, database, [start_worker(), start_worker()], registry)
+        yield Pipeline(brokers, database, [start_worker(), start_worker()], registry, link)
 
 
 def test_the_copy_equals_the_table_and_the_topic_has_each_change_once(
@@ -173,8 +179,8 @@ def test_the_copy_equals_the_table_and_the_topic_has_each_change_once(
 
 
 def interrupt_snapshot(pipeline: Pipeline, table: ChangingTable, rng: random.Random) -> int:
-    """Kill the source's worker halfway through the snapshot. Return how many changes may precede the stream."""
-    with table.holding_snapshots():
+    """Kill the source's worker in the middle of the snapshot. Return how many changes may precede the stream."""
+    with pipeline.link.stalling(table.snapshot_bytes // 3):
         pipeline.create_connectors()
         pipeline.wait_for_version(0)
         changes = len(table.changes())

@@ -57,6 +57,8 @@ class Relay:
             await asyncio.wait(pumps, return_when=asyncio.FIRST_COMPLETED)
             # Give the broker time to handle the forwarded requests, although their answers are lost.
             await asyncio.sleep(CARRY_OUT_SECONDS)
+        except ConnectionError:
+            pass  # The server is down, and the client sees its connection closed.
         finally:
             for pump in pumps:
                 pump.cancel()
