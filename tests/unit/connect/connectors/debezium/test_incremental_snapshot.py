@@ -34,7 +34,7 @@ class Window:
         self.table, self.position, self.reads = schema("id", "n", "big"), 0, 0
         self.queue, self.events = SnapshotQueue(context, "shop"), Events(CONFIG, context, NAMES, "test")
         self.snapshot = IncrementalSnapshot(self.queue, self, self.events)
-        self.queue.put(Request(TABLE, "incremental"))
+        self.queue.backfill(TABLE, "a test", keeps_keys=True)
         self.snapshot.step()
 
     def read_chunk(self, request: Request) -> Chunk:
