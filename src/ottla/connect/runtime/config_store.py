@@ -164,7 +164,7 @@ class Configs:
                 self.restarts[name, request.task] = Restart(offset, request.only_failed)
         elif (name := key.removeprefix("recapture-")) != key:
             recapture = read_value(record, Recapture)
-            self.recaptured = recapture and (name, recapture)
+            self.recaptured = None if recapture is None else (name, recapture)
         elif (name := key.removeprefix("tasks-fencing-")) != key:
             fencing = read_value(record, _Fencing)
             set_or_delete(self.fenced_counts, name, fencing and fencing.task_count)
