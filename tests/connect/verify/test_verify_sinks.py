@@ -143,6 +143,21 @@ def test_a_repair_keeps_what_the_topic_cannot_vouch_for(verifier: Verifier, orde
     assert db.rows("t", "id, name, body") == [(1, "a", "long"), (2, "b", "long"), (3, "b", None)]
 
 
+def test_a_repair_changes_nothing_if_records_could_not_be_replayed(verifier: Verifier, orders: Orders, db: Db) -> None:
+    """The sink may have written them with other settings, other column types or another version."""
+    db.run("ALTER TABLE t ALTER name TYPE text")
+    orders.write([1, 2], name="a")
+    orders.write([2, 3], name="b" * 50)
+    with verifier.connector(orders.sink(db)) as name:
+        wait_for_rows(db, "name LIKE 'b%'", 2)
+        wait_for_rows(db, "true", 3)
+        db.run("ALTER TABLE t ALTER name TYPE varchar(1) USING left(name, 1)")
+        report = verifier.report(name, "--repair")
+    assert db.rows("t", "id, name") == [(1, "a"), (2, "b"), (3, "b")]
+    assert report["verdict"] == "different"
+    assert "nothing was changed" in report["tables"][0]["reason"]
+
+
 def test_a_sink_that_is_behind_or_only_inserts_is_never_called_equal(
     verifier: Verifier, orders: Orders, db: Db
 ) -> None:

@@ -198,6 +198,10 @@ class _Verification:
     def _write_differences(self, shadow: Shadow) -> None:
         if not self._findings[shadow.name].total:
             return
+        # The sink may have written such a record, whose row a repair would delete or set back to an older version.
+        if shadow.rejected or self._replay.unreadable:
+            self._repair_errors[shadow.name] = "nothing was changed, because not all records could be replayed"
+            return
         self._control.progress = Progress(f"repairing {shadow.name}")
         self._repair_errors.pop(shadow.name, None)
         for statement in shadow.repairs(deletes=self._deletes and self._has_history(shadow)):
