@@ -124,6 +124,17 @@ def test_exactly_the_planted_keys_are_reported_and_repaired_while_the_sink_write
     assert db.run("SELECT name, body, local FROM t WHERE id IN (6, 9)") == [("b", "long", 8)]
 
 
+@pytest.mark.parametrize("db", ["mysql"], indirect=True)
+def test_a_key_in_another_case_differs(verifier: Verifier, orders: Orders, db: Db) -> None:
+    orders.write([1], name="a")
+    with verifier.connector(orders.sink(db)) as name:
+        wait_for_rows(db, "true", 1)
+        db.run("UPDATE t SET region = upper(region)")
+        report = verifier.report(name, "--repair")
+    assert (report["verdict"], differences(report)) == ("repaired", {"t": [(key(1), "different", "region")]}), report
+    assert db.rows("t", "region") == [("r'1",)]
+
+
 def test_a_repair_keeps_what_the_topic_cannot_vouch_for(verifier: Verifier, orders: Orders, db: Db) -> None:
     orders.write([1, 2], name="a", body="long")
     with verifier.connector(orders.sink(db)) as name, Admin(verifier.bootstrap) as admin:

@@ -74,7 +74,7 @@ class Shadow:
         while True:
             control.progress = Progress(f"comparing {self.name}", count)
             until = next(iter(self._database.execute(self.statements.range_end(after))), None)
-            self._execute(self.statements.find_suspects(self._values, after, until))
+            self._execute(self.statements.find_suspects(self._compared, after, until))
             if until is None:
                 break
             after = until
@@ -89,7 +89,7 @@ class Shadow:
         self._execute(self.statements.look_at_suspects([*self._keys, *self._stored_values]))
 
     def clear_suspects(self) -> None:
-        self._execute(self.statements.clear_suspects(self._values))
+        self._execute(self.statements.clear_suspects(self._compared))
 
     def unsettled(self) -> int:
         """Return the number of suspects that the sink may have been writing during the last check."""
@@ -105,7 +105,7 @@ class Shadow:
             findings.doubts[_CHANGING] = unsettled
         if self.is_truncated_since_check:
             return findings
-        values = self._values
+        values = self._compared
         size = len(self._keys)
         for rows in self._database.stream(self.statements.differences(values), _FETCH_ROWS):
             for row in rows:
@@ -126,7 +126,7 @@ class Shadow:
     def repairs(self, *, deletes: bool) -> list[str]:
         """Return the statements that make the rows of the last check equal."""
         statements = [self.statements.delete_extra(self._values)] if deletes else []
-        if updated := [column for column in self._values if not column.identity_always]:
+        if updated := [column for column in self._compared if not column.identity_always]:
             partial = [column for column in updated if column not in self._always_written]
             statements.append(self.statements.update_different(updated, partial))
         return [*statements, self.statements.insert_missing([*self._keys, *self._values])]
@@ -139,8 +139,13 @@ class Shadow:
 
     @property
     def _values(self) -> list[Column]:
-        """The columns that are compared."""
+        """The columns besides the key that the records write."""
         return [column for column in self._stored_values if column in self._written]
+
+    @property
+    def _compared(self) -> list[Column]:
+        """Rows are matched with the key's collations, so a matched key can still differ, as 'a' does from 'A'."""
+        return [*(key for key in self._keys if key.is_loose), *self._values]
 
     def _differing(self, columns: Sequence[Column], states: Sequence[int]) -> tuple[str, ...]:
         """NULL is also expected where no record had a value. The table may then have a default or an older value."""
