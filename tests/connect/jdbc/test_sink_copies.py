@@ -273,6 +273,13 @@ def test_a_value_is_never_rounded_or_cut(pg: Db, column: str, field: DataType, v
         sink.put([Topics().write("t", id=(INT, 1), v=(field, value))])
 
 
+def test_widening_keeps_the_collation(pg: Db) -> None:
+    pg.run('CREATE TABLE t (id INT PRIMARY KEY, v varchar(1) COLLATE "POSIX")')
+    with pg.sink(EVOLVE, DEBEZIUM_SINK) as sink:
+        sink.put([Topics().write("t", id=(INT, 1), v=(TEXT, "longer"))])
+    assert pg.run("SELECT v, collation for (v) FROM t") == [("longer", '"POSIX"')]
+
+
 def test_old_rows_get_real_defaults_and_no_invented_ones(target: Db) -> None:
     def column(data_type: DataType, default: Any, value: Any) -> tuple[DataType, Any]:
         return replace(data_type, default=Default(default)), value

@@ -21,7 +21,7 @@ def alteration(database: Database, table: Table, column: Column, new_type: str |
     name = database.quote(column.name)
     match database.dialect:
         case "postgres":
-            change = "DROP NOT NULL" if new_type is None else f"TYPE {new_type}"
+            change = "DROP NOT NULL" if new_type is None else _postgres_type(database, table, column, new_type)
             return [f"ALTER TABLE {table.sql} ALTER COLUMN {name} {change}"]
         case "mysql":
             return [f"ALTER TABLE {table.sql} MODIFY {name} {_mysql_definition(database, table, column, new_type)}"]
@@ -45,6 +45,18 @@ def apply_alteration(database: Database, statements: list[str]) -> None:
         except Exception:
             database.execute("ROLLBACK")
             raise
+
+
+def _postgres_type(database: Database, table: Table, column: Column, new_type: str) -> str:
+    """Return the clause that changes a column's type. Without COLLATE, the column would get the type's collation."""
+    collations = database.execute(
+        "SELECT n.nspname, c.collname FROM pg_attribute a JOIN pg_collation c ON c.oid = a.attcollation "
+        "JOIN pg_namespace n ON n.oid = c.collnamespace WHERE c.collname <> 'default' "
+        f"AND a.attrelid = to_regclass({database.literal(table.sql)}) AND a.attname = {database.literal(column.name)}"
+    )
+    if collations:
+        return f"TYPE {new_type} COLLATE {database.quote(*collations[0])}"
+    return f"TYPE {new_type}"
 
 
 def _mysql_definition(database: Database, table: Table, column: Column, new_type: str | None) -> str:
