@@ -273,6 +273,19 @@ def test_a_value_is_never_rounded_or_cut(pg: Db, column: str, field: DataType, v
         sink.put([Topics().write("t", id=(INT, 1), v=(field, value))])
 
 
+@pytest.mark.parametrize("dialect", ["pg", "sqlite"])
+def test_widening_keeps_all_digits_of_the_stored_numbers(dialect: str, request: pytest.FixtureRequest) -> None:
+    db: Db = request.getfixturevalue(dialect)
+    db.run("CREATE TABLE t (id INT PRIMARY KEY, v DOUBLE PRECISION)")
+    numbers = [Decimal(text) for text in ("0.1", "1234567.123456789", "0.30000000000000004", "0.12345678901234567891")]
+    topics = Topics()
+    with db.sink(EVOLVE, DEBEZIUM_SINK) as sink:
+        for key, number in enumerate(numbers):
+            sink.put([topics.write("t", id=(INT, key), v=(DataType("decimal", scale=20), number))])
+        settle(sink)
+    assert [Decimal(value) for _, value in db.rows()] == numbers
+
+
 def test_widening_keeps_the_collation(pg: Db) -> None:
     pg.run('CREATE TABLE t (id INT PRIMARY KEY, v varchar(1) COLLATE "POSIX")')
     with pg.sink(EVOLVE, DEBEZIUM_SINK) as sink:

@@ -49,6 +49,9 @@ def apply_alteration(database: Database, statements: list[str]) -> None:
 
 def _postgres_type(database: Database, table: Table, column: Column, new_type: str) -> str:
     """Return the clause that changes a column's type. Without COLLATE, the column would get the type's collation."""
+    if column.family == "float" and new_type.startswith("NUMERIC"):
+        # The direct cast keeps only 15 digits of a double, and 6 of a real.
+        return f"TYPE {new_type} USING {database.quote(column.name)}::text::{new_type}"
     collations = database.execute(
         "SELECT n.nspname, c.collname FROM pg_attribute a JOIN pg_collation c ON c.oid = a.attcollation "
         "JOIN pg_namespace n ON n.oid = c.collnamespace WHERE c.collname <> 'default' "
@@ -81,10 +84,13 @@ def _sqlite_rebuild(database: Database, table: Table, column: Column, new_type: 
         "AND sql IS NOT NULL ORDER BY type <> 'table'"
     )
     definition, *indexes_and_triggers = (sql for (sql,) in objects)
-    names = ", ".join(database.quote(each.name) for each in table.columns if not each.generated)
+    values = {each.name: database.quote(each.name) for each in table.columns if not each.generated}
+    names = ", ".join(values.values())
+    if new_type == "TEXT":
+        values[column.name] = _sqlite_exact_text(database.quote(column.name))
     return [
         f"CREATE TABLE {_SQLITE_REBUILT} {_sqlite_body(definition, column, new_type)}",
-        f"INSERT INTO {_SQLITE_REBUILT} ({names}) SELECT {names} FROM {table.sql}",
+        f"INSERT INTO {_SQLITE_REBUILT} ({names}) SELECT {', '.join(values.values())} FROM {table.sql}",
         f"DROP TABLE {table.sql}",
         # Otherwise the rename fails on views of the table, which has just been dropped.
         "PRAGMA legacy_alter_table = ON",
@@ -92,6 +98,13 @@ def _sqlite_rebuild(database: Database, table: Table, column: Column, new_type: 
         "PRAGMA legacy_alter_table = OFF",
         *indexes_and_triggers,
     ]
+
+
+def _sqlite_exact_text(name: str) -> str:
+    """Return the SQL for a column's value with all digits of a double. SQLite's own conversion keeps only 15."""
+    texts = [f"printf('%!.{digits}g', {name})" for digits in (15, 16, 17)]
+    shorter = " ".join(f"WHEN CAST({text} AS REAL) = {name} THEN {text}" for text in texts[:-1])
+    return f"CASE WHEN typeof({name}) <> 'real' THEN {name} {shorter} ELSE {texts[-1]} END"
 
 
 def _sqlite_body(definition: str, column: Column, new_type: str | None) -> str:
