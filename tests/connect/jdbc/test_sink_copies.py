@@ -354,3 +354,12 @@ def test_the_truncate_of_a_parent_waits_for_its_children(target: Db) -> None:
             sink.send(table, {"op": "t", "source": {}, "after": None})
         settle(sink)
     assert target.rows() == target.rows("child") == []
+
+
+def test_a_tolerated_plain_record_never_removes_not_null(sqlite: Db) -> None:
+    sqlite.run("CREATE TABLE t (id INT PRIMARY KEY, n INT NOT NULL)")
+    schema = struct_of([("id", INT)])
+    stray = SinkRecord(topic="t", key={"id": 1}, key_schema=schema, value={"id": 1}, value_schema=schema, offset=0)
+    with sqlite.sink(EVOLVE, DEBEZIUM_SINK) as sink, pytest.raises(TableError, match="NOT NULL column n: run"):
+        sink.put([stray])
+    assert sqlite.run("SELECT \"notnull\" FROM pragma_table_info('t') WHERE name = 'n'") == [(1,)]

@@ -110,7 +110,8 @@ class Destinations:
         is_table_to_blame = layout.is_captured or isinstance(misfit, _MissingFieldError)
         if not is_table_to_blame and (options.is_tolerant or _is_schemaless(layout) or not options.evolves):
             raise ValueError(advice)
-        if not options.evolves:
+        # Where bad records are expected, a stray one must not remove a table's constraints.
+        if not options.evolves or (options.is_tolerant and not layout.is_captured):
             raise TableError(table.name, advice)
         try:
             apply_alteration(database, statements)
