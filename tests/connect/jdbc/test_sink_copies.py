@@ -363,3 +363,14 @@ def test_a_tolerated_plain_record_never_removes_not_null(sqlite: Db) -> None:
     with sqlite.sink(EVOLVE, DEBEZIUM_SINK) as sink, pytest.raises(TableError, match="NOT NULL column n: run"):
         sink.put([stray])
     assert sqlite.run("SELECT \"notnull\" FROM pragma_table_info('t') WHERE name = 'n'") == [(1,)]
+
+
+def test_a_decimal_key_in_sqlite_never_becomes_two_rows(sqlite: Db) -> None:
+    """As text, the stored key 1.5 would no longer be the 1.50 of the events."""
+    sqlite.run("CREATE TABLE t (id NUMERIC PRIMARY KEY, n INT)")
+    topics = Topics()
+    with sqlite.sink(EVOLVE, DEBEZIUM_SINK) as sink:
+        for number, key in enumerate(["1.50", "12345678901234567890.01", "1.50"]):
+            sink.put([topics.write("t", id=(DataType("decimal", scale=2), Decimal(key)), n=(INT, number))])
+        assert sqlite.rows() == [(1.5, 2)]
+        assert len(sink.dead_letters) == 1

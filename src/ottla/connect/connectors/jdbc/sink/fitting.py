@@ -155,7 +155,8 @@ class Fitting(Struct, frozen=True, kw_only=True):
     def _number_type(self, number: Decimal, logical: DataType) -> str | None:
         column, dialect = self.column, self.dialect
         if dialect == "sqlite":
-            return "TEXT"
+            # As text, the stored key 1.5 would not match the 1.50 of later records.
+            return None if self.is_key and logical.scale != 0 else "TEXT"
         is_small = column.family == "integer" and _COLUMN_BITS.get(column.type, 64) < 64
         if is_small and logical.kind in INTEGER_BITS:
             is_wider = INTEGER_BITS[logical.kind] > _COLUMN_BITS[column.type]
