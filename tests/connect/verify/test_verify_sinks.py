@@ -169,6 +169,24 @@ def test_a_repair_changes_nothing_if_records_could_not_be_replayed(verifier: Ver
     assert "nothing was changed" in report["tables"][0]["reason"]
 
 
+def test_a_table_with_two_names_is_not_repaired(verifier: Verifier, orders: Orders, db: Db) -> None:
+    other = Orders(orders.producer, f"other-{orders.topic}")
+    with Admin(verifier.bootstrap) as admin:
+        admin.create_topics([NewTopic(other.topic, partitions=1, replication_factor=1)])
+    orders.write([1], name="a")
+    other.write([2], name="b")
+    config = orders.sink(db, topics=f"{orders.topic},{other.topic}", table_name_format="${topic}")
+    config["transforms"] = "short,long"
+    for alias, topic, table in (("short", orders.topic, "t"), ("long", other.topic, "public.t")):
+        router = {"type": "RegexRouter", "regex": topic, "replacement": table}
+        config |= {f"transforms.{alias}.{setting}": value for setting, value in router.items()}
+    with verifier.connector(config) as name:
+        wait_for_rows(db, "true", 2)
+        report = verifier.report(name, "--repair")
+    assert db.rows("t", "id, name") == [(1, "a"), (2, "b")]
+    assert ["may be the same table" in table["reason"] for table in report["tables"]] == [True, True]
+
+
 def test_a_sink_that_is_behind_or_only_inserts_is_never_called_equal(
     verifier: Verifier, orders: Orders, db: Db
 ) -> None:

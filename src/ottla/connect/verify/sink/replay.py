@@ -66,7 +66,9 @@ class Replay:
         """Write records to the expected rows. With ``touches``, also note their keys."""
         for batch in _batches(records):
             for name, changes in self._changes(batch).items():
-                self.tables.add(name)
+                if name not in self.tables:
+                    self._give_up_aliases(name)
+                    self.tables.add(name)
                 if self._control.is_selected(name):
                     self.attempt(name, partial(self._write, name, changes, touches=touches))
             self._count += len(batch)
@@ -85,6 +87,13 @@ class Replay:
             if (shadow := self.shadows.pop(name, None)) is not None:
                 reason = reason.replace(shadow.statements.expected, name)
             self.failures[name] = reason
+
+    def _give_up_aliases(self, name: str) -> None:
+        """Under each name of one table, the rows of the other would look extra, and a repair would delete them."""
+        for other in filter(partial(_may_be_same_table, name), self.tables):
+            for alias in filter(self._control.is_selected, (name, other)):
+                self.shadows.pop(alias, None)
+                self.failures[alias] = f"{other} and {name} may be the same table: route its records to one name"
 
     def _changes(self, records: Records) -> dict[str, list[Change]]:
         converted, covered = self._pipeline.incoming(records)
@@ -124,6 +133,12 @@ class Replay:
         if touches:
             marks = [replace(change, table=shadow.statements.touched, action="upsert") for change in keyed]
             self._session.write(marks, reject)
+
+
+def _may_be_same_table(first: str, second: str) -> bool:
+    """Return True if two names differ only in case, or in that one leaves out the schema."""
+    parts = (reversed(name.casefold().split(".")) for name in (first, second))
+    return all(left == right for left, right in zip(*parts, strict=False))
 
 
 def _batches(records: "Iterable[ConsumerRecord[Any, Any]]") -> Iterator[Records]:
