@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from harness.mysql_cdc.database import CdcDatabase, changes, read_until, started
-from harness.mysql_cdc.servers import execute
+from harness.mysql_cdc.servers import binlog_server, execute
 from harness.processes import wait_until
 from ottla.connect.api import PermanentError, SourceRecord
 
@@ -217,3 +217,21 @@ def test_truncate_becomes_a_delete_of_each_key_that_is_gone(database: CdcDatabas
     while sum(operation == "d" for operation, _ in changes(records)) < 19:
         records += source.read(1)
     assert state(records) == [(3, 1)]
+
+
+def test_a_truncate_just_before_a_gap_costs_the_new_snapshot_no_row() -> None:
+    small_cache = {"binlog-stmt-cache-size": "4096", "max-binlog-stmt-cache-size": "4096"}
+    with binlog_server(small_cache, "mariadb") as server, CdcDatabase(server) as database:
+        database.sql(TABLE, "INSERT INTO t VALUES (99, 0)", "CREATE TABLE plain (v text) ENGINE MyISAM")
+        source = database.source(
+            {"snapshot.mode": "when_needed", "table.include.list": r".*\.t", "max.batch.size": "5"}
+        )
+        records = source.read(1)
+        source.close()
+        database.sql("TRUNCATE t")
+        with pytest.raises(Exception, match="max_binlog_stmt_cache_size"):  # The server logs an incident instead.
+            database.sql("INSERT INTO plain VALUES (repeat('x', 20000))")
+        database.sql(ROWS)
+        source.restart()
+        records += read_until(source, lambda record: record.key == {"id": 99})
+        assert state(records) == database.sql("SELECT id, v FROM t ORDER BY id")

@@ -190,8 +190,11 @@ class CaptureLoop:
         """Have ``Database.inspect`` called before more of the log is read."""
         self._next_inspection = 0.0
 
-    def abandon_stream(self) -> None:
-        """Forget the stream after ``follow`` has raised, in order to start over."""
+    def abandon_stream(self) -> Iterator[bool]:
+        """Commit what was streamed before ``follow`` raised, and forget the stream in order to start over."""
+        # Later, a TRUNCATE would restart the new snapshot's backfill, and streamed rows would be after its mark.
+        self._backfills.record_incidents()
+        yield from self._backfills.flush()
         self._stream = None
         self.incremental.discard()
 

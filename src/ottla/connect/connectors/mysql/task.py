@@ -84,7 +84,7 @@ class BinlogTask(SourceTask):
                     raise PermanentError(f"{gap}: {advice}") from None
                 _log.warning("starting over after a gap in the binlog", connector=self._context.name, reason=str(gap))
                 yield True
-                self._loop.abandon_stream()
+                yield from self._loop.abandon_stream()
                 position = self._position = self._stream = self._snapshots.streamed = None
 
     def offset(self) -> dict[str, Any] | None:
