@@ -24,6 +24,7 @@ from ottla.connect.connectors.mysql.position import Coordinates
 from ottla.connect.connectors.mysql.schema_changes import SchemaChanges
 from ottla.connect.connectors.mysql.server import SYSTEM_DATABASES, Server
 from ottla.connect.connectors.mysql.unlogged.backfills import StaleTables
+from ottla.connect.connectors.mysql.unlogged.xa import PreparedTransactions
 
 
 class Capture:
@@ -42,6 +43,7 @@ class Capture:
         self.queue = SnapshotQueue(context, names.prefix)
         self.history = History(context, names.prefix, self.server)
         self.stale = StaleTables(self.queue)
+        self.prepared = PreparedTransactions(self.queue)
         own_fields = {"table": optional(STRING), "server_id": INT64, "gtid": optional(STRING), "file": STRING}
         own_fields |= {"pos": INT64, "row": INT32, "thread": optional(INT64), "query": optional(STRING)}
         source = source_schema(connector, **own_fields)

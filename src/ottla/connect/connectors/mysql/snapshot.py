@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import Chunk, UnreadableTableError
-from ottla.connect.connectors.debezium.snapshot_queue import Request
+from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, Request
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
 from ottla.connect.connectors.mysql.binlog.dump import Dump
 from ottla.connect.connectors.mysql.binlog.resume import read_landmark
@@ -218,6 +218,7 @@ class Snapshots:
             self._connection.query(f"{self._scan(request).select()} LIMIT 0")
             self._queue.put(replace(request, mode="blocking"))
             return None
+        superseded = self._capture.prepared.superseded_keys(request.table)
         highest = () if request.end_key else self._connection.query(scan.select_highest_key())
         end_key = request.end_key or next(iter(highest), None)
         rows = list(self._connection.rows(f"{scan.select(end_key)} LIMIT {self._chunk_size}{self._row_locks()}"))
@@ -227,7 +228,10 @@ class Snapshots:
         end = self._server.end().coordinates
         database, name = request.table
         source = self._capture.source(time.time_ns() // 1000, end, snapshot="incremental", db=database, table=name)
-        return Chunk(table=scan.schema, rows=scan.decode(rows), source=source, position=end, rest=rest)
+        decoded = scan.decode(rows)
+        if superseded:
+            decoded = [(key, row) for key, row in decoded if repr(key) not in superseded]
+        return Chunk(table=scan.schema, rows=decoded, source=source, position=end, rest=rest)
 
     def _row_locks(self) -> str:
         """Without GTIDs, only a locking read notices a transaction that has been streamed but is not yet visible."""
@@ -259,9 +263,20 @@ class Snapshots:
             return None
         finally:
             self._release_tables()
+        if self._capture.prepared.has_changed(request.table):
+            self._doubt_blocking(scan)
         if not has_rows:
             self._complete(request.table, 0)
         return scan if has_rows else None
+
+    def _doubt_blocking(self, scan: Scan) -> None:
+        """A blocking snapshot cannot wait for an XA transaction, whose end is in the stream. An incremental one can."""
+        table = scan.request.table
+        reason = "it was read while an XA transaction was prepared"
+        if scan.has_unique_event_key:
+            self._capture.stale.mark(table, reason)
+        else:
+            self._queue.note_stale(table, "xa", f"{reason}: wait until none is, and {SIGNAL_ADVICE}")
 
     def _copy(self, scan: Scan, source: Row, *, is_first: bool, is_last: bool) -> Iterator[bool]:
         connection = self._connection

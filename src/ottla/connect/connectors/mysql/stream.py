@@ -27,6 +27,7 @@ from ottla.connect.connectors.mysql.recovery import Recovery
 from ottla.connect.connectors.mysql.server import SetupError
 from ottla.connect.connectors.mysql.unlogged.cascades import Cascades
 from ottla.connect.connectors.mysql.unlogged.statements import Statement
+from ottla.connect.connectors.mysql.unlogged.xa import Writes, ended_xid, prepared_xid
 from ottla.runtime.logging import get_logger
 
 _STARTS: Final = (events.GTID, events.ANONYMOUS_GTID, events.TAGGED_GTID, events.MARIADB_GTID)
@@ -59,6 +60,10 @@ class _Transaction:
         """By the number in their table map. None for those that are left out."""
         self.parents: dict[bytes, tuple[TableId, bytes]] = {}
         """The tables from which changes cascade, each with its table map, by the same number."""
+        self.is_xa = start.is_xa
+        self.writes: dict[TableId, Writes] = {}
+        """Only of an XA transaction."""
+        self.is_resumed = bool(self.handled)
         self._seen: Counter[str] = Counter()
 
     def is_new(self, table: str) -> bool:
@@ -121,7 +126,10 @@ class Stream:
             yield from self._table_map(event)
         elif kind in _STARTS:
             self._begin(event, events.parse_gtid(event))
-        elif kind in (events.XID, events.XA_PREPARE):
+        elif kind == events.XID:
+            self._commit(event)
+        elif kind == events.XA_PREPARE:
+            self._prepare(event)
             self._commit(event)
         elif kind in (events.QUERY, events.COMPRESSED_QUERY):
             yield from self._query(event, events.parse_query(event))
@@ -168,6 +176,29 @@ class Stream:
         self._transaction = None
         self._is_aligned = True
 
+    def _prepare(self, event: Event) -> None:
+        if (xid := prepared_xid(event.body)) is None:
+            return
+        transaction = self._current(event)
+        if transaction.is_resumed and self._snapshot.table in transaction.writes:
+            self._snapshot.discard()  # It was read after the restart, and lacks the changes from before that.
+        self._capture.prepared.add(xid, transaction.writes)
+
+    def _end_prepared(self, event: Event, query: Query) -> None:
+        capture = self._capture
+        tables = capture.prepared.end(ended_xid(query.sql))
+        if query.sql.startswith(b"XA ROLLBACK"):
+            if tables is None:
+                self._warn_of_rollback(event)
+            for table in filter(capture.is_captured, tables or ()):
+                capture.stale.mark(table, "an XA transaction was rolled back after its rows were captured")
+        elif tables is None and self._current(event).is_followed:
+            for table in capture.captured():
+                capture.stale.mark(table, "an XA transaction from before the connector's start was committed")
+
+    def _warn_of_rollback(self, event: Event) -> None:
+        _log.warning("changes that were rolled back may have been captured", binlog=str(self._coordinates(event)))
+
     def _table_map(self, event: Event) -> Iterator[bool]:
         transaction = self._current(event)
         description = event.body[8:]
@@ -178,6 +209,9 @@ class Stream:
         transaction.tables[event.body[:6]] = self._tables[table][1] if transaction.is_followed else None
         if self.cascades.is_parent(table) and transaction.is_followed:
             transaction.parents[event.body[:6]] = table, event.body
+        if transaction.is_xa and transaction.is_followed and table not in transaction.writes:
+            writes = Writes() if transaction.is_resumed else self._capture.prepared.begin_writes(table)
+            transaction.writes[table] = writes
 
     def _resolve(self, table: TableId, event: Event) -> Generator[bool, None, _Table | None]:
         capture = self._capture
@@ -289,6 +323,10 @@ class Stream:
                 self._events.change_key(table, (key, row), (new_key, new_row), source)
             else:
                 self._events.update(table, key, row, new_row, source)
+        assert self._transaction is not None
+        if self._transaction.is_xa and not self._events.is_change_skipped:
+            self._transaction.writes[table.id].add(key)
+            self._transaction.writes[table.id].add(new_key)
         for changed in (key, new_key):
             if self._snapshot.table == table.id:
                 self._snapshot.changed(table, changed)
@@ -297,10 +335,13 @@ class Stream:
         transaction = self._current(event)
         if query.sql == b"BEGIN" or query.sql.startswith(b"XA START"):
             transaction.is_open = True
+            transaction.is_xa |= query.sql != b"BEGIN"
             transaction.thread = query.thread
             return
-        if query.sql.startswith((b"ROLLBACK", b"XA ROLLBACK")):
-            _log.warning("changes that were rolled back may have been captured", binlog=str(self._coordinates(event)))
+        if query.sql.startswith((b"XA COMMIT", b"XA ROLLBACK")):
+            self._end_prepared(event, query)
+        elif query.sql.startswith(b"ROLLBACK"):
+            self._warn_of_rollback(event)
         if query.sql in (b"COMMIT", b"ROLLBACK"):
             transaction.is_open = False
         elif not transaction.start.is_void and transaction.is_new(_STATEMENTS):

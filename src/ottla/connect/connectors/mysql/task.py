@@ -85,21 +85,24 @@ class BinlogTask(SourceTask):
                 _log.warning("starting over after a gap in the binlog", connector=self._context.name, reason=str(gap))
                 yield True
                 yield from self._loop.abandon_stream()
+                self._capture.prepared.clear()  # Their ends may be in the gap.
                 position = self._position = self._stream = self._snapshots.streamed = None
 
     def offset(self) -> dict[str, Any] | None:
         if self._position is None:
             return None
-        return (
-            self._position.offset() | self._capture.stale.offset() | {"table_filter": self._capture.filter.fingerprint}
-        )
+        capture = self._capture
+        offset = self._position.offset() | capture.stale.offset() | capture.prepared.offset()
+        return offset | {"table_filter": capture.filter.fingerprint}
 
     def captured(self) -> list[TableId]:
         return self._capture.captured()
 
     def read_blocking(self) -> Iterator[bool]:
         assert self._position is not None
-        return self._snapshots.read_again(self._position)
+        yield from self._snapshots.read_again(self._position)
+        if self._stream is not None:
+            self._stream.has_effects = True  # It may have marked tables as stale.
 
     def read_stream(self, seconds: float) -> Iterator[bool]:
         assert self._stream is not None
@@ -145,6 +148,7 @@ class BinlogTask(SourceTask):
         self._position = Position.restore(stored, is_mariadb=capture.connection.is_mariadb)
         if is_ours:
             self._events.restore_transaction(stored)
+            capture.prepared.restore(stored)
             for table, reason in capture.stale.stored(stored):
                 if capture.is_captured(table):
                     capture.stale.mark(table, reason)

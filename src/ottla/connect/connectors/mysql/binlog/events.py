@@ -40,7 +40,8 @@ _STATUS_BYTES: Final = {0: 4, 1: 8, 3: 4, 4: 6}
 _CATALOG: Final = 6
 _STANDALONE: Final = 1
 _HAS_COMMIT_ID: Final = 2
-_XA: Final = 64 | 128
+_PREPARED_XA: Final = 64
+_XA: Final = _PREPARED_XA | 128
 _ALTER_NOT_COMMITTED: Final = 2 | 8
 
 
@@ -70,6 +71,8 @@ class TransactionStart(NamedTuple):
     """True if it lasts until a commit, without a BEGIN. Otherwise the next statement decides."""
     is_void: bool = False
     """True for the start or the rollback of an ALTER TABLE that is logged in two phases."""
+    is_xa: bool = False
+    """MariaDB says so here, and MySQL with XA START."""
 
 
 def packed_integer(data: bytes, at: int) -> tuple[int, int]:
@@ -104,7 +107,8 @@ def parse_gtid(event: Event) -> TransactionStart:
         number, domain, flags = struct.unpack_from("<QIB", body)
         extra = b"" if flags & _XA else body[21:22] if flags & _HAS_COMMIT_ID else body[13:14]
         is_void = bool(int.from_bytes(extra) & _ALTER_NOT_COMMITTED)
-        return TransactionStart(f"{domain}-{event.server_id}-{number}", None, not flags & _STANDALONE, is_void)
+        is_xa = bool(flags & _PREPARED_XA)
+        return TransactionStart(f"{domain}-{event.server_id}-{number}", None, not flags & _STANDALONE, is_void, is_xa)
     gtid = f"{UUID(bytes=body[1:17])}:{int.from_bytes(body[17:25], 'little')}" if event.kind == GTID else None
     # The top bit of the time of the commit says that the time on the original server follows.
     micros = int.from_bytes(body[42:49], "little")
