@@ -159,6 +159,30 @@ def test_a_row_follows_the_delete_of_its_key_in_another_unit(database: CdcDataba
     assert [operation for operation, _ in changes(records)] == ["r", "d", "r"]
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "value", "operations"),
+    [
+        ("timestamp(3)", "timestamp(6)", "2020-01-01", "rdr"),
+        ("timestamptz(3)", "timestamptz(6)", "2020-01-01 00:00:00.5", "rdr"),
+        ("time(3)", "time", "12:00", "rdr"),
+        ("numeric(5, 2)", "numeric", "1.5", "rdr"),
+        ("timestamp(1)", "timestamp(3)", "2020-01-01", ""),
+        ("numeric(5, 2)", "numeric(9, 2)", "1.5", ""),
+        ("varchar(3)", "varchar(9)", "a", ""),
+    ],
+)
+def test_a_wider_key_column_causes_a_backfill_only_if_its_keys_are_written_differently(
+    database: CdcDatabase, before: str, after: str, value: str, operations: str
+) -> None:
+    database.sql(f"CREATE TABLE t (id {before} PRIMARY KEY, other {before})")
+    database.sql(f"INSERT INTO t VALUES ('{value}', '{value}')")
+    source = start(database, partitions=1)
+    database.sql(f"ALTER TABLE t ALTER other TYPE {after}")
+    assert not changes(database.drain(source))
+    database.sql(f"ALTER TABLE t ALTER id TYPE {after}")
+    assert "".join(operation for operation, _ in changes(database.drain(source))) == operations
+
+
 def test_a_row_follows_the_delete_of_a_key_that_differs_only_in_case(database: CdcDatabase) -> None:
     database.sql("CREATE TABLE t (id text PRIMARY KEY); INSERT INTO t VALUES ('a')")
     _, records = reset(database, start(database), "UPDATE t SET id = 'A'")

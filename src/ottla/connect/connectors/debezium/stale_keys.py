@@ -6,6 +6,7 @@ Keys are compared by value, not by their bytes: those change with the key's sche
 """
 
 import pickle
+import re
 import sqlite3
 import unicodedata
 from collections.abc import Iterable
@@ -19,6 +20,7 @@ from ottla.connect.connectors.debezium.tables import Row
 
 _CACHE_KIB: Final = 8 * 1024
 _EXACT: Final = Context(prec=1_000_000)
+_FRACTION_ZEROS: Final = re.compile(r"(T\d\d:\d\d:\d\d(?:\.\d*[1-9])?)\.?0*Z\Z")
 _SCHEMA: Final = f"""
 PRAGMA journal_mode = OFF;
 PRAGMA cache_size = -{_CACHE_KIB};
@@ -123,6 +125,8 @@ def _folded(value: Any) -> str:
     if not isinstance(value, str):
         return _exact(value)
     text: str = value
+    if text.endswith("Z"):  # An instant is the same with any number of fractional digits.
+        text = _FRACTION_ZEROS.sub(r"\1Z", text)
     if not text.isascii():
         letters = unicodedata.normalize("NFKD", text)
         text = "".join(letter for letter in letters if not unicodedata.combining(letter))

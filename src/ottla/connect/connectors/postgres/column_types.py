@@ -169,6 +169,13 @@ class ColumnTypes:
         return ValueType(array_of(optional(item.schema) if is_known else item.schema), convert_array, [])
 
 
+def notation(column: Column) -> str:
+    """Return a short text that changes if a higher precision makes events write the same value differently."""
+    schema = column.type.schema.items or column.type.schema
+    name = (schema.name or schema.kind).rpartition(".")[2]
+    return f"{name}({column.scale})" if name == "ZonedTimestamp" else name
+
+
 def _hstore(mode: str) -> ValueType:
     if mode == "map":
         return ValueType(map_of(STRING, optional(STRING)), literals.parse_hstore, {})

@@ -27,6 +27,9 @@ class Column(Struct, frozen=True, array_like=True):
     name: str
     type_oid: int
     collation: int = 0
+    modifier: int = -1
+    notation: str = ""
+    """How events write its values. Only key columns have this and the modifier."""
 
 
 class Part(Struct, frozen=True, array_like=True):
@@ -204,6 +207,9 @@ def _changed_columns(stored: Fingerprint, current: Fingerprint) -> Iterator[str]
         elif old.collation != column.collation and column.name in current.key:
             # A backfill that went on from its last key in another order has left out rows, and deleted their keys.
             yield f"the collation of the key column {column.name} has changed"
+        elif old.notation and old.modifier != column.modifier and old.notation != column.notation:
+            # A higher precision rewrites no row, but the topic has each key in the old notation.
+            yield f"the precision of the key column {column.name} has changed"
 
 
 def _added_columns(stored: Fingerprint, table: InspectedTable) -> Iterator[str]:

@@ -9,9 +9,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.postgres.catalog import FIRST_USER_OID, KEY, Attribute
+from ottla.connect.connectors.postgres.column_types import notation
 from ottla.connect.connectors.postgres.connection import identifier, text_array
 from ottla.connect.connectors.postgres.database import Database
 from ottla.connect.connectors.postgres.tracking.fingerprint import Column, Fingerprint, InspectedTable, Part
@@ -58,7 +60,8 @@ LATERAL (
 WHERE c.oid = ANY ({{oids}})
 """
 _COLUMNS: Final = """
-SELECT attrelid::bigint, attname::text, atttypid::bigint, attnum, attgenerated::text, atthasdef, attcollation::bigint
+SELECT attrelid::bigint, attname::text, atttypid::bigint, atttypmod, attnum, attgenerated::text, atthasdef,
+    attcollation::bigint
 FROM pg_attribute WHERE attrelid = ANY ({oids}) AND attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum
 """
 _LABELS: Final = """
@@ -171,11 +174,11 @@ class _Inspection:
         for oid, *details in self._query(_DETAILS.format(oids=_oid_array(related))):
             self._details[oid] = _Details(*details)
         columns = self._query(_COLUMNS.format(oids=_oid_array(self._captured)))
-        for oid, name, type_oid, number, generated, has_default, collation in columns:
+        for oid, name, type_oid, modifier, number, generated, has_default, collation in columns:
             self._collations[oid][number] = collation
             if has_default:
                 self._defaulted[oid].add(name)
-            self._attributes[oid].append(Attribute(name, type_oid, -1, number=number, generated=generated))
+            self._attributes[oid].append(Attribute(name, type_oid, modifier, number=number, generated=generated))
         for type_oid, label, version in self._query(_LABELS):
             self._labels[type_oid][label] = version
         return Inspection(
@@ -207,10 +210,7 @@ class _Inspection:
         if is_published:
             problems += [_lacks_key(table.id, part.id, key) for part in unlogged_keys[:1]]
             problems += [_is_not_logged(table.id, part) for part in tree if part.kind == "f" or not part.is_logged]
-        collations = self._collations[table.oid]
-        columns = (
-            Column(column.number, column.name, column.type_oid, collations[column.number]) for column in attributes
-        )
+        columns = (self._column(table, attribute, is_key=attribute.name in key) for attribute in attributes)
         fingerprint = Fingerprint(
             oid=table.oid,
             membership=self._membership(table, self._publications) if is_published else "",
@@ -241,6 +241,13 @@ class _Inspection:
             is_shadowed=is_shadowed,
             problems=() if is_shadowed else tuple(problems),
         )
+
+    def _column(self, table: _Table, attribute: Attribute, *, is_key: bool) -> Column:
+        collation = self._collations[table.oid][attribute.number]
+        column = Column(attribute.number, attribute.name, attribute.type_oid, collation)
+        if is_key and (in_events := self._database.column(attribute)) is not None:
+            return replace(column, modifier=attribute.modifier, notation=notation(in_events))
+        return column
 
     def _event_columns(self, table: _Table, problems: list[str]) -> tuple[list[str], list[Attribute]]:
         """Return the event key and the columns of the events. Add to ``problems`` what is left out unasked."""
