@@ -44,7 +44,9 @@ def test_a_node_gets_its_token_from_the_identity_provider(tmp_path: Path, caplog
                 for _ in range(2):
                     with pytest.raises(PeerLost):
                         await connections.peer(address_of(node))
-                provider.default = Reply(200, {"access_token": unsigned_token(sub="node"), "expires_in": 600})
+                # The node's clock stops while the process is busy, so the current time may be in its future.
+                token = unsigned_token(sub="node", iat=1)
+                provider.default = Reply(200, {"access_token": token, "expires_in": 600})
                 assert await principal_of(await connections.peer(address_of(node))) == "User:node"
                 connections.close()
 
