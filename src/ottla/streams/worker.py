@@ -448,6 +448,8 @@ class Worker(RebalanceListener):
         except BaseException:
             self._rewind_due = True
             raise
+        # Otherwise a commit that outlasts the interval would leave time for only one poll before the next.
+        self._commits.restart()
         if self._health.is_retrying and self.is_restored:
             intakes = self._running.values()
             self._health.is_retrying = not all(intake.task.processed or intake.is_caught_up() for intake in intakes)
