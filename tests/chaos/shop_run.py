@@ -28,6 +28,8 @@ SETTINGS = {
     "transaction.state.log.num.partitions": "3",
 }
 RECOVERY_SECONDS = 120
+UNCOUNTED_EVENTS_MAX = 2_000
+"""The input pauses at this backlog. On busy cores it would otherwise outrun the application."""
 
 
 class Instance(Protocol):
@@ -105,9 +107,12 @@ async def check_exactly_once(
                 await results.read(consumer)
 
     async def feed(producer: Producer) -> None:
+        countable = 0
         while not kills_done.is_set():
-            events.extend(islice(source, 20))
-            await send(producer, events[-20:])
+            if countable - results.counts.total() < UNCOUNTED_EVENTS_MAX:
+                events.extend(islice(source, 20))
+                countable += sum(event.kind != "visit" for event in events[-20:])
+                await send(producer, events[-20:])
             await asyncio.sleep(0.04)
 
     async def wait_for_commit() -> None:
