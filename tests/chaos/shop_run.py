@@ -106,15 +106,6 @@ async def check_exactly_once(
                     instance.check()
                 await results.read(consumer)
 
-    async def feed(producer: Producer) -> None:
-        countable = 0
-        while not kills_done.is_set():
-            if countable - results.counts.total() < UNCOUNTED_EVENTS_MAX:
-                events.extend(islice(source, 20))
-                countable += sum(event.kind != "visit" for event in events[-20:])
-                await send(producer, events[-20:])
-            await asyncio.sleep(0.04)
-
     async def wait_for_commit() -> None:
         """Wait until an event from after now is counted, so that the next kill meets an application at work."""
         sent = Counter(event.user for event in events if event.kind != "visit")
@@ -122,7 +113,7 @@ async def check_exactly_once(
 
     async with consumer, Producer(brokers.bootstrap) as producer:
         async with asyncio.TaskGroup() as group:
-            group.create_task(feed(producer))
+            group.create_task(feed(producer, source, events, results, kills_done))
             for number in range(kills):
                 if number == 0 or rng.random() < 0.7:  # Otherwise the kill interrupts a recovery.
                     await wait_for_commit()
@@ -147,6 +138,19 @@ async def check_exactly_once(
     for topic, values in expected.items():
         missing, unexpected = values - results.values[topic], results.values[topic] - values
         assert (list(missing)[:10], list(unexpected)[:10]) == ([], []), topic
+
+
+async def feed(
+    producer: Producer, source: Iterator[shop.Event], events: list[shop.Event], results: Results, done: asyncio.Event
+) -> None:
+    """Send events at a steady rate, and add them to ``events``."""
+    countable = 0
+    while not done.is_set():
+        if countable - results.counts.total() < UNCOUNTED_EVENTS_MAX:
+            events.extend(islice(source, 20))
+            countable += sum(event.kind != "visit" for event in events[-20:])
+            await send(producer, events[-20:])
+        await asyncio.sleep(0.04)
 
 
 async def kill(number: int, rng: random.Random, brokers: OttlaCluster, instances: Sequence[Instance]) -> None:
