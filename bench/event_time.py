@@ -35,7 +35,18 @@ from harness.event_time.brokers import is_drained, read_all  # noqa: E402  # the
 from harness.processes import end, first_line  # noqa: E402
 from harness.streams import create  # noqa: E402
 from ottla.client import Admin, Consumer, KafkaError, Producer  # noqa: E402
-from runs import POLL_SECONDS, TIMEOUT_SECONDS, Run, RunFailed, exit_status, report_latencies, running_broker  # noqa: E402
+from runs import (  # noqa: E402
+    EARLIER,
+    POLL_SECONDS,
+    TIMEOUT_SECONDS,
+    Run,
+    RunFailed,
+    add_earlier_option,
+    exit_status,
+    in_checkout,
+    report_latencies,
+    running_broker,
+)
 
 APPLICATION = HERE / "streams_applications" / "regrouped_windows.py"
 CURRENT = "this"
@@ -123,8 +134,8 @@ class Benchmark:
         await create(self.bootstrap, {f"{name}-output": PARTITIONS})
         source = self.checkouts[checkout] / "src"
         arguments = [name, self.bootstrap, topic, self.scratch / name, guarantee, WINDOW_MS, GRACE_MS]
-        command = ["env", f"PYTHONPATH={source}", sys.executable, APPLICATION, *arguments]
-        run = Run(name, list(map(str, command)), self.scratch / f"{name}.log")
+        command = list(map(str, [sys.executable, APPLICATION, *arguments]))
+        run = Run(name, in_checkout(self.checkouts[checkout], command), self.scratch / f"{name}.log")
         try:
             interval_ms, _, module = first_line(run.process, seconds=TIMEOUT_SECONDS).partition(" ")
             while not await self._has_tasks(name):
@@ -144,7 +155,7 @@ class Benchmark:
 async def measure(options: argparse.Namespace, scratch: Path) -> bool:
     checkouts = {CURRENT: HERE.parent}
     if options.earlier is not None:
-        checkouts["earlier"] = options.earlier.resolve()
+        checkouts[EARLIER] = options.earlier
     is_right = True
     with running_broker(options.broker, scratch) as node:
         async with Admin(node.bootstrap) as admin, Producer(node.bootstrap) as producer:
@@ -167,14 +178,11 @@ async def measure(options: argparse.Namespace, scratch: Path) -> bool:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--earlier", type=Path, help="a checkout to compare with")
+    add_earlier_option(parser)
     parser.add_argument("--records", type=int, default=200_000, help="the smaller backlog")
     parser.add_argument("--live-records", type=int, default=400)
     parser.add_argument("--broker", choices=("ottla", "apache"), default="ottla")
-    options = parser.parse_args()
-    if options.earlier is not None and not (options.earlier / "src" / "ottla").is_dir():
-        parser.error(f"{options.earlier} has no src/ottla")
-    return exit_status(partial(measure, options))
+    return exit_status(partial(measure, parser.parse_args()))
 
 
 if __name__ == "__main__":

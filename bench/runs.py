@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import os
 import statistics
@@ -21,6 +22,8 @@ HEADER = f"{'':32}records/s  per CPU s  peak MB  results  start-up  warm-up  mea
 WARM_JIT_SHARE = 0.05
 WARM_UP_SECONDS_MAX = 30
 POLL_SECONDS = 0.02
+EARLIER = "earlier"
+"""The engine that ``--earlier`` adds."""
 TIMEOUT_SECONDS = 180
 
 Committed = Callable[[], Awaitable[int]]
@@ -137,6 +140,26 @@ def exit_status(benchmark: Callable[[Path], Coroutine[None, None, bool]]) -> int
             return 0 if asyncio.run(benchmark(Path(scratch))) else 1
         except oracle.OracleMissing as missing:
             raise SystemExit(f"the Java engine cannot run: {missing}") from missing
+
+
+def add_earlier_option(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--earlier",
+        type=_checkout,
+        metavar="DIR",
+        help="another release to measure too, from `git archive COMMIT src`, with its compiled record scanner",
+    )
+
+
+def _checkout(text: str) -> Path:
+    if not Path(text, "src", "ottla").is_dir():
+        raise argparse.ArgumentTypeError(f"{text} has no src/ottla")
+    return Path(text).resolve()
+
+
+def in_checkout(checkout: Path, command: Sequence[str]) -> list[str]:
+    """Return a command that imports Ottla from another checkout."""
+    return ["env", f"PYTHONPATH={checkout / 'src'}", *command]
 
 
 def java_command(heap: str, scratch: Path) -> list[str]:

@@ -1,6 +1,6 @@
 """Ottla's SQL server beside Flink SQL: one broker, one run, the same input.
 
-    python bench/sql.py [--workloads filter join ...] [--engines ottla flink] [--scale 0.5]
+    python bench/sql.py [--workloads filter join ...] [--engines ottla flink] [--rounds 1] [--earlier DIR]
 
 Each query (sql_workloads.py) runs alone, in a new engine: `ottla sql start`, exactly once and with its state on disk;
 or Flink with one slot, at least once, with its state on the heap, object reuse and mini-batches.
@@ -26,6 +26,7 @@ import asyncio
 import json
 import sys
 import time
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
@@ -46,13 +47,16 @@ from harness.processes import end, first_line, usage  # noqa: E402
 from harness.started import ask  # noqa: E402
 from ottla.client import Admin, Consumer, KafkaError, OffsetAndMetadata, Producer  # noqa: E402
 from runs import (  # noqa: E402
+    EARLIER,
     HEADER,
     POLL_SECONDS,
     Result,
     Run,
     RunFailed,
+    add_earlier_option,
     digest,
     exit_status,
+    in_checkout,
     java_command,
     report,
     report_latencies,
@@ -92,16 +96,28 @@ class Benchmark:
     written: set[str] = field(default_factory=set)
 
     async def throughput(self, name: str) -> dict[str, list[Result]]:
-        workload, results = WORKLOADS[name], {}
+        """Run a query in each engine, in alternating order."""
+        workload = WORKLOADS[name]
         topics = await self._topics(workload)
         expected = digest(workload.results(self.source, self._bids(workload)))
-        for engine in self.options.engines:
-            result = f"{engine}-{name}"
-            await self.admin.create_topic(result, partitions=workload.partitions)
-            with (self._flink if engine == "flink" else self._ottla)(workload, topics, result) as run:
-                results[engine] = [await self._measure(run, workload, expected)]
-            await self.admin.delete_topics([result])
+        starts = {"ottla": self._ottla, "flink": self._flink}
+        starts = {engine: starts[engine] for engine in self.options.engines}
+        if self.options.earlier is not None:
+            starts[EARLIER] = partial(self._ottla, checkout=self.options.earlier)
+        results: dict[str, list[Result]] = defaultdict(list)
+        for number in range(self.options.rounds):
+            for engine in reversed(starts) if number % 2 else starts:
+                result = f"{engine}-{name}-round{number}"
+                await self.admin.create_topic(result, partitions=workload.partitions)
+                with starts[engine](workload, topics, result) as run:
+                    results[engine].append(await self._measure(run, workload, expected))
+                await self._delete_topics_of(result)
         return results
+
+    async def _delete_topics_of(self, result: str) -> None:
+        """Delete a result, and the command topic: an earlier release may not understand the plans of this one."""
+        names = [topic.name for topic in await self.admin.list_topics()]
+        await self.admin.delete_topics([name for name in names if name == result or name.endswith("_command_topic")])
 
     async def pull(self) -> None:
         grouping, seconds = WORKLOADS["group-by"], self.options.seconds
@@ -209,16 +225,20 @@ class Benchmark:
             end(run.process)
 
     @contextmanager
-    def _ottla(self, workload: Workload, topics: dict[str, str], result: str) -> Iterator[Run]:
+    def _ottla(
+        self, workload: Workload, topics: dict[str, str], result: str, checkout: Path | None = None
+    ) -> Iterator[Run]:
         interval = f"ksql.streams.commit.interval.ms={self.options.commit_interval_ms}"
-        with self._server(result, interval) as (run, url), _created(url, workload, topics, result):
+        with self._server(result, interval, checkout=checkout) as (run, url), _created(url, workload, topics, result):
             yield run
 
     @contextmanager
-    def _server(self, name: str, *settings: str) -> Iterator[tuple[Run, str]]:
+    def _server(self, name: str, *settings: str, checkout: Path | None = None) -> Iterator[tuple[Run, str]]:
         command = [*ottla_command(), "sql", "start", "-b", self.bootstrap, "--port", "0"]
         for setting in (f"ksql.streams.state.dir={self.scratch / name}", *settings):
             command += ["-c", setting]
+        if checkout is not None:
+            command = in_checkout(checkout, command)
         run = Run(name, command, self.scratch / f"{name}.log")
         try:
             yield run, first_line(run.process, seconds=60).removeprefix("ready sql=")
@@ -334,6 +354,8 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--workloads", nargs="+", choices=workloads, default=workloads)
     parser.add_argument("--engines", nargs="+", choices=ENGINES, default=ENGINES)
+    parser.add_argument("--rounds", type=int, default=1)
+    add_earlier_option(parser)
     parser.add_argument("--scale", type=float, default=1.0, help="a factor for the length of each input")
     parser.add_argument("--warm-up", type=float, default=3.0, help="the least seconds before a measurement")
     parser.add_argument("--seconds", type=float, default=5.0, help="the length of the measurements of pull and idle")

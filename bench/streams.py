@@ -1,6 +1,6 @@
 """Stream processing by Ottla, Kafka Streams and quixstreams: one broker, one run, the same input.
 
-    python bench/streams.py [--workloads count join ...] [--engines ottla kafka-streams] [--rounds 1] [--quix PYTHON]
+    python bench/streams.py [--workloads count join ...] [--engines ottla kafka-streams] [--rounds 1] [--earlier DIR]
 
 Each application (streams_applications/) is one process with one processing thread. It reads JSON records from four
 partitions and writes its results exactly once. All have the same commit interval and otherwise their default settings.
@@ -43,7 +43,20 @@ for directory in (HERE.parent / "tests", HERE.parent / "tools"):
 import oracle  # noqa: E402  # the path above comes first
 from harness.processes import end  # noqa: E402
 from ottla.client import Admin, Consumer, KafkaError, Producer, TopicPartition  # noqa: E402
-from runs import HEADER, Progress, Result, Run, RunFailed, exit_status, java_command, report, running_broker  # noqa: E402
+from runs import (  # noqa: E402
+    EARLIER,
+    HEADER,
+    Progress,
+    Result,
+    Run,
+    RunFailed,
+    add_earlier_option,
+    exit_status,
+    in_checkout,
+    java_command,
+    report,
+    running_broker,
+)
 
 APPLICATIONS = HERE / "streams_applications"
 QUIXSTREAMS = "quixstreams==3.28.1"
@@ -190,7 +203,7 @@ async def measure(benchmark: Benchmark) -> bool:
         await benchmark.write_input()
     print(HEADER)
     for workload in options.workloads:
-        engines = [engine for engine in WORKLOADS[workload] if engine in options.engines]
+        engines = [engine for engine in (*WORKLOADS[workload], EARLIER) if engine in benchmark.commands]
         results: dict[str, list[Result]] = defaultdict(list)
         for number in range(options.rounds):
             for engine in reversed(engines) if number % 2 else engines:
@@ -234,6 +247,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--workloads", nargs="+", choices=WORKLOADS, default=list(WORKLOADS))
     parser.add_argument("--engines", nargs="+", choices=ENGINES, default=ENGINES)
     parser.add_argument("--rounds", type=int, default=1)
+    add_earlier_option(parser)
     parser.add_argument("--records", type=int, default=15_000_000, help="the length of the input")
     parser.add_argument("--keys", type=int, default=10_000, help="the number of keys in the input")
     parser.add_argument("--restore-keys", type=int, default=5_000_000, help="the number of keys in the changelog")
@@ -251,6 +265,8 @@ def parse_arguments() -> argparse.Namespace:
 
 async def run_benchmark(options: argparse.Namespace, scratch: Path) -> bool:
     commands = {engine: command_of(engine, options, scratch) for engine in options.engines}
+    if options.earlier is not None:
+        commands[EARLIER] = in_checkout(options.earlier, command_of("ottla", options, scratch))
     with running_broker(options.cluster, scratch) as node:
         async with Admin(node.bootstrap) as admin, Producer(node.bootstrap) as producer:
             benchmark = Benchmark(
