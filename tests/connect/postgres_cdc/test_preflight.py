@@ -93,6 +93,14 @@ def test_a_server_that_cannot_be_reached_is_an_error(own_server: Postgres, addre
     assert "Connection refused" in finding["problem"]
 
 
+def test_a_check_that_fails_keeps_the_findings_before_it(own_server: Postgres, addresses: dict[str, str]) -> None:
+    execute(own_server, "REVOKE SELECT ON pg_replication_slots FROM PUBLIC")
+    url = f"{addresses['connect']}/connector-plugins/PostgresConnector/config/check"
+    first, last = ask(url, config(own_server, "denied"), method="PUT")["findings"]
+    assert first["sql"] == 'ALTER ROLE "cdc" REPLICATION;'
+    assert "permission denied for view pg_replication_slots" in last["problem"]
+
+
 def test_the_settings_of_the_server_come_with_their_sql(own_server: Postgres) -> None:
     own_server.settings |= {"wal_level": "replica", "max_replication_slots": "0"}
     own_server.restart()

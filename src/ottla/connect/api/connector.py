@@ -84,7 +84,7 @@ class SourceConnector(Connector, Protocol):
         """Connect to the other system, change nothing, and return what would keep a task from working.
 
         It is called in a thread when a user asks for a check. None means that the connector has no such check.
-        An exception is reported as an error.
+        An exception is reported as an error, after the findings that were yielded before it.
         """
         del config, context
         return None

@@ -29,23 +29,29 @@ async def run_preflight(context: JobContext) -> None:
     task_context.dry_run = True
     task_context.restore((entry["partition"], entry["offset"]) for entry in given.offsets)
     thread = TaskThread(f"preflight {config.name}", call_seconds=CHECK_SECONDS)
+    findings: list[Finding] = []
+    checked = True
     try:
-        findings = await thread.call(partial(_findings, config, task_context))
+        checked = await thread.call(partial(_collect, config, task_context, findings))
     except Exception as error:
-        findings = [Finding(problem=describe(error))]
+        # The findings so far often have the cause of the error, and its fix.
+        findings = [*findings, Finding(problem=describe(error))]
     finally:
         thread.end()
-    printable = [_printable(finding, config) for finding in findings or ()]
-    await context.emit(PreflightReport(checked=findings is not None, findings=printable))
+    printable = [_printable(finding, config) for finding in findings]
+    await context.emit(PreflightReport(checked=checked, findings=printable))
     if thread.hangs:
         context.report_hang("a connector's preflight check has not returned")
 
 
-def _findings(config: ConnectorConfig, context: SourceTaskContext) -> list[Finding] | None:
+def _collect(config: ConnectorConfig, context: SourceTaskContext, findings: list[Finding]) -> bool:
+    """Append each finding as it is made. Return False if the connector has no check."""
     # A plugin that only has the shape of the protocol does not inherit the method.
     preflight = getattr(config.connector, "preflight", None)
-    findings = None if preflight is None else preflight(config.values, context)
-    return None if findings is None else list(findings)
+    found = None if preflight is None else preflight(config.values, context)
+    for finding in found or ():
+        findings.append(finding)  # noqa: PERF402 - the caller reads the list if the check fails or hangs
+    return found is not None
 
 
 def _printable(finding: Finding, config: ConnectorConfig) -> Finding:
