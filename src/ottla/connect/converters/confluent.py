@@ -14,7 +14,10 @@ from ottla.formats.serializer import Declared
 from ottla.formats.types.conversion import Convert, with_defaults
 from ottla.formats.types.registered import declare_avro, declare_json, declare_protobuf, declare_registered
 from ottla.formats.types.renaming import renamed
+from ottla.runtime.logging import get_logger
 from ottla.settings.setting import ignored, rejected
+
+log = get_logger(__name__)
 
 _INVALID_NAME: Final = re.compile("is not a valid name|Illegal (initial )?character")
 """How Ottla's and Confluent's registries reject a name in an Avro schema."""
@@ -120,11 +123,15 @@ class AvroConverter(ConfluentConverter):
     def _compile_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
         try:
             return super()._compile_writer(topic, schema)
-        except IncompatibleSchemaError:
+        except IncompatibleSchemaError as error:
             relaxed = with_optional_columns(schema)
             if relaxed == schema:
                 raise
-            return super()._compile_writer(topic, relaxed)
+            writer = super()._compile_writer(topic, relaxed)
+            log.warning(
+                "the registry accepts these rows only with optional columns", topic=topic, error=error.__cause__
+            )
+            return writer
         except RegistryClientError as error:
             if not _INVALID_NAME.search(str(error)):
                 raise

@@ -255,7 +255,9 @@ def test_a_name_that_avro_rejects_has_a_remedy(url: str, record: str, field: str
 
 
 @pytest.mark.parametrize("is_unwrapped", [False, True])
-def test_change_events_stay_compatible_when_columns_become_required(url: str, is_unwrapped: bool) -> None:
+def test_change_events_stay_compatible_when_columns_become_required(
+    url: str, caplog: pytest.LogCaptureFixture, is_unwrapped: bool
+) -> None:
     topic = names.unique("shop")
     avro = converter(url, "AvroConverter")
 
@@ -270,5 +272,6 @@ def test_change_events_stay_compatible_when_columns_become_required(url: str, is
     assert round_trip({"id": 1, "a": None}, a=DataType("string", optional=True)) == {"id": 1, "a": None}
     assert round_trip({"id": 1, "a": "x"}, a=text) == {"id": 1, "a": "x"}
     assert round_trip({"id": 1, "a": "x", "b": "y"}, a=text, b=text) == {"id": 1, "a": "x", "b": "y"}
+    assert "only with optional columns" in caplog.text
     with pytest.raises(PermanentError, match=f"set the compatibility level of {topic}-value to NONE"):
         round_trip({"id": 1, "a": 5}, a=DataType("int32"))
