@@ -29,6 +29,20 @@ OVERLOADED: Final = PlainTextResponse("Service Unavailable", 503)
 """The response beyond the limit on concurrent connections and requests, as in uvicorn's HTTP/1.1."""
 
 
+class _DrainingH2Connection(H2Connection):
+    """Stays open after a GOAWAY without an error, which only announces the client's last request (RFC 9113, 6.8).
+
+    ``h2`` would drop the queued frames and refuse to send more, which cuts the responses in flight.
+    """
+
+    def _receive_goaway_frame(self, frame: Any) -> tuple[list[Any], list[events.Event]]:
+        if frame.error_code != ErrorCodes.NO_ERROR:
+            return super()._receive_goaway_frame(frame)
+        event = events.ConnectionTerminated()
+        event.error_code = ErrorCodes.NO_ERROR
+        return [], [event]
+
+
 class Http2Connection(asyncio.Protocol):
     """One connection. Each of its requests is a task of the server."""
 
@@ -36,7 +50,7 @@ class Http2Connection(asyncio.Protocol):
 
     def __init__(self, config: Config, server_state: ServerState, app_state: dict[str, Any]) -> None:
         self._app_state = app_state
-        self.h2 = H2Connection(H2Configuration(client_side=False))
+        self.h2 = _DrainingH2Connection(H2Configuration(client_side=False))
         self.writable = True
         self._config = config
         self._state = server_state
@@ -81,7 +95,7 @@ class Http2Connection(asyncio.Protocol):
         self._wake_senders()
 
     def shutdown(self) -> None:
-        """Refuse new requests, and close after the last response. Called by uvicorn."""
+        """Refuse new requests, and close after the last response. Also called by uvicorn."""
         self._stopping = True
         self._restart_idle_timer()
 
@@ -107,6 +121,8 @@ class Http2Connection(asyncio.Protocol):
                 self._streams[event.stream_id].close()
             case events.WindowUpdated() | events.RemoteSettingsChanged():
                 self._wake_senders()
+            case events.ConnectionTerminated(error_code=ErrorCodes.NO_ERROR):
+                self.shutdown()
             case events.ConnectionTerminated():
                 self._close()
             case _:

@@ -255,6 +255,36 @@ def test_an_invalid_frame_closes_the_connection_and_ends_its_requests() -> None:
     run(test)
 
 
+def goaway(code: ErrorCodes) -> bytes:
+    """Return the frame. A client of `h2` that sent it itself could not receive any more."""
+    return b"\x00\x00\x08\x07" + bytes(9) + code.to_bytes(4)
+
+
+@pytest.mark.usefixtures("no_errors")
+def test_after_a_graceful_goaway_the_responses_in_flight_are_finished() -> None:
+    async def test(service: Service, client: Client) -> None:
+        held = client.begin("/held?done")
+        await client.settle()
+        client.writer.write(goaway(ErrorCodes.NO_ERROR))
+        await client.settle()
+        service.released.set()
+        assert await client.response(held) == (200, b"done")
+        await client.until(lambda: client.terminated)
+
+    run(test, keep_alive_seconds=3600)
+
+
+@pytest.mark.usefixtures("no_errors")
+def test_a_goaway_with_an_error_ends_the_requests() -> None:
+    async def test(service: Service, client: Client) -> None:
+        stream = client.begin("/endless")
+        await client.until(lambda: stream in client.statuses)
+        client.writer.write(goaway(ErrorCodes.INTERNAL_ERROR))
+        await service.ended.wait()
+
+    run(test)
+
+
 def test_an_idle_connection_is_closed() -> None:
     async def test(service: Service, client: Client) -> None:
         await client.response(client.begin("/echo"))
