@@ -84,10 +84,13 @@ def environment_proxy(url: str) -> str | None:
     parts = urlsplit(url)
     if is_loopback(parts.hostname or "") or parts.hostname in ("0.0.0.0", "::"):  # noqa: S104 - compared with
         return None
-    from urllib.request import getproxies, proxy_bypass  # noqa: PLC0415 - slow to import
+    import urllib.request  # noqa: PLC0415 - slow to import
 
-    proxy = getproxies().get(parts.scheme)
-    return None if not proxy or proxy_bypass(parts.netloc) else proxy
+    # Not `getproxies` and `proxy_bypass`: on macOS they also ask the system, which crashes a forked process.
+    proxies = urllib.request.getproxies_environment()
+    if urllib.request.proxy_bypass_environment(parts.netloc, proxies):  # type: ignore[attr-defined]
+        return None
+    return proxies.get(parts.scheme)
 
 
 class Response(Struct, frozen=True):

@@ -106,6 +106,15 @@ def test_the_environment_chooses_a_proxy_except_for_loopback(monkeypatch: pytest
         assert environment_proxy(f"http://{host}:8081") is None
 
 
+def test_the_proxy_settings_of_the_system_are_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On macOS these two functions read them, and crash a forked process."""
+    monkeypatch.delattr("urllib.request.getproxies")
+    monkeypatch.delattr("urllib.request.proxy_bypass")
+    monkeypatch.setenv("http_proxy", "http://plain.invalid:3128")
+    monkeypatch.setenv("no_proxy", "near.invalid")
+    assert environment_proxy("http://far.invalid") == "http://plain.invalid:3128"
+
+
 def test_urllib3_is_imported_only_for_a_request() -> None:
     program = "import sys, ottla.services.errors, ottla.client._security.oidc; sys.exit('urllib3' in sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True)
