@@ -1,105 +1,27 @@
 """The rows of an XA transaction are streamed when it is prepared, before a snapshot can see them."""
 
-import itertools
-import json
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack
-from typing import Any
+from collections.abc import Iterator
 
 import pytest
 
-from harness.mysql_cdc.database import CdcDatabase, changes
-from harness.processes import wait_until
-from ottla.connect.api import SourceRecord
+from harness.mysql_cdc.copies import TABLES, Copy, Sessions, table, xa_sessions
+from harness.mysql_cdc.database import CdcDatabase
 
 SERVERS_IN_CI = ("mariadb", "mysql-8.4")
 CHANGES = ("INSERT INTO t VALUES (50, 1)", "UPDATE t SET v = 1 WHERE id = 15", "DELETE FROM t WHERE id = 17")
-
-
-class Sessions:
-    """Holds each XA transaction in a session of its own."""
-
-    def __init__(self, database: CdcDatabase, stack: ExitStack) -> None:
-        self.prepared: dict[str, Any] = {}
-        self._database = database
-        self._stack = stack
-
-    def prepare(self, name: str, *statements: str) -> None:
-        cursor = self._stack.enter_context(self._database.server.connect(self._database.name)).cursor()
-        for statement in (f"XA START {name}", *statements, f"XA END {name}", f"XA PREPARE {name}"):
-            cursor.execute(statement)
-        self.prepared[name] = cursor
-
-    def end(self, name: str, outcome: str) -> None:
-        self.prepared.pop(name).execute(f"XA {outcome} {name}")
-
-
-class Copy:
-    """A connector of the table `t`, and all of its records."""
-
-    def __init__(self, database: CdcDatabase, **settings: str) -> None:
-        settings |= {"signal.data.collection": f"{database.name}.signals", "table.include.list": r".*\.(t|marks)"}
-        self.source = database.source(settings | {"incremental.snapshot.chunk.size": "3", "max.batch.size": "3"})
-        self.records: list[SourceRecord] = []
-        self._database = database
-        self._marks = itertools.count()
-        self.poll_until(lambda: bool(self.source.offsets))
-        self.settle()
-
-    @property
-    def is_busy(self) -> bool:
-        offsets = [offset for _, offset in self.source.offsets]
-        return any("stale_tables" in offset or offset.get("snapshot", "completed") != "completed" for offset in offsets)
-
-    def poll_until(self, condition: Callable[[], bool]) -> None:
-        def poll() -> bool:
-            self.records += self.source.poll()
-            return condition()
-
-        wait_until(poll, seconds=60, what="the connector")
-
-    def catch_up(self) -> None:
-        mark = next(self._marks)
-        self._database.sql(f"INSERT INTO marks VALUES ({mark})")
-        self.poll_until(lambda: any(record.key == {"mark": mark} for record in self.records))
-
-    def settle(self) -> None:
-        self.catch_up()
-        self.poll_until(lambda: not self.is_busy)
-
-    def signal(self, kind: str) -> None:
-        data = json.dumps({"data-collections": [f"{self._database.name}.t"], "type": kind})
-        self._database.sql(f"INSERT INTO signals VALUES (uuid(), 'execute-snapshot', '{data}')")
-        self.catch_up()
-
-    def events(self) -> list[tuple[str, Any]]:
-        return changes(record for record in self.records if record.topic.endswith(".t"))
-
-    def rows(self) -> list[tuple[int, int]]:
-        latest = {row["id"]: None if operation == "d" else row["v"] for operation, row in self.events()}
-        return sorted((key, value) for key, value in latest.items() if value is not None)
-
-    def snapshotted(self) -> list[int]:
-        return [row["id"] for operation, row in self.events() if operation == "r"]
+PARENT = (
+    "CREATE TABLE parent (id int PRIMARY KEY)",
+    "INSERT INTO parent VALUES (0), (1), (2)",
+    "UPDATE t SET v = id % 3",
+    "ALTER TABLE t ADD FOREIGN KEY (v) REFERENCES parent (id) ON DELETE CASCADE ON UPDATE CASCADE",
+)
 
 
 @pytest.fixture
 def sessions(database: CdcDatabase) -> Iterator[Sessions]:
-    database.sql(
-        "CREATE TABLE t (id int PRIMARY KEY, v int)",
-        "INSERT INTO t VALUES " + ", ".join(f"({number}, 0)" for number in range(20)),
-        "CREATE TABLE marks (mark int PRIMARY KEY)",
-        "CREATE TABLE signals (id varchar(42) PRIMARY KEY, type varchar(32), data varchar(2048))",
-    )
-    with ExitStack() as stack:
-        sessions = Sessions(database, stack)
+    database.sql(*TABLES)
+    with xa_sessions(database) as sessions:
         yield sessions
-        for name in list(sessions.prepared):
-            sessions.end(name, "ROLLBACK")
-
-
-def table(database: CdcDatabase) -> list[tuple[Any, ...]]:
-    return database.sql("SELECT id, v FROM t ORDER BY id")
 
 
 @pytest.mark.parametrize("kind", ["incremental", "blocking"])
@@ -137,6 +59,10 @@ def test_a_rollback_is_repaired_and_a_commit_needs_no_backfill(database: CdcData
     for statement in ("UPDATE t SET v = 2 WHERE id = 1", "SELECT * FROM t", "UPDATE t SET v = v"):
         sessions.prepare("'kept'", statement)
         sessions.end("'kept'", "COMMIT")
+    for statement in ("SELECT * FROM t", "UPDATE t SET v = v"):
+        sessions.prepare("'empty'", statement)
+        sessions.end("'empty'", "ROLLBACK")
+    database.sql("XA START 'open'", "DELETE FROM t", "XA END 'open'", "XA ROLLBACK 'open'")
     database.sql("XA START 'one'", "DELETE FROM t WHERE id = 2", "XA END 'one'", "XA COMMIT 'one' ONE PHASE")
     copy.settle()
     assert copy.snapshotted().count(0) == 1
@@ -165,3 +91,49 @@ def test_the_status_names_a_table_that_only_a_blocking_snapshot_can_read(
     copy.signal("blocking")
     copy.settle()
     assert "may differ from the table: it was read while an XA transaction was prepared" in (copy.source.waiting or "")
+
+
+def test_the_children_of_a_cascade_are_backfilled_after_the_commit(database: CdcDatabase, sessions: Sessions) -> None:
+    database.sql(*PARENT)
+    copy = Copy(database)
+    sessions.prepare("'x'", "DELETE FROM parent WHERE id = 1")
+    copy.settle()
+    copy.source.restart()
+    sessions.end("'x'", "COMMIT")
+    copy.settle()
+    assert copy.rows() == table(database)
+    database.sql("XA START 'y'", "UPDATE parent SET id = 9 WHERE id = 2", "XA END 'y'", "XA COMMIT 'y' ONE PHASE")
+    copy.settle()
+    assert copy.rows() == table(database)
+    assert not any("prepared" in offset for _, offset in copy.source.offsets)
+
+
+@pytest.mark.parametrize("mode", ["always", "initial"])
+def test_a_restart_amid_the_rows_of_a_prepared_transaction(
+    database: CdcDatabase, sessions: Sessions, mode: str
+) -> None:
+    """It begins with a blocking snapshot, or with the next chunk of an incremental one."""
+    copy = Copy(database)
+    copy.signal("incremental")
+    sessions.prepare("'x'", "UPDATE t SET v = 1 ORDER BY id DESC")
+    copy.poll_until(lambda: ("u", {"id": 19, "v": 1}) in copy.events())
+    assert any("partial" in offset for _, offset in copy.source.offsets)
+    copy.source.restart({"snapshot.mode": mode})
+    copy.catch_up()
+    sessions.end("'x'", "COMMIT")
+    copy.settle()
+    assert copy.rows() == table(database)
+    assert not any("prepared" in offset for _, offset in copy.source.offsets)
+
+
+def test_a_rollback_of_rows_that_debezium_has_captured(database: CdcDatabase, sessions: Sessions) -> None:
+    copy = Copy(database)
+    sessions.prepare("'x'", *CHANGES)
+    copy.catch_up()
+    for _, offset in copy.source.offsets:
+        if "prepared" in offset:
+            del offset["prepared"]  # Debezium's offsets do not have it.
+    copy.source.restart()
+    sessions.end("'x'", "ROLLBACK")
+    copy.settle()
+    assert copy.rows() == table(database)

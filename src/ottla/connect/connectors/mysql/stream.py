@@ -25,9 +25,10 @@ from ottla.connect.connectors.mysql.ddl.model import TableDefinition
 from ottla.connect.connectors.mysql.position import Coordinates, GapError, Position
 from ottla.connect.connectors.mysql.recovery import Recovery
 from ottla.connect.connectors.mysql.server import SetupError
+from ottla.connect.connectors.mysql.unlogged.backfills import Marks
 from ottla.connect.connectors.mysql.unlogged.cascades import Cascades
 from ottla.connect.connectors.mysql.unlogged.statements import Statement
-from ottla.connect.connectors.mysql.unlogged.xa import Writes, ended_xid, prepared_xid
+from ottla.connect.connectors.mysql.unlogged.xa import XaTransaction, ended_xid, prepared_xid
 from ottla.runtime.logging import get_logger
 
 _STARTS: Final = (events.GTID, events.ANONYMOUS_GTID, events.TAGGED_GTID, events.MARIADB_GTID)
@@ -60,10 +61,7 @@ class _Transaction:
         """By the number in their table map. None for those that are left out."""
         self.parents: dict[bytes, tuple[TableId, bytes]] = {}
         """The tables from which changes cascade, each with its table map, by the same number."""
-        self.is_xa = start.is_xa
-        self.writes: dict[TableId, Writes] = {}
-        """Only of an XA transaction."""
-        self.is_resumed = bool(self.handled)
+        self.xa: XaTransaction | None = None
         self._seen: Counter[str] = Counter()
 
     def is_new(self, table: str) -> bool:
@@ -158,6 +156,8 @@ class Stream:
         transaction = self._transaction = _Transaction(start, self._coordinates(event), self._position)
         if start.gtid and self._options.drops_other_sources:
             transaction.is_followed = self._options.gtid_sources.has_gtid(start.gtid)
+        if start.is_xa:
+            transaction.xa = self._capture.prepared.begin(transaction.id)
         return transaction
 
     def _current(self, event: Event) -> _Transaction:
@@ -166,6 +166,8 @@ class Stream:
     def _commit(self, event: Event) -> None:
         transaction = self._current(event)
         position = self._position
+        if transaction.xa is not None:
+            self._end_xa(transaction.id)  # It still has this name if it has ended in one phase.
         if transaction.is_announced and self._events.tracks_transactions:
             self._events.end(transaction.id, transaction.micros(event) // 1000)
         if position.gtids is not None and transaction.start.gtid:
@@ -177,27 +179,30 @@ class Stream:
         self._is_aligned = True
 
     def _prepare(self, event: Event) -> None:
-        if (xid := prepared_xid(event.body)) is None:
-            return
-        transaction = self._current(event)
-        if transaction.is_resumed and self._snapshot.table in transaction.writes:
-            self._snapshot.discard()  # It was read after the restart, and lacks the changes from before that.
-        self._capture.prepared.add(xid, transaction.writes)
+        if (xid := prepared_xid(event.body)) is not None:
+            self._capture.prepared.prepare(self._current(event).id, xid)
 
     def _end_prepared(self, event: Event, query: Query) -> None:
         capture = self._capture
-        tables = capture.prepared.end(ended_xid(query.sql))
-        if query.sql.startswith(b"XA ROLLBACK"):
-            if tables is None:
-                self._warn_of_rollback(event)
-            for table in filter(capture.is_captured, tables or ()):
+        ended = self._end_xa(ended_xid(query.sql))
+        if ended is None:
+            # A snapshot has missed its rows, or else another connector has captured them before a rollback.
+            for table in capture.captured() if self._current(event).is_followed else ():
+                capture.stale.mark(table, "an XA transaction from before the connector's start has ended")
+        elif query.sql.startswith(b"XA ROLLBACK"):
+            for table in filter(capture.is_captured, ended.writes):
                 capture.stale.mark(table, "an XA transaction was rolled back after its rows were captured")
-        elif tables is None and self._current(event).is_followed:
-            for table in capture.captured():
-                capture.stale.mark(table, "an XA transaction from before the connector's start was committed")
 
-    def _warn_of_rollback(self, event: Event) -> None:
-        _log.warning("changes that were rolled back may have been captured", binlog=str(self._coordinates(event)))
+    def _end_xa(self, name: str) -> XaTransaction | None:
+        """Have the tables backfilled that a transaction has changed without rows. Return it if it is known."""
+        capture = self._capture
+        if (ended := capture.prepared.end(name)) is not None:
+            for table in filter(capture.is_captured, ended.unlogged):
+                capture.stale.mark(table, ended.unlogged[table])
+        return ended
+
+    def _marks(self, transaction: _Transaction) -> Marks:
+        return self._capture.stale if transaction.xa is None else transaction.xa
 
     def _table_map(self, event: Event) -> Iterator[bool]:
         transaction = self._current(event)
@@ -209,9 +214,8 @@ class Stream:
         transaction.tables[event.body[:6]] = self._tables[table][1] if transaction.is_followed else None
         if self.cascades.is_parent(table) and transaction.is_followed:
             transaction.parents[event.body[:6]] = table, event.body
-        if transaction.is_xa and transaction.is_followed and table not in transaction.writes:
-            writes = Writes() if transaction.is_resumed else self._capture.prepared.begin_writes(table)
-            transaction.writes[table] = writes
+        if transaction.xa is not None and transaction.is_followed and table not in transaction.xa.writes:
+            transaction.xa.writes[table] = self._capture.prepared.begin_writes(table)
 
     def _resolve(self, table: TableId, event: Event) -> Generator[bool, None, _Table | None]:
         capture = self._capture
@@ -273,7 +277,7 @@ class Stream:
     def _rows(self, event: Event) -> Iterator[bool]:
         transaction = self._current(event)
         if transaction.parents and (parent := transaction.parents.get(event.body[:6])):
-            self.cascades.rows(*parent, event)
+            self.cascades.rows(*parent, event, self._marks(transaction))
         if (table := self._mapped(event)) is None:
             return
         operation = OPERATIONS[event.kind]
@@ -324,9 +328,9 @@ class Stream:
             else:
                 self._events.update(table, key, row, new_row, source)
         assert self._transaction is not None
-        if self._transaction.is_xa and not self._events.is_change_skipped:
-            self._transaction.writes[table.id].add(key)
-            self._transaction.writes[table.id].add(new_key)
+        if (xa := self._transaction.xa) is not None and not self._events.is_change_skipped:
+            xa.writes[table.id].add(key)
+            xa.writes[table.id].add(new_key)
         for changed in (key, new_key):
             if self._snapshot.table == table.id:
                 self._snapshot.changed(table, changed)
@@ -335,13 +339,14 @@ class Stream:
         transaction = self._current(event)
         if query.sql == b"BEGIN" or query.sql.startswith(b"XA START"):
             transaction.is_open = True
-            transaction.is_xa |= query.sql != b"BEGIN"
             transaction.thread = query.thread
+            if query.sql != b"BEGIN":
+                transaction.xa = self._capture.prepared.begin(transaction.id)
             return
         if query.sql.startswith((b"XA COMMIT", b"XA ROLLBACK")):
             self._end_prepared(event, query)
         elif query.sql.startswith(b"ROLLBACK"):
-            self._warn_of_rollback(event)
+            _log.warning("changes that were rolled back may have been captured", binlog=str(self._coordinates(event)))
         if query.sql in (b"COMMIT", b"ROLLBACK"):
             transaction.is_open = False
         elif not transaction.start.is_void and transaction.is_new(_STATEMENTS):
@@ -352,7 +357,9 @@ class Stream:
     def _statement(self, event: Event, query: Query) -> Iterator[bool]:
         capture = self._capture
         transaction = self._current(event)
-        statement = Statement(capture, self._snapshot, self.cascades, self._source(event))
+        statement = Statement(
+            capture, self._snapshot, self.cascades, self._source(event), marks=self._marks(transaction)
+        )
         statement.apply(query, is_followed=transaction.is_followed)
         self.has_effects |= statement.has_effects
         self.has_new_privileges |= query.sql.lstrip()[:20].upper().startswith(_PRIVILEGES)

@@ -148,7 +148,7 @@ class BinlogTask(SourceTask):
         self._position = Position.restore(stored, is_mariadb=capture.connection.is_mariadb)
         if is_ours:
             self._events.restore_transaction(stored)
-            capture.prepared.restore(stored)
+            capture.prepared.restore(stored, self._position.partial)
             for table, reason in capture.stale.stored(stored):
                 if capture.is_captured(table):
                     capture.stale.mark(table, reason)

@@ -6,7 +6,7 @@ So a table is only marked as stale. Its next backfill starts after the current o
 
 import time
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -16,6 +16,14 @@ from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue
 
 REST_FACTOR: Final = 4
 """A table rests this many times as long as its last backfill took."""
+
+
+class Marks(Protocol):
+    """Where the stream notes the tables that a transaction has changed without rows in the binlog."""
+
+    def __contains__(self, table: TableId) -> bool: ...
+
+    def mark(self, table: TableId, reason: str) -> None: ...
 
 
 class StaleTables:

@@ -15,6 +15,7 @@ from ottla.connect.connectors.mysql.binlog.rows import OPERATIONS, MismatchError
 from ottla.connect.connectors.mysql.capture import Capture
 from ottla.connect.connectors.mysql.connection import RefusedError
 from ottla.connect.connectors.mysql.ddl.model import ForeignKey, TableDefinition
+from ottla.connect.connectors.mysql.unlogged.backfills import Marks
 
 _WITHOUT_FOREIGN_KEY_CHECKS: Final = 2
 """A flag of a rows event. Without the checks nothing cascades."""
@@ -40,27 +41,29 @@ class Cascades:
             self._children = self._find_children() if self._is_needed else {}
         return table in self._children
 
-    def rows(self, parent: TableId, table_map: bytes, event: Event) -> None:
+    def rows(self, parent: TableId, table_map: bytes, event: Event, marks: Marks) -> None:
         """Take note of a rows event of a parent."""
         operation = OPERATIONS[event.kind]
         if operation == "c" or event.body[6] & _WITHOUT_FOREIGN_KEY_CHECKS:
             return
         if operation == "d":
-            self._mark(parent, self._after_delete(parent, set()))
-        elif any(self._is_fresh(table) for table in self._after_update(parent, None, set())):
-            self._mark(parent, self._after_update(parent, self._changed_columns(parent, table_map, event), set()))
+            self._mark(parent, self._after_delete(parent, set()), marks)
+        elif any(self._is_fresh(table, marks) for table in self._after_update(parent, None, set())):
+            columns = self._changed_columns(parent, table_map, event)
+            self._mark(parent, self._after_update(parent, columns, set()), marks)
 
-    def statement(self, table: TableId) -> None:
+    def statement(self, table: TableId, marks: Marks) -> None:
         """Take note of a change to a table that was logged as a statement."""
-        self._mark(table, self._after_delete(table, set()))
-        self._mark(table, self._after_update(table, None, set()))
+        self._mark(table, self._after_delete(table, set()), marks)
+        self._mark(table, self._after_update(table, None, set()), marks)
 
-    def _mark(self, parent: TableId, tables: Iterator[TableId]) -> None:
-        for table in filter(self._is_fresh, tables):
-            self._capture.stale.mark(table, f"a change to {parent} may have cascaded to it, which is not logged")
+    def _mark(self, parent: TableId, tables: Iterator[TableId], marks: Marks) -> None:
+        for table in tables:
+            if self._is_fresh(table, marks):
+                marks.mark(table, f"a change to {parent} may have cascaded to it, which is not logged")
 
-    def _is_fresh(self, table: TableId) -> bool:
-        return table not in self._capture.stale and self._capture.is_captured(table)
+    def _is_fresh(self, table: TableId, marks: Marks) -> bool:
+        return table not in marks and self._capture.is_captured(table)
 
     def _after_delete(self, parent: TableId, seen: set[object]) -> Iterator[TableId]:
         """Yield the tables that a delete may change. ``seen`` ends cycles."""

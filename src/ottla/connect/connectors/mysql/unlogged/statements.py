@@ -17,6 +17,7 @@ from ottla.connect.connectors.mysql.ddl.statements import Change, DatabaseChange
 from ottla.connect.connectors.mysql.history import Outcome, succeeding
 from ottla.connect.connectors.mysql.position import Coordinates
 from ottla.connect.connectors.mysql.recovery import parse_statement
+from ottla.connect.connectors.mysql.unlogged.backfills import Marks
 from ottla.connect.connectors.mysql.unlogged.cascades import Cascades
 from ottla.runtime.logging import get_logger
 
@@ -28,7 +29,9 @@ _log = get_logger(__name__)
 class Statement:
     """One statement. Its effects must be committed together with its position."""
 
-    def __init__(self, capture: Capture, snapshot: IncrementalSnapshot, cascades: Cascades, source: Row) -> None:
+    def __init__(
+        self, capture: Capture, snapshot: IncrementalSnapshot, cascades: Cascades, source: Row, *, marks: Marks
+    ) -> None:
         self.redefined: set[TableId] = set()
         """The tracked tables that have another definition now, or none."""
         self.has_effects = False
@@ -36,6 +39,7 @@ class Statement:
         self._history = capture.history
         self._snapshot = snapshot
         self._cascades = cascades
+        self._marks = marks
         self._source = source
         self._where = Coordinates(source["file"], source["pos"])
         self._backfills: dict[TableId, str] = {}
@@ -169,15 +173,15 @@ class Statement:
         if capture.is_captured(table) and (table in self._history.tables or table in capture.server.tables()):
             problem = f"a change to {table} was logged as a statement: {_USE_ROW_FORMAT}"
             capture.events.reject(ValueError(problem), b"", {"binlog": str(self._where)})
-            capture.stale.mark(table, problem)  # The error is tolerated.
-        self._cascades.statement(table)
+            self._marks.mark(table, problem)  # The error is tolerated.
+        self._cascades.statement(table, self._marks)
         if capture.server.writes_other_tables(table):
             self._mark_all(f"the view or the triggers of {table}")
 
     def _mark_all(self, writer: str) -> None:
         reason = f"a change through {writer} was logged as a statement: {_USE_ROW_FORMAT}"
         for table in filter(self._capture.is_captured, (*self._history.tables, *self._history.unknown)):
-            self._capture.stale.mark(table, reason)
+            self._marks.mark(table, reason)
 
 
 def _statement_for(change: TableChange, ddl: str, changes: list[Change]) -> str:

@@ -3,9 +3,12 @@
 A chunk would overwrite the events of a prepared transaction with older rows, and a sweep would delete its inserts. So
 a snapshot waits for the transactions that are older than it, and leaves out the keys of the later ones, whose events
 are after its mark. Thus it ends even if some transaction is always prepared.
+
+For the same reason, a table that a transaction has changed without rows in the binlog is only backfilled after its end.
 """
 
 import struct
+from collections.abc import Container
 from typing import Any, Final
 
 import msgspec
@@ -19,6 +22,7 @@ from ottla.connect.connectors.debezium.tables import Row
 
 KEYS_MAX: Final = 10_000
 """Of one table in one transaction. A snapshot waits for a larger one."""
+_XID_PREFIX: Final = "X'"
 _PREPARE: Final = struct.Struct("<?III")
 
 
@@ -37,12 +41,34 @@ class Writes(Struct):
                 self.keys = None
 
 
+class XaTransaction:
+    """What the stream has read of one. It implements ``Marks``, and holds them back until the transaction ends."""
+
+    def __init__(self) -> None:
+        self.writes: dict[TableId, Writes] = {}
+        self.unlogged: dict[TableId, str] = {}
+        """The tables that it has changed without rows in the binlog, by a cascade for example, with the reasons."""
+
+    def __contains__(self, table: TableId) -> bool:
+        return table in self.unlogged
+
+    def mark(self, table: TableId, reason: str) -> None:
+        self.unlogged.setdefault(table, reason)
+
+
 class PreparedTransactions:
-    """Those that the stream has seen prepared and not ended. Their tables are part of its offset."""
+    """Those that the stream has met and not seen end. Their tables are part of its offset.
+
+    A transaction is named by its position while its rows are being read, and by its XID from the XA_PREPARE event on.
+    """
 
     def __init__(self, queue: SnapshotQueue) -> None:
         self._queue = queue
-        self._transactions: dict[str, dict[TableId, Writes]] = {}
+        self._transactions: dict[str, XaTransaction] = {}
+
+    def begin(self, name: str) -> XaTransaction:
+        """Return a new transaction, or the one amid whose rows the task was restarted."""
+        return self._transactions.setdefault(name, XaTransaction())
 
     def begin_writes(self, table: TableId) -> Writes:
         """Call it before a transaction's first row of a table."""
@@ -50,25 +76,24 @@ class PreparedTransactions:
         is_being_read = table in self._queue.pending and (backfill is None or not backfill.needs_mark)
         return Writes(set(), backfill) if is_being_read else Writes()
 
-    def add(self, xid: str, writes: dict[TableId, Writes]) -> None:
-        self._transactions[xid] = writes
+    def prepare(self, name: str, xid: str) -> None:
+        self._transactions[xid] = self._transactions.pop(name, None) or XaTransaction()
 
-    def end(self, xid: str) -> list[TableId] | None:
-        """Return the tables of a transaction, or None if it was prepared before the stream began."""
-        writes = self._transactions.pop(xid, None)
-        return None if writes is None else list(writes)
+    def end(self, name: str) -> XaTransaction | None:
+        """Forget a transaction and return it, or None if it was prepared before the stream began."""
+        return self._transactions.pop(name, None)
 
     def has_changed(self, table: TableId) -> bool:
-        return any(table in writes for writes in self._transactions.values())
+        return any(table in transaction.writes for transaction in self._transactions.values())
 
     def superseded_keys(self, table: TableId) -> set[str]:
         """Return the `repr` of each key that a chunk must leave out. Raises ``UnreadableTableError`` to wait."""
         keys: set[str] = set()
-        for xid, by_table in self._transactions.items():
-            if (writes := by_table.get(table)) is None:
+        for name, transaction in self._transactions.items():
+            if (writes := transaction.writes.get(table)) is None:
                 continue
             if writes.keys is None or writes.backfill is not self._queue.backfills.get(table):
-                raise UnreadableTableError(f"the XA transaction {xid} is prepared: commit it or roll it back")
+                raise UnreadableTableError(f"the XA transaction {name} is prepared: commit it or roll it back")
             keys |= writes.keys
         return keys
 
@@ -76,12 +101,32 @@ class PreparedTransactions:
         """Return the transactions as fields of an offset."""
         if not self._transactions:
             return {}
-        tables = {xid: list(writes) for xid, writes in self._transactions.items()}
-        return {"prepared": msgspec.json.encode(tables).decode()}
+        transactions = self._transactions.items()
+        tables = {name: list(transaction.writes) for name, transaction in transactions}
+        offset = {"prepared": msgspec.json.encode(tables).decode()}
+        unlogged = {
+            name: list(transaction.unlogged.items()) for name, transaction in transactions if transaction.unlogged
+        }
+        if unlogged:
+            offset["prepared_unlogged"] = msgspec.json.encode(unlogged).decode()
+        return offset
 
-    def restore(self, offset: SourceOffset) -> None:
-        stored = msgspec.json.decode(offset.get("prepared", "{}"), type=dict[str, list[TableId]])
-        self._transactions = {xid: {table: Writes() for table in tables} for xid, tables in stored.items()}
+    def restore(self, offset: SourceOffset, begun: Container[str]) -> None:
+        """``begun`` has the transactions of which Kafka has a part. Only these are sure to be in the binlog."""
+        for name, transaction in self.stored(offset).items():
+            if name.startswith(_XID_PREFIX) or name in begun:
+                self._transactions[name] = transaction
+
+    @staticmethod
+    def stored(offset: SourceOffset) -> dict[str, XaTransaction]:
+        """Return the transactions in an offset."""
+        written = msgspec.json.decode(offset.get("prepared", "{}"), type=dict[str, list[TableId]])
+        unlogged = msgspec.json.decode(offset.get("prepared_unlogged", "{}"), type=dict[str, list[tuple[TableId, str]]])
+        transactions = {name: XaTransaction() for name in written}
+        for name, transaction in transactions.items():
+            transaction.writes = {table: Writes() for table in written[name]}
+            transaction.unlogged = dict(unlogged.get(name, ()))
+        return transactions
 
     def clear(self) -> None:
         self._transactions.clear()
