@@ -1,6 +1,6 @@
 """The SQL of the preflight check gives an account what the connector needs."""
 
-from harness.mysql_cdc.database import CdcDatabase, changes, read_until
+from harness.mysql_cdc.database import CdcDatabase, changes, read_until, started
 from harness.preflight import findings_of
 
 
@@ -28,3 +28,20 @@ def test_the_connector_works_after_the_sql_of_the_findings(database: CdcDatabase
     database.sql("INSERT INTO t VALUES (2)")
     records += read_until(source, lambda record: changes([record]) == [("c", {"id": 2})])
     assert changes(records) == [("r", {"id": 1}), ("c", {"id": 2})]
+
+
+def test_a_server_id_that_is_in_use_is_a_warning_except_for_the_connector_that_has_it(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    settings = {"database.server.id": "78", "database.ssl.mode": "disabled"}
+    config = database.config(settings)
+    assert findings_of(config) == []
+    source = started(database.source(settings))
+    database.sql("INSERT INTO t VALUES (1)")
+    source.read(1)
+    assert findings_of(config, source.offsets) == []
+    for findings in (findings_of(config), findings_of(config | {"name": "other"}, source.offsets)):
+        assert [(finding.severity, finding.problem.split(":")[0]) for finding in findings] == [
+            ("warning", "another connector has database.server.id=78")
+        ]
+    [finding] = findings_of(config | {"database.server.id": "1"})
+    assert finding.problem.startswith("the server itself has database.server.id=1")

@@ -195,7 +195,7 @@ class BinlogTask(SourceTask):
             yield from self._snapshots.read_again(position)
         if self._replica_id is None:
             configured = None if self._context.dry_run else self._options.server_id
-            self._replica_id = ReplicaId(self._capture.connection, configured)
+            self._replica_id = ReplicaId(self._capture.connection, configured, self._context.name)
         with closing(self._capture.dump(self._replica_id.number, start)) as dump:
             self._snapshots.streamed = dump, position
             self._stream = Stream(self._capture, dump, position, self._loop.incremental, self._loop.signals)

@@ -7,6 +7,7 @@ takes a random one if a connector or a replica already has the configured one.
 import random
 from contextlib import suppress
 from typing import Final
+from zlib import crc32
 
 from ottla.connect.connectors.mysql.connection import Connection, RefusedError
 
@@ -18,9 +19,10 @@ _HANDOVER_SECONDS: Final = 2
 class ReplicaId:
     """Holds its claim for as long as the connection is open."""
 
-    def __init__(self, connection: Connection, configured: int | None) -> None:
+    def __init__(self, connection: Connection, configured: int | None, connector: str) -> None:
         self._connection = connection
         self._configured = configured
+        self._connector = connector
         self._is_taken = not self._claim(_HANDOVER_SECONDS)
         self.number = random.choice(_RANDOM_IDS) if configured is None or self._is_taken else configured
 
@@ -33,14 +35,48 @@ class ReplicaId:
         return [f"{conflict}, so this one uses {self.number}: give each its own"]
 
     def _claim(self, seconds: int) -> bool:
-        if self._configured is None:
-            return True
         connection = self._connection
-        with suppress(RefusedError):  # MariaDB shows its replicas only to an administrator.
-            has_new_name = not connection.is_mariadb and connection.version >= (8, 1)
-            replicas = connection.query("SHOW REPLICAS" if has_new_name else "SHOW SLAVE HOSTS")
-            if any(int(server_id) == self._configured for server_id, *_ in replicas):
-                return False
+        number = self._configured
+        if number is None:
+            return True
+        if _is_id_of_replica(connection, number):
+            return False
         with suppress(RefusedError):  # Galera has no named locks.
-            return connection.query(f"SELECT get_lock('ottla.server_id.{self._configured}', {seconds})") == [("1",)]
+            if connection.query(f"SELECT get_lock('{_lock(number)}', {seconds})") != [("1",)]:
+                return False
+            connection.query(f"SELECT get_lock('{_lock(number, self._connector)}', 0)")
         return True
+
+
+def other_user(connection: Connection, number: int, connector: str | None) -> str | None:
+    """Return what has an ID already, without claiming it. The claim of a ``connector`` of this name does not count."""
+    if int(connection.variables("server_id")["server_id"]) == number:
+        return "the server itself"
+    if _is_id_of_replica(connection, number):
+        return "a replica"
+    with suppress(RefusedError):
+        holder = _session_with(connection, _lock(number))
+        own = None if connector is None else _session_with(connection, _lock(number, connector))
+        if holder not in (None, own):
+            return "another connector"
+    return None
+
+
+def _is_id_of_replica(connection: Connection, number: int) -> bool:
+    has_new_name = not connection.is_mariadb and connection.version >= (8, 1)
+    try:
+        replicas = connection.query("SHOW REPLICAS" if has_new_name else "SHOW SLAVE HOSTS")
+    except RefusedError:  # MariaDB shows its replicas only to an administrator.
+        return False
+    return any(int(server_id) == number for server_id, *_ in replicas)
+
+
+def _session_with(connection: Connection, lock: str) -> str | None:
+    [(session,)] = connection.query(f"SELECT is_used_lock('{lock}')")
+    return None if session is None else str(session)
+
+
+def _lock(number: int, connector: str | None = None) -> str:
+    """Return the name of the lock that claims an ID, or of the one that tells which connector has claimed it."""
+    name = f"ottla.server_id.{number}"
+    return name if connector is None else f"{name}.{crc32(connector.encode()):x}"

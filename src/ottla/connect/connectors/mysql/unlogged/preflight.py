@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ottla.connect.api import Finding, SourceContext, Values
+from ottla.connect.connectors.mysql.binlog.replica_id import other_user
 from ottla.connect.connectors.mysql.capture import Capture
 from ottla.connect.connectors.mysql.connection import Connection, RefusedError
 from ottla.connect.connectors.mysql.options import ConnectionOptions
@@ -26,6 +27,7 @@ def preflight(config: Values, context: SourceContext, connector: str) -> Iterato
         missing = list(_missing_privileges(capture, granted))
         yield from missing
         yield from _missing_lock(capture, granted)
+        yield from _taken_server_id(capture)
         try:
             yield from checks.server_findings(capture)
         except RefusedError:
@@ -51,6 +53,19 @@ def _missing_lock(capture: Capture, granted: set[str]) -> Iterator[Finding]:
         yield Finding(
             problem="without RELOAD, the first snapshot may need LOCK TABLES on the captured tables",
             sql=f"GRANT RELOAD ON *.* TO {capture.server.account()};",
+            severity="warning",
+        )
+
+
+def _taken_server_id(capture: Capture) -> Iterator[Finding]:
+    number = capture.options.server_id
+    if number is None or capture.options.snapshot_mode == "initial_only":
+        return
+    # Without offsets the connector is new, so a running one of its name belongs to another cluster.
+    existing = capture.context.name if any(capture.context.offsets()) else None
+    if user := other_user(capture.connection, number, existing):
+        yield Finding(
+            problem=f"{user} has database.server.id={number}: choose one that no server, replica or connector has",
             severity="warning",
         )
 
