@@ -23,6 +23,7 @@ DELIBERATE: tuple[str, ...] = (
     r"_streamed.*\.(boolean|c3)\b",  # It has a second type for a BOOLEAN whose DDL it has seen.
     r"_streamed.*\.real\.type: 'double' != 'float'",  # It rounds a REAL whose DDL it has seen.
     r"_streamed.*\.(float\(30\)|national_varchar\(5\))\.(jdbcType|charsetName)",  # Ours are as the server stores them.
+    r"'(?P<instant>\S+:\d\d(\.\d+)?)\.?0+Z' != '(?P=instant)Z'",  # Its snapshots drop a TIMESTAMP's trailing zeros.
 )
 if MYSQL:
     DELIBERATE += (

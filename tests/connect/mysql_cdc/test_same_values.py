@@ -43,6 +43,14 @@ def test_labels_numbers_and_hidden_columns(database: CdcDatabase) -> None:
     ]
 
 
+def test_fractions_of_timestamps(database: CdcDatabase) -> None:
+    table = "CREATE TABLE t (at timestamp(3) PRIMARY KEY)"
+    insert = "INSERT INTO t VALUES (from_unixtime(60)), (from_unixtime(60.5))"
+    assert assert_same(database, table, insert) == [
+        {"at": f"1970-01-01T00:01:00.{digits}Z"} for digits in ("000", "500")
+    ]
+
+
 @pytest.mark.servers("mariadb")
 def test_addresses(database: CdcDatabase) -> None:
     addresses = ("::", "::1", "::1.2.3.4", "1:0:2:3:4:5:6:7", "1:2:3:4:5:6:7:0", "1:0:0:2:0:0:0:3")

@@ -52,8 +52,7 @@ class Capture:
         self.included_databases = self._databases.included
         self.included_tables = NameFilter(config, "table").included
         self._schemas = TableSchemas(config, names, source, self.events.incidents)
-        self._snapshot_types = ColumnTypes(options, is_streamed=False)
-        self._stream_types = ColumnTypes(options, is_streamed=True)
+        self._types = ColumnTypes(options)
 
     def is_captured(self, table: TableId) -> bool:
         return table.namespace not in SYSTEM_DATABASES and table in self.filter
@@ -83,14 +82,12 @@ class Capture:
 
     def snapshot_schema(self, table: TableId, definition: TableDefinition) -> TableSchema:
         definition = self.history.with_stored_booleans(table, definition)
-        columns = [self._snapshot_types.column(table, column, None) for column in definition.columns]
+        columns = [self._types.column(table, column, None) for column in definition.columns]
         return TableSchema(self._schemas, table, columns, definition.key)
 
     def stream_schema(self, table: TableId, definition: TableDefinition) -> TableSchema:
         """Return a schema whose decoder takes the values of a ``RowReader``."""
-        columns = [
-            self._stream_types.column(table, column, self._parser(table, column)) for column in definition.columns
-        ]
+        columns = [self._types.column(table, column, self._parser(table, column)) for column in definition.columns]
         return TableSchema(self._schemas, table, columns, definition.key)
 
     def dump(self, server_id: int, start: Coordinates | Gtids) -> Dump:

@@ -66,9 +66,8 @@ def described_length(column: ColumnDefinition) -> int | None:
 class ColumnTypes:
     """Applies the handling modes."""
 
-    def __init__(self, options: Options, *, is_streamed: bool) -> None:
+    def __init__(self, options: Options) -> None:
         self._options = options
-        self._pads_fractions = is_streamed  # As in Debezium, a TIMESTAMP has trailing zeros only in the stream.
 
     def column(self, table: TableId, column: ColumnDefinition, parse: Callable[[Any], Any] | None) -> Column:
         """``parse`` precedes the conversion of each value."""
@@ -108,7 +107,7 @@ class ColumnTypes:
             "date": lambda: temporal_types.date_type(mode),
             "time": self._time,
             "datetime": lambda: temporal_types.timestamp_type(mode, length),
-            "timestamp": lambda: _zoned_timestamp(length if self._pads_fractions else 0),
+            "timestamp": lambda: _zoned_timestamp(length),
         }
         name = "json" if column.declared_type == "JSON" else column.type  # MariaDB stores it as text.
         return types[name]() if name in types else _PLAIN_TYPES.get(name, text_type())
@@ -131,6 +130,7 @@ def _bits(length: int) -> ValueType:
 
 
 def _zoned_timestamp(digits: int) -> ValueType:
+    """Debezium drops trailing zeros in snapshots only, which gives a row with a TIMESTAMP in its key two keys."""
     schema = semantic("string", "time.ZonedTimestamp")
     return ValueType(schema, partial(temporal_types.iso_timestamp, digits=digits), temporal_types.iso_timestamp(0))
 
