@@ -31,6 +31,11 @@ class CdcDatabase:
                 cursor.execute(statement)
             return list(cursor.fetchall())
 
+    def move_to(self, server: Mariadb) -> None:
+        """Go on with a replica that has been promoted."""
+        self.server = server
+        self._connection = self._stack.enter_context(server.connect(self.name))
+
     def config(self, settings: Mapping[str, str] | None = None) -> dict[str, str]:
         return {
             "name": "cdc",

@@ -22,7 +22,7 @@ from ottla.connect.connectors.mysql.history import History
 from ottla.connect.connectors.mysql.options import Options
 from ottla.connect.connectors.mysql.position import Coordinates
 from ottla.connect.connectors.mysql.schema_changes import SchemaChanges
-from ottla.connect.connectors.mysql.server import SYSTEM_DATABASES, Server
+from ottla.connect.connectors.mysql.server import SYSTEM_DATABASES, Server, SetupError
 from ottla.connect.connectors.mysql.unlogged.backfills import StaleTables
 from ottla.connect.connectors.mysql.unlogged.xa import PreparedTransactions
 
@@ -90,8 +90,22 @@ class Capture:
         columns = [self._types.column(table, column, self._parser(table, column)) for column in definition.columns]
         return TableSchema(self._schemas, table, columns, definition.key)
 
+    def connect(self) -> Connection:
+        """Open another connection. Positions, locks and snapshots only fit together on one server."""
+        connection = Connection(self.options.connection)
+        try:
+            if (identity := Server(connection).identity) != self.server.identity:
+                raise SetupError(
+                    f"database.hostname has led to two servers, {self.server.identity} and {identity}: unless a "
+                    "failover is the cause, use the address of one server instead of a load balancer"
+                )
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
     def dump(self, server_id: int, start: Coordinates | Gtids) -> Dump:
-        return Dump(Connection(self.options.connection), server_id, start, self.options.silence_seconds_max)
+        return Dump(self.connect(), server_id, start, self.options.silence_seconds_max)
 
     def source(self, micros: int, coordinates: Coordinates, **fields: object) -> Row:
         """Return a `source` block."""

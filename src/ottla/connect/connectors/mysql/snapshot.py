@@ -76,6 +76,8 @@ class Snapshots:
                     break
             if self._connection.is_mariadb and position.coordinates.file:
                 position.gtids = self._server.gtids_at(position.coordinates)
+            else:
+                self._note_visible(position)
             if capture.options.snapshot_mode != "initial_only":
                 position.landmark = read_landmark(capture, Coordinates(position.coordinates.file, FIRST_EVENT))
             position.seconds = int(time.time())
@@ -89,15 +91,14 @@ class Snapshots:
             time.sleep(WAIT_SECONDS)
             yield False
         self._connection.query("SAVEPOINT unlocked")
-        if position.gtids is not None:
-            position.snapshot_gtids = str(self._server.executed())
-        yield from self.read_blocking(position.coordinates)
+        self._note_visible(position)
+        yield from self.read_blocking(position)
         self._connection.query("ROLLBACK")
 
-    def read_blocking(self, coordinates: Coordinates) -> Iterator[bool]:
+    def read_blocking(self, position: Position) -> Iterator[bool]:
         """Serve the blocking requests within the current transaction. Yield after each batch."""
         self._capture.events.notify(SUBJECT, "STARTED")
-        source = self._capture.source(int(time.time()) * 10**6, coordinates)
+        source = self._capture.source(int(time.time()) * 10**6, position.coordinates)
         requests = self._queue.requests("blocking")
         scans = list(filter(None, map(self._open, requests)))
         tables = [request.table for request in requests]
@@ -107,7 +108,7 @@ class Snapshots:
             self._locked = tables if all(later.has_unique_event_key for later in scans[index:]) else []
             of_table = source | {"db": table.namespace, "table": table.name}
             try:
-                yield from self._copy(scan, of_table, is_first=scan is scans[0], is_last=scan is scans[-1])
+                yield from self._copy(scan, position, of_table, is_first=scan is scans[0], is_last=scan is scans[-1])
             except (RefusedError, ValueError):
                 # DDL has changed the table, and this transaction cannot read it any more.
                 self._release_tables()
@@ -161,6 +162,11 @@ class Snapshots:
         has_changes = Recovery(self._capture).doubt_later_definitions(position.gtids or position.coordinates)
         # Without a snapshot, a later start would lose the changes in between.
         return has_changes and options.snapshot_mode != "no_data"
+
+    def _note_visible(self, position: Position) -> None:
+        """Record how far beyond the position the transaction may see. After a failover the server must have that."""
+        if position.gtids is not None:
+            position.snapshot_gtids = str(self._server.executed())
 
     def _release_tables(self) -> None:
         """Release the metadata locks of a blocking snapshot. The transaction keeps its view of the rows."""
@@ -278,7 +284,7 @@ class Snapshots:
         else:
             self._queue.note_stale(table, "xa", f"{reason}: wait until none is, and {SIGNAL_ADVICE}")
 
-    def _copy(self, scan: Scan, source: Row, *, is_first: bool, is_last: bool) -> Iterator[bool]:
+    def _copy(self, scan: Scan, position: Position, source: Row, *, is_first: bool, is_last: bool) -> Iterator[bool]:
         connection = self._connection
         events = self._capture.events
         total = 0
@@ -291,7 +297,7 @@ class Snapshots:
             total += len(batch)
 
         bytes_max = connection.received_bytes + BATCH_BYTES_MAX
-        for row in self._rows(scan):
+        for row in self._rows(scan, position):
             if batch and (
                 len(batch) + len(events.records) >= self._batch_size or connection.received_bytes > bytes_max
             ):
@@ -306,7 +312,7 @@ class Snapshots:
         if not is_last:  # The locks are released before the last rows are written to Kafka.
             yield True
 
-    def _rows(self, scan: Scan) -> Iterator[tuple[Any, ...]]:
+    def _rows(self, scan: Scan, position: Position) -> Iterator[tuple[Any, ...]]:
         """Yield the remaining rows. A table with a key is not locked while they are being handled."""
         limit = max(self._batch_size, _CHUNK_ROWS_MIN)
         clause = f" LIMIT {limit}" if scan.has_key_ranges() else ""
@@ -330,6 +336,7 @@ class Snapshots:
                 self._connection.query("ROLLBACK")
                 self._server.begin_snapshot()
                 self._connection.query("SAVEPOINT unlocked")
+                self._note_visible(position)
 
     def _is_ddl_waiting(self) -> bool:
         """Return True if another session cannot read one of the snapshot's tables at once."""
@@ -338,7 +345,7 @@ class Snapshots:
             return False
         self._chunks_until_probe = len(self._locked) // _PROBED_TABLES_PER_CHUNK
         if self._prober is None:
-            self._prober = Connection(self._capture.options.connection)
+            self._prober = self._capture.connect()
             self._prober.query("SET lock_wait_timeout = 0")
         for table in self._locked:
             try:

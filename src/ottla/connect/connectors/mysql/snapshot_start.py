@@ -28,7 +28,7 @@ def begin_first_snapshot(capture: Capture, locks: ExitStack) -> Position:
         return capture.server.begin_snapshot()
     with ExitStack() as short_locks:
         owner = locks if mode == "extended" else short_locks
-        connection = owner.enter_context(Connection(capture.options.connection))
+        connection = owner.enter_context(capture.connect())
         connection.query(f"SET lock_wait_timeout = {_LOCK_WAIT_SECONDS}")
         if _lock_server(connection, capture.options.lock_timeout_seconds):
             return capture.server.begin_snapshot()

@@ -183,7 +183,7 @@ class BinlogTask(SourceTask):
             self._position = position
             self._queue_all_tables()
             if self._queue.pending:
-                yield from self._snapshots.read_blocking(position.coordinates)
+                yield from self._snapshots.read_blocking(position)
         yield from self._loop.sleep("streaming.delay.ms")
         return position
 
