@@ -26,6 +26,19 @@ def postgres() -> Iterator[Postgres]:
         yield running
 
 
+@pytest.fixture(
+    scope="package",
+    params=[
+        "mysql-8.4",
+        pytest.param("mariadb", marks=pytest.mark.soak),
+        pytest.param("mysql-9", marks=pytest.mark.soak),
+    ],
+)
+def binlog(request: pytest.FixtureRequest) -> Iterator[Mariadb]:
+    with binlog_server({"default-time-zone": "-03:00"}, request.param) as running:
+        yield running
+
+
 @pytest.fixture(scope="package")
 def mysql() -> Iterator[Mariadb]:
     with binlog_server() as running:

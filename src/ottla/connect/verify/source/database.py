@@ -32,6 +32,13 @@ class KeyRange(Struct, frozen=True, kw_only=True):
     is_last: bool
 
 
+class Unsettled(Struct, frozen=True, order=True):
+    """A cause of differences that passes without a repair."""
+
+    table: TableId
+    reason: str
+
+
 class SourceDatabase(Protocol):
     """A connection with the connector's settings."""
 
@@ -55,6 +62,10 @@ class SourceDatabase(Protocol):
 
     def lag(self, offset: SourceOffset, position: Any) -> str | None:
         """Return how far the connector's offset is from a position, or None if it has passed it."""
+        ...
+
+    def unsettled(self, offset: SourceOffset) -> set[Unsettled]:
+        """Return why topics are expected to differ for now, although the connector is at an offset."""
         ...
 
     def condition(self, table: TableId, rows: Sequence[Locator]) -> str:

@@ -13,8 +13,18 @@ from ottla.connect.connectors.mysql.connection import Connection, RefusedError
 from ottla.connect.connectors.mysql.options import ConnectionOptions
 from ottla.connect.connectors.mysql.position import Coordinates, Position
 from ottla.connect.connectors.mysql.scan import Scan
+from ottla.connect.connectors.mysql.unlogged.backfills import StaleTables
+from ottla.connect.connectors.mysql.unlogged.xa import PreparedTransactions
 from ottla.connect.verify.control import CannotTell
-from ottla.connect.verify.source.database import LOCK_SECONDS, NO_KEY, RANGE_BYTES_MAX, KeyRange, Locator, key_range
+from ottla.connect.verify.source.database import (
+    LOCK_SECONDS,
+    NO_KEY,
+    RANGE_BYTES_MAX,
+    KeyRange,
+    Locator,
+    Unsettled,
+    key_range,
+)
 
 
 class MysqlDatabase:
@@ -49,7 +59,11 @@ class MysqlDatabase:
         return self._capture.source(time.time_ns() // 1000, Coordinates("", 0), **fields)
 
     def position(self) -> Position:
-        return self._capture.server.end()
+        server = self._capture.server
+        position = server.end()
+        if self._connection.is_mariadb and position.coordinates.file:
+            position.gtids = server.executed()  # After a failover, the offset has no other position until a commit.
+        return position
 
     def lag(self, offset: SourceOffset, position: Position) -> str | None:
         stored = Position.restore(offset, is_mariadb=self._connection.is_mariadb)
@@ -60,6 +74,13 @@ class MysqlDatabase:
         if stored.coordinates.order >= position.coordinates.order:
             return None
         return f"the connector is at {stored.coordinates} in the binlog, which has reached {position.coordinates}"
+
+    def unsettled(self, offset: SourceOffset) -> set[Unsettled]:
+        causes = {Unsettled(table, f"{table} is waiting for a backfill") for table, _ in StaleTables.stored(offset)}
+        for name, transaction in PreparedTransactions.stored(offset).items():
+            reason = f"the XA transaction {name} is prepared: commit it or roll it back"
+            causes.update(Unsettled(table, reason) for table in transaction.writes)
+        return causes
 
     def condition(self, table: TableId, rows: Sequence[Locator]) -> str:
         return self._scan(table, None).among(rows)

@@ -19,7 +19,15 @@ from ottla.connect.connectors.postgres.replication.setup import plan_setup
 from ottla.connect.connectors.postgres.slot import wal_end
 from ottla.connect.connectors.postgres.snapshot import Scan
 from ottla.connect.verify.control import CannotTell
-from ottla.connect.verify.source.database import LOCK_SECONDS, NO_KEY, RANGE_BYTES_MAX, KeyRange, Locator, key_range
+from ottla.connect.verify.source.database import (
+    LOCK_SECONDS,
+    NO_KEY,
+    RANGE_BYTES_MAX,
+    KeyRange,
+    Locator,
+    Unsettled,
+    key_range,
+)
 
 _INSERTED: Final = """
 SELECT CASE WHEN pg_is_in_recovery() THEN '0/0' ELSE pg_current_wal_insert_lsn()::text END,
@@ -81,6 +89,10 @@ class PostgresDatabase:
     def lag(self, offset: SourceOffset, position: int) -> str | None:
         behind = position - int(offset.get("lsn_commit") or 0)
         return f"the connector is {behind:,} bytes of WAL behind" if behind > 0 else None
+
+    def unsettled(self, offset: SourceOffset) -> set[Unsettled]:
+        del offset
+        return set()
 
     def condition(self, table: TableId, rows: Sequence[Locator]) -> str:
         columns = row_of(map(identifier, self._database.catalog.key(self._table(table).oid)))

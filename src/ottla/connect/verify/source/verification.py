@@ -4,7 +4,7 @@ All tables share each wait for the connector, because an idle connector commits 
 """
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final
 from uuid import uuid4
@@ -188,7 +188,6 @@ class _Verification:
             return []
         database = self._sides.database
         position = database.position()
-        tables = [table for comparison in comparisons for table in comparison.tables]
 
         def lag(state: ConnectorState) -> str | None:
             offset = _offset(state, self._server)
@@ -196,11 +195,14 @@ class _Verification:
                 return "the connector has not completed its first snapshot"
             return database.lag(offset, position)
 
+        self._control.wait_until(lag)
+        comparisons = self._await_settled(comparisons)
+        tables = [table for comparison in comparisons for table in comparison.tables]
+
         def snapshot(state: ConnectorState) -> str | None:
             table = next(iter(self._pending(state, tables)), None)
             return None if table is None else f"the connector has not completed its snapshot of {table}"
 
-        self._control.wait_until(lag)
         while pending := self._pending(self._control.state(), tables):
             try:
                 self._control.wait_until(snapshot)
@@ -209,6 +211,25 @@ class _Verification:
                 if not while_advancing or remaining == pending:
                     return list(self._without(comparisons, remaining, str(error)))
         return list(comparisons)
+
+    def _await_settled(self, comparisons: Sequence[Comparison]) -> Sequence[Comparison]:
+        """Wait for the causes of differences that exist now. A busy table may never be without later ones."""
+        database = self._sides.database
+        tables = {table for comparison in comparisons for table in comparison.tables}
+        offset = _offset(self._control.state(), self._server)
+        remaining = {cause for cause in database.unsettled(offset) if cause.table in tables}
+        if not remaining:
+            return comparisons
+
+        def obstacle(state: ConnectorState) -> str | None:
+            remaining.intersection_update(database.unsettled(_offset(state, self._server)))
+            return min(remaining).reason if remaining else None
+
+        try:
+            self._control.wait_until(obstacle)
+        except NotCaughtUp as error:
+            return list(self._without(comparisons, {cause.table for cause in remaining}, str(error)))
+        return comparisons
 
     def _pending(self, state: ConnectorState, tables: Iterable[TableId]) -> dict[TableId, SourceOffset]:
         """Return the offsets of those tables that the connector is reading."""
@@ -222,7 +243,7 @@ class _Verification:
         return {table: offsets[table] for table in tables if table in offsets}
 
     def _without(
-        self, comparisons: Sequence[Comparison], tables: Mapping[TableId, Any], reason: str
+        self, comparisons: Sequence[Comparison], tables: Container[TableId], reason: str
     ) -> Iterator[Comparison]:
         for comparison in comparisons:
             if any(table in tables for table in comparison.tables):
