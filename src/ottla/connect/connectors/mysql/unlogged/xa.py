@@ -77,7 +77,7 @@ class PreparedTransactions:
         return Writes(set(), backfill) if is_being_read else Writes()
 
     def prepare(self, name: str, xid: str) -> None:
-        self._transactions[xid] = self._transactions.pop(name, None) or XaTransaction()
+        self._transactions[xid] = self._transactions.pop(name, XaTransaction())
 
     def end(self, name: str) -> XaTransaction | None:
         """Forget a transaction and return it, or None if it was prepared before the stream began."""
