@@ -34,6 +34,14 @@ class Outgoing(Struct, frozen=True, gc=False):
     serialized: ProducerRecord
 
 
+class _ConvertedHeaders(Struct, frozen=True, kw_only=True, gc=False):
+    """The headers of one record in both forms. The next record often has the same, as all change events do."""
+
+    topic: str
+    values: tuple[Header, ...]
+    serialized: Headers
+
+
 @runtime_checkable
 class _RecordConverter(Protocol):
     """A converter with a schema registry. The header that names a schema belongs to the bytes that it converts."""
@@ -78,7 +86,8 @@ class Pipeline:
         self._schema_headers = {HEADERS[part] for part, read in readers.items() if read is not None}
         """The headers that do not pass the converters: they would name the schema of other bytes."""
         self._valid_topics: set[str] = set()
-        self._last_headers: tuple[tuple[Header, ...], str, tuple[tuple[str, bytes | None], ...]] = (), "", ()
+        self._last_written = _ConvertedHeaders(topic="", values=(), serialized=())
+        self._last_read = self._last_written
 
     def outgoing(self, records: Iterable[SourceRecord]) -> list[Outgoing]:
         """Return what to produce for a source's records, without those that are dropped."""
@@ -183,16 +192,15 @@ class Pipeline:
             self._check_producible(topic, record_bytes(key, value, headers))
         return ProducerRecord(topic, value, key, partition, headers, record.timestamp_ms)
 
-    def _serialize_headers(self, topic: str, headers: tuple[Header, ...]) -> tuple[tuple[str, bytes | None], ...]:
-        """Convert headers, unless they are those of the previous record: change events all have the same."""
-        if headers is not self._last_headers[0] or topic != self._last_headers[1]:
-            converted = tuple(
+    def _serialize_headers(self, topic: str, headers: tuple[Header, ...]) -> Headers:
+        if headers is not self._last_written.values or topic != self._last_written.topic:
+            serialized = tuple(
                 (name, self._header.to_bytes(topic, value, schema))
                 for name, value, schema in headers
                 if name not in self._schema_headers
             )
-            self._last_headers = headers, topic, converted
-        return self._last_headers[2]
+            self._last_written = _ConvertedHeaders(topic=topic, values=headers, serialized=serialized)
+        return self._last_written.serialized
 
     def _check_producible(self, topic: str, size: int) -> None:
         """Find what the producer would reject, because that would abort the whole transaction."""
@@ -234,9 +242,15 @@ class Pipeline:
             original=record,
         )
 
-    def _deserialize_headers(self, topic: str, headers: Iterable[tuple[str, bytes | None]]) -> tuple[Header, ...]:
-        convert = self._header.from_bytes
-        return tuple(Header(name, *convert(topic, data)) for name, data in headers if name not in self._schema_headers)
+    def _deserialize_headers(self, topic: str, headers: Headers) -> tuple[Header, ...]:
+        if headers != self._last_read.serialized or topic != self._last_read.topic:
+            values = tuple(
+                Header(name, *self._header.from_bytes(topic, data))
+                for name, data in headers
+                if name not in self._schema_headers
+            )
+            self._last_read = _ConvertedHeaders(topic=topic, values=values, serialized=headers)
+        return self._last_read.values
 
     def _conversion_error(
         self, part: str, error: Exception, data: bytes | None = None, headers: Headers = ()

@@ -142,6 +142,13 @@ def test_headers_pass_through_the_header_converter() -> None:
     assert pipeline_of(SINK)[0].incoming([consumed(b"1", 0)])[0][0].headers[0][:2] == ("trace", "abc")
 
 
+def test_each_record_of_a_sink_has_its_own_headers() -> None:
+    texts = [b"1", b"1", b"2", None, b"1"]
+    records = [ConsumerRecord("t", 1, offset, 7, None, b"1", (("n", text),)) for offset, text in enumerate(texts)]
+    converted, _ = pipeline_of(SINK)[0].incoming(records)
+    assert [record.headers[0].value for record in converted] == [1, 1, 2, None, 1]
+
+
 @pytest.fixture
 def unused_port() -> Iterator[int]:
     """A port that the test holds without listening there."""
