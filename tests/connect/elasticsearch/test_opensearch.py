@@ -9,13 +9,15 @@ from decimal import Decimal
 import pytest
 
 from harness.opensearch import OpenSearch, opensearch_server, prefix
-from ottla.connect.api import DataType, Default, SinkRecord, array_of, map_of, struct_of
+from ottla.connect.api import BadRecordError, DataType, Default, SinkRecord, array_of, map_of, struct_of
+from ottla.connect.connectors.elasticsearch import incomplete
 from ottla.connect.connectors.elasticsearch.cluster import RequestError
 from ottla.connect.testing import SinkTester
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 TOLERANT = {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"}
+COPY = {"behavior.on.null.values": "delete"}
 
 
 @pytest.fixture(scope="module")
@@ -26,13 +28,18 @@ def server() -> Iterator[OpenSearch]:
         yield started
 
 
-def test_sinks_against_opensearch(server: OpenSearch) -> None:
+def test_sinks_against_opensearch(server: OpenSearch, monkeypatch: pytest.MonkeyPatch) -> None:
     """One test, so that parallel runs start one server."""
     schemas_become_mappings(server)
     a_replay_changes_nothing(server)
     upserts_merge(server)
     semantic_types_follow_the_index(server)
     change_events_are_applied(server)
+    envelopes_are_applied(server)
+    columns_can_be_added_and_widened(server)
+    a_narrow_field_keeps_its_values_and_is_named(server)
+    monkeypatch.setattr(incomplete, "CHECK_SECONDS", 0)
+    incomplete_documents_are_named_until_they_are_replaced(server)
     only_bad_documents_are_dead_letters(server)
     data_streams_store_each_record_once(server)
 
@@ -104,6 +111,78 @@ def change_events_are_applied(server: OpenSearch) -> None:
             with sink(server, {"behavior.on.null.values": "delete", "write.method": method}) as tester:
                 tester.put(records(f"cdc-{method}", *changes))
             assert server.documents(f"cdc-{method}") == {'[1,"x"]': {"n": None, "large": "long\ntext"}}
+
+
+def envelopes_are_applied(server: OpenSearch) -> None:
+    def event(operation: str, key: int, n: int) -> tuple[object, object]:
+        return {"id": key}, {"op": operation, "source": {}, "before" if operation == "d" else "after": {"n": n}}
+
+    changes = [event("r", 1, 1), event("c", 2, 2), event("u", 1, 3), event("d", 2, 2)]
+    with sink(server, COPY) as tester:
+        tester.put(records("envelopes", *changes, (None, {"op": "t", "source": {}, "after": None})))
+        assert "a truncate in envelopes was skipped" in str(tester.waiting)
+    assert server.documents("envelopes") == {"1": {"n": 3}}
+    with sink(server, {}) as tester, pytest.raises(BadRecordError, match=r"delete event: set behavior\.on\.null"):
+        tester.put(records("envelopes", *changes))
+    with sink(server, {"behavior.on.null.values": "ignore"}) as tester:
+        tester.put(records("envelopes", *changes))
+        assert "a delete in envelopes was skipped" in str(tester.waiting)
+    with sink(server, {"key.ignore": "true"}) as tester:
+        tester.put(records("audit", *changes))
+    assert sorted(document["op"] for document in server.documents("audit").values()) == ["c", "d", "r", "u"]
+
+
+def send_row(tester: SinkTester, topic: str, key: int, **columns: tuple[str, object]) -> None:
+    schema = struct_of(((name, DataType(kind)) for name, (kind, _) in columns.items()), name=f"{topic}.Value")
+    tester.send(topic, {name: value for name, (_, value) in columns.items()}, schema, key=key)
+
+
+def columns_can_be_added_and_widened(server: OpenSearch) -> None:
+    with sink(server, COPY) as tester:
+        send_row(tester, "altered", 1, n=("int16", 1))
+        send_row(tester, "altered", 2, n=("int16", 1), rate=("float32", 0.5), note=("string", "2024-02-29"))
+        send_row(tester, "altered", 3, n=("int64", 2**40), rate=("float64", 1e100), note=("string", "soon"))
+        assert tester.waiting is None
+    assert len(server.documents("altered")) == 3
+    for name, value in {"n": 2**40, "rate": 1e100, "note": "soon"}.items():
+        assert server.call("POST", "/altered/_count", {"query": {"term": {name: value}}})["count"] == 1, name
+
+
+def a_narrow_field_keeps_its_values_and_is_named(server: OpenSearch) -> None:
+    fields = {"n": {"type": "short"}, "rate": {"type": "float"}, "price": {"type": "long"}}
+    for method in ("insert", "upsert"):
+        index = f"narrow-{method}"
+        server.call("PUT", f"/{index}", {"mappings": {"dynamic": False, "properties": fields}})
+        with sink(server, COPY | {"write.method": method, "max.retries": "0"}) as tester:
+            send_row(tester, index, 1, n=("int64", 2**40), rate=("float64", 1e100), price=("float64", 0.5))
+            assert f"the field price of {index} is mapped as long" in str(tester.waiting)
+            tester.restart()
+            send_row(tester, index, 2, other=("int16", 1))
+            assert f"the field n of {index} is mapped as short" in str(tester.waiting)
+        assert server.documents(index) == {"1": {"n": 2**40, "rate": 1e100, "price": 0.5}, "2": {"other": 1}}
+        assert server.call("GET", f"/{index}/_mapping")[index]["mappings"]["properties"].keys() == fields.keys()
+
+
+def incomplete_documents_are_named_until_they_are_replaced(server: OpenSearch) -> None:
+    partial = {"n": 1, "large": "__debezium_unavailable_value"}
+    whole = {"n": 2, "large": "text"}
+    for method in ("insert", "upsert"):
+        index = f"incomplete-{method}"
+        changes = records(index, (1, partial), (2, partial), (3, whole), (2, None), (1, whole))
+        server.call("PUT", f"/{index}", {"settings": {"refresh_interval": -1}})
+        with sink(server, COPY | {"write.method": method}) as tester:
+            tester.put(changes[:3])
+            assert f"{index} has documents, such as 2, that lack" in str(tester.waiting)
+            assert server.documents(index)["1"] == {"n": 1, "__unavailable": ["large"]}
+            tester.restart()
+            tester.put(changes[:3])
+            assert f"{index} has documents" in str(tester.waiting)
+            for count, is_named in ((4, True), (5, False)):
+                tester.put(changes[:count])
+                server.call("POST", f"/{index}/_refresh")
+                tester.flush()
+                assert (tester.waiting is not None) == is_named
+            assert list(tester.offsets.values()) == [5]
 
 
 def semantic_types_follow_the_index(server: OpenSearch) -> None:

@@ -41,7 +41,7 @@ def empty_target(name: TargetName, history: History, servers: Servers) -> Iterat
     if name == "iceberg":
         target = _iceberg()
     elif name == "elasticsearch":
-        target = _elasticsearch(servers.search)
+        target = _elasticsearch(servers.search, unwraps=history.setup.unwraps)
     elif is_postgres(history.release) == (name == "postgresql"):
         target = _jdbc(servers.database(history.release), unwraps=history.setup.unwraps)
     else:
@@ -102,14 +102,14 @@ def _iceberg() -> Iterator[Target]:
 
 
 @contextmanager
-def _elasticsearch(server: OpenSearch) -> Iterator[Target]:
+def _elasticsearch(server: OpenSearch, *, unwraps: bool) -> Iterator[Target]:
     recipe = {
         "connector.class": "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
         "connection.url": server.url,
         "behavior.on.null.values": "delete",
-        "transforms": "unwrap",
-        **UNWRAP,
     }
+    if unwraps:
+        recipe |= {"transforms": "unwrap", **UNWRAP}
 
     def rows(table: str) -> list[Row]:
         server.call("POST", f"/*.{table}/_refresh")

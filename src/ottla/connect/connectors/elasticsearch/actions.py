@@ -13,7 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, SinkRecord, Values
-from ottla.connect.connectors.changes.events import read_event
+from ottla.connect.connectors.changes.events import ChangeEvent, is_captured, read_event
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.elasticsearch.mappings import document_writer
 from ottla.connect.connectors.elasticsearch.semantic_fields import converted_fields
@@ -63,34 +63,35 @@ class Action(Struct, frozen=True, gc=False):
     is_ordered: bool
     """The result depends on the order of the actions for this document, because they have no version."""
     unchanged: tuple[str, ...] = ()
-    """The fields that the document lacks until ``completed`` takes them from the stored one."""
+    """The fields that the document lacks, because only the stored one has their values."""
+    is_captured: bool = False
+    """The document is a row of a captured table."""
 
     def with_logical_values(self, names: Collection[str]) -> "Action":
         """Return the action with dates and numbers in these semantic fields."""
         assert self.schema is not None
-        values = converted_fields(self.record.value, self.schema, names)
+        values = converted_fields(self.record.value, self.schema, set(names).difference(self.unchanged))
+        return self.with_fields({name: msgspec.Raw(encode_decimals(value)) for name, value in values.items()})
+
+    def with_fields(self, values: Mapping[str, msgspec.Raw]) -> "Action":
+        """Return the action with further or other values in its document."""
         header, body, _ = self.lines.split(b"\n")
         outer = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
         fields = msgspec.json.decode(outer["doc"], type=dict[str, msgspec.Raw]) if self.is_ordered else outer
-        fields |= {name: msgspec.Raw(encode_decimals(value)) for name, value in values.items() if name in fields}
+        fields.update(values)
         body = msgspec.json.encode({**outer, "doc": fields} if self.is_ordered else fields)
-        return replace(self, lines=b"%b\n%b\n" % (header, body))
-
-    def completed(self, stored: Mapping[str, msgspec.Raw]) -> "Action":
-        """Return the action with the stored document's values for its unchanged fields."""
-        header, document, _ = self.lines.split(b"\n")
-        fields = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
-        fields |= {name: stored[name] for name in self.unchanged if name in stored}
-        # Another writer's document may have line breaks between its tokens.
-        encoded = msgspec.json.encode(fields).replace(b"\n", b" ")
-        return replace(self, lines=b"%b\n%b\n" % (header, encoded))
+        # Another writer's value may have line breaks between its tokens.
+        return replace(self, lines=b"%b\n%b\n" % (header, body.replace(b"\n", b" ")))
 
 
 class Actions:
     """Converts the records of one task."""
 
     def __init__(self, config: Values, layout: Layout) -> None:
-        self._config, self._layout = config, layout
+        self.skipped: dict[tuple[str, str], str] = {}
+        """For the status: why the deletes or truncates of a topic were not applied."""
+        self._config = config
+        self._layout = layout
         self._upserts = config["write.method"] == "upsert"
         self._placeholders = Placeholders(config["unavailable.value.placeholder"])
         self._deletes = config["behavior.on.null.values"] == "delete"
@@ -98,17 +99,24 @@ class Actions:
         self._writer = lru_cache(_CACHED_MAX)(partial(document_writer, compact_maps=config["compact.map.entries"]))
 
     def of(self, record: SinkRecord) -> Action | None:
-        """Return a record's action, or None for a tombstone that identifies no document. Raises ``ValueError``."""
+        """Return a record's action, or None if it changes no document. Raises ``ValueError``."""
         layout = self._layout
         ids = layout.ids_without_key if self._ignores("key", record.topic) else layout.ids
-        event = read_event(record, envelopes=False, markers=self._deletes and ids == "record.key")
-        if event is not None and event.operation == "delete":
-            record = replace(record, value=None)
+        # Any other destination is a log, which gets each event as it is.
+        is_copy = ids == "record.key" and layout.data_streams is None
+        event = read_event(record, envelopes=is_copy, markers=is_copy and self._deletes)
+        if event is not None:
+            if event.source is not None and self._skips(record, event):
+                return None
+            if event.operation == "delete":
+                record = replace(record, value=None)
+            elif event.source is not None:
+                record = replace(record, value=event.row, value_schema=event.schema)
         if record.value is None and (record.key is None or ids != "record.key"):
             return None
         index, document_id = self._index(record.topic), _document_id(record, ids)
         target: dict[str, Any] = {"_index": index} if document_id is None else {"_index": index, "_id": document_id}
-        if ids == "record.key" and not self._upserts and layout.data_streams is None:
+        if is_copy and not self._upserts:
             target |= {"version": self._version(record), "version_type": "external"}
         schema = None if record.value is None or self._ignores("schema", record.topic) else record.value_schema
         unchanged = self._unchanged(record)
@@ -122,9 +130,32 @@ class Actions:
             operation = "index" if layout.data_streams is None else "create"
             lines = [{operation: target}, self._document(record, unchanged, mapped=schema is not None)]
         encoded = b"".join([encode_decimals(line) + b"\n" for line in lines])
-        # An upsert keeps the fields that it omits. Only a versioned document replaces the stored one.
-        to_read = unchanged if "version" in target else ()
-        return Action(record, index, document_id, encoded, schema, is_ordered=self._upserts, unchanged=to_read)
+        return Action(
+            record,
+            index,
+            document_id,
+            encoded,
+            schema,
+            is_ordered=self._upserts,
+            unchanged=unchanged if is_copy else (),
+            is_captured=event is not None and is_captured(record, event),
+        )
+
+    def _skips(self, record: SinkRecord, event: ChangeEvent) -> bool:
+        """Return True if the event of an envelope is not applied. Raises ``ValueError``."""
+        if event.operation == "truncate":
+            reason = "the index is right only if the source also sends deletes, as Ottla's do"
+        elif event.operation == "delete" and not self._deletes:
+            reason = "set behavior.on.null.values=delete"
+            if self._config["behavior.on.null.values"] == "fail":
+                raise ValueError(f"it is a delete event: {reason}")
+        elif event.operation != "delete" and event.row is None:
+            raise ValueError("the change event has no row")
+        else:
+            return False
+        topic = record.topic_partition.topic
+        self.skipped[topic, event.operation] = f"a {event.operation} in {topic} was skipped: {reason}"
+        return True
 
     def _unchanged(self, record: SinkRecord) -> tuple[str, ...]:
         if not isinstance(record.value, dict):

@@ -3,20 +3,21 @@
 import gzip
 import re
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final, Literal
 from urllib.parse import quote
 
 import msgspec
 from msgspec import Struct
 
-from ottla.connect.connectors.elasticsearch.actions import Action, DataStreams
+from ottla.connect.connectors.elasticsearch.actions import DataStreams
 from ottla.runtime.http_client import HttpClient, Response, TransportError, is_transient
 
 Outcome = Literal["written", "conflict", "malformed", "retriable", "failed"]
 _MALFORMED: Final = re.compile(r"pars(e|ing)_exception|mapp(er|ing)_exception|illegal_argument|request_validation")
 _MISCONFIGURED: Final = re.compile(r"no write index|op_type of create|pipeline with id|maximum .*shards open")
 """The server reports these as illegal arguments too, but they would fail every document."""
+_REJECTED_FIELD: Final = re.compile(r"failed to parse field \[(.+?)\] of type \[")
 
 
 class UnavailableError(ConnectionError):
@@ -53,6 +54,12 @@ class Item(Struct, frozen=True, gc=False):
         is_malformed = self.status in (400, 413) and _MALFORMED.search(self.error.type)
         return "malformed" if is_malformed and not _MISCONFIGURED.search(self.error.reason or "") else "failed"
 
+    @property
+    def rejected_field(self) -> str | None:
+        """The field whose mapping does not take the document's value, if that is the error."""
+        found = self.error and _REJECTED_FIELD.search(self.error.reason or "")
+        return found[1] if found else None
+
 
 class _BulkResponse(Struct):
     items: list[dict[str, Item]]
@@ -88,30 +95,34 @@ class Cluster:
             raise RequestError(f"the bulk response has {len(items)} results for {len(actions)} actions")
         return items
 
-    def stored_fields(self, actions: list[Action]) -> list[dict[str, msgspec.Raw]]:
-        """Return the stored values of each action's unchanged fields; none for a document that does not exist."""
-        wanted = [{"_index": action.index, "_id": action.id, "_source": action.unchanged} for action in actions]
-        response = self._request("POST", "/_mget", msgspec.json.encode({"docs": wanted}))
+    def stored_fields(self, wanted: Sequence[tuple[str, str | None, Sequence[str]]]) -> list[dict[str, msgspec.Raw]]:
+        """Return the stored values for each index, ID and field names; none for a document that does not exist."""
+        docs = [{"_index": index, "_id": document_id, "_source": names} for index, document_id, names in wanted]
+        response = self._request("POST", "/_mget", msgspec.json.encode({"docs": docs}))
         documents = _decode(response, _Documents, "read unchanged values").docs
         for document in documents:
-            if document.error is not None:
+            if document.error is not None and document.error.type != "index_not_found_exception":
                 raise UnavailableError(f"cannot read unchanged values: {document.error}")
         return [document.source for document in documents]
 
-    def has_mapping(self, index: str) -> bool | None:
-        """Return whether an index, an alias or a data stream has a mapping; None if it does not exist."""
+    def find_document_with(self, index: str, field: str) -> str | None:
+        """Return the ID of a document that had a value in a field at the last refresh of its index."""
+        query = {"query": {"exists": {"field": field}}, "size": 1, "_source": False, "track_total_hits": False}
+        path = f"/{_segment(index)}/_search?ignore_unavailable=true&allow_partial_search_results=false"
+        answer = _decode(self._request("POST", path, msgspec.json.encode(query)), dict, f"search {index}")
+        return next((hit["_id"] for hit in answer["hits"]["hits"]), None)
+
+    def mapping(self, index: str) -> dict[str, Any] | None:
+        """Return the mapping of an index, an alias or a data stream; None if it does not exist.
+
+        Of several indexes with a mapping, the one whose name sorts last decides.
+        """
         response = self._request("GET", f"/{_segment(index)}/_mapping")
         if response.status == 404:
             return None
         indexes = _decode(response, dict[str, dict[str, Any]], f"read the mapping of {index}")
-        return any(described.get("mappings") for described in indexes.values())
-
-    def field_mappings(self, index: str) -> dict[str, Any]:
-        """Return the mapping of each top-level field. Of several indexes, the one whose name sorts last decides."""
-        response = self._request("GET", f"/{_segment(index)}/_mapping")
-        indexes = _decode(response, dict[str, dict[str, Any]], f"read the mapping of {index}")
-        fields: dict[str, Any] = indexes[max(indexes)].get("mappings", {}).get("properties", {}) if indexes else {}
-        return fields
+        mappings = (indexes[name].get("mappings") for name in sorted(indexes, reverse=True))
+        return next(filter(None, mappings), {})
 
     def put_mapping(self, index: str, mapping: dict[str, Any]) -> None:
         self._put(f"/{_segment(index)}/_mapping", mapping, f"create the mapping of {index}")

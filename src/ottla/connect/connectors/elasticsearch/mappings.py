@@ -2,8 +2,6 @@
 
 from typing import Any, Final
 
-from msgspec.structs import replace
-
 from ottla.connect.connectors.elasticsearch.semantic_fields import semantic_fields
 from ottla.formats.types.conversion import Convert, to_entries, within
 from ottla.formats.types.json_values import JsonStyle, is_object, json_writer
@@ -22,6 +20,12 @@ _PRIMITIVES: Final[dict[Kind, str]] = {
     "float32": "float",
     "float64": "double",
 }
+_WIDEST: Final[dict[Kind, str]] = {
+    **_PRIMITIVES,
+    **dict.fromkeys(("int8", "int16", "int32"), "long"),
+    "float32": "double",
+}
+"""For captured columns, which can be widened. An index stores a number in as many bits as its value needs."""
 _OTHERS: Final[dict[Kind, str]] = {
     "decimal": "double",
     "bytes": "binary",
@@ -31,34 +35,36 @@ _OTHERS: Final[dict[Kind, str]] = {
 }
 
 
-def mapping_of(schema: DataType, *, compact_maps: bool) -> dict[str, Any] | None:
+def mapping_of(schema: DataType, *, compact_maps: bool, is_captured: bool) -> dict[str, Any] | None:
     """Return the mapping of a type, or None if it is left to dynamic mapping."""
     match schema.kind:
         case "string" | "enum":
             return _TEXT
         case "array":
-            return mapping_of(schema.item, compact_maps=compact_maps)
+            return mapping_of(schema.item, compact_maps=compact_maps, is_captured=is_captured)
         case "map" if not (compact_maps and is_object(schema)):
-            return mapping_of(entry_of(schema), compact_maps=compact_maps)
+            return mapping_of(entry_of(schema), compact_maps=compact_maps, is_captured=is_captured)
         case "struct":
-            # In a captured row, null is SQL's NULL, and a search for the column's default must not find it.
-            is_captured = (schema.name or "").endswith(".Value")
-            types = {
-                field.name: replace(field.type, default=None) if is_captured else field.type for field in schema.fields
+            is_row = is_captured or (schema.name or "").endswith(".Value")
+            fields = {
+                field.name: mapping_of(field.type, compact_maps=compact_maps, is_captured=is_row)
+                for field in schema.fields
             }
-            fields = {name: mapping_of(data_type, compact_maps=compact_maps) for name, data_type in types.items()}
             return {"properties": {name: mapping for name, mapping in fields.items() if mapping}}
+        case kind if kind in _PRIMITIVES and is_captured:
+            # Null is SQL's NULL here, and a search for the column's default must not find it.
+            return {"type": _WIDEST[kind]}
         case kind if kind in _PRIMITIVES:
             default = {} if schema.default is None else {"null_value": schema.default.value}
             return {"type": _PRIMITIVES[kind], **default}
     return {"type": _OTHERS[schema.kind]} if schema.kind in _OTHERS else None
 
 
-def index_mapping(schema: DataType, *, compact_maps: bool) -> dict[str, Any]:
-    """Return the mapping of a new index for rows of a struct."""
-    mapping = mapping_of(schema, compact_maps=compact_maps) or {}
+def index_mapping(schema: DataType, *, compact_maps: bool, is_captured: bool) -> dict[str, Any]:
+    """Return the mapping of each field, for documents that are values of a struct."""
+    mapping = mapping_of(schema, compact_maps=compact_maps, is_captured=is_captured) or {}
     semantic = {name: field.mapping for name, field in semantic_fields(schema).items()}
-    return {"properties": mapping["properties"] | semantic}
+    return {**mapping["properties"], **semantic}
 
 
 def document_writer(schema: DataType, *, compact_maps: bool, mapped: bool) -> Convert | None:
