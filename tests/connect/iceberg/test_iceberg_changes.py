@@ -268,6 +268,38 @@ def test_an_unchanged_value_of_an_unknown_row_is_null_and_named(lake: Lake) -> N
     assert copy_of(lake, source) == [{"id": 1, "body": None}]
 
 
+def test_incomplete_rows_are_named_across_restarts_until_they_are_repaired(lake: Lake) -> None:
+    source = Source(id=INT, body=OPTIONAL_TEXT)
+    steps = [("u", 1, TOAST), ("u", 2, TOAST), ("c", 3, "x"), ("d", 2, None), ("u", 1, TOAST)]
+    with lake.recipe() as sink:
+        for operation, key, body in steps:
+            source.emit(operation, id=key, body=body)
+            deliver(sink, source.records)
+            sink.restart()
+            deliver(sink, source.records)
+            assert "lake.t has stored null in the column body" in str(sink.waiting)
+        source.emit("r", id=1, body="whole")
+        deliver(sink, source.records)
+        assert sink.waiting is None
+        assert list(sink.offsets.values()) == [len(source.records)]
+
+
+def test_too_many_incomplete_rows_are_named_until_their_property_is_removed(
+    lake: Lake, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ottla.connect.connectors.iceberg.incomplete.ROWS_MAX", 1)
+    monkeypatch.setattr("ottla.connect.connectors.iceberg.task.REVIEW_SECONDS", 0)
+    source = Source(id=INT, body=OPTIONAL_TEXT)
+    with lake.recipe() as sink:
+        for key, body in ((1, TOAST), (2, TOAST), (1, "whole")):
+            source.emit("u", id=key, body=body)
+            deliver(sink, source.records)
+        key_of_property = str(sink.waiting).partition("then remove the table property ")[2]
+        lake.table("lake.t").transaction().remove_properties(key_of_property).commit_transaction()
+        sink.flush()
+        assert sink.waiting is None
+
+
 @pytest.mark.parametrize(
     ("old", "new", "value", "expected"),
     [

@@ -17,6 +17,10 @@ class Notices:
         self._last_records: dict[str, SinkRecord] = {}
 
     @property
+    def targets(self) -> list[str]:
+        return list(self._lines)
+
+    @property
     def lines(self) -> list[str]:
         return [line for lines in self._lines.values() for line in lines]
 

@@ -11,6 +11,7 @@ from pyiceberg.table import Table
 
 from ottla.connect.connectors.iceberg.data_files import write_files
 from ottla.connect.connectors.iceberg.destination import Destination, Row
+from ottla.connect.connectors.iceberg.incomplete import IncompleteRows
 from ottla.connect.connectors.iceberg.routing import Operation
 from ottla.connect.connectors.iceberg.schemas import arrow_schema
 from ottla.connect.connectors.iceberg.snapshots import FileChanges
@@ -33,8 +34,8 @@ class Buffer(Protocol):
         """Write data files to free memory, if the buffer can."""
         ...
 
-    def stage(self, latest: Table, branch: str) -> FileChanges:
-        """Write the data files for a commit to ``latest``."""
+    def stage(self, latest: Table, branch: str, incomplete: IncompleteRows) -> FileChanges:
+        """Write the data files for a commit to ``latest``, and update its ``incomplete`` rows."""
         ...
 
 
@@ -63,8 +64,8 @@ class Appends:
             self._batches = []
             self._batch_bytes = 0
 
-    def stage(self, latest: Table, branch: str) -> FileChanges:
-        del latest, branch
+    def stage(self, latest: Table, branch: str, incomplete: IncompleteRows) -> FileChanges:
+        del latest, branch, incomplete
         self.spill()
         return FileChanges(added=self._files)
 

@@ -17,6 +17,7 @@ from ottla.connect.connectors.changes.unchanged import UNCHANGED
 from ottla.connect.connectors.iceberg.buffers import batch_bytes
 from ottla.connect.connectors.iceberg.data_files import conform, live_files, read_batches, rows_per_batch, write_rolling
 from ottla.connect.connectors.iceberg.destination import Destination, Row
+from ottla.connect.connectors.iceberg.incomplete import IncompleteRows
 from ottla.connect.connectors.iceberg.keys import Key, KeyHashes, KeySearch, keys_of
 from ottla.connect.connectors.iceberg.routing import Operation
 from ottla.connect.connectors.iceberg.schemas import arrow_schema
@@ -78,11 +79,12 @@ class Replacements:
         """Write nothing: a later record may replace any row."""
         self._seal()
 
-    def stage(self, latest: Table, branch: str) -> FileChanges:
+    def stage(self, latest: Table, branch: str, incomplete: IncompleteRows) -> FileChanges:
         self._seal()
+        self._remove_repaired(incomplete)
         schema = latest.schema()
         key_columns = [schema.find_field(key.field_id) for key in self._destination.keys]
-        rows = _BufferedRows(self._combined(schema), key_columns, self._positions, self._origins)
+        rows = _BufferedRows(self._combined(schema), key_columns, self._positions, self._origins, incomplete)
         stored = live_files(latest, branch)
         added = []
         removed = []
@@ -93,7 +95,14 @@ class Replacements:
                 removed.append(task.file)
                 added += write_rolling(latest, _rewritten(latest, task, is_replaced, rows))
         added += write_rolling(latest, rows.remaining())
-        return FileChanges(added=added, removed=removed, incomplete=frozenset(rows.incomplete))
+        return FileChanges(added=added, removed=removed)
+
+    def _remove_repaired(self, incomplete: IncompleteRows) -> None:
+        """Remove the rows that are deleted, or that no longer take a column's value from the table."""
+        if self._is_truncated:
+            incomplete.clear()
+        for column in incomplete.columns:
+            incomplete.remove(column, (key for key in self._positions if self._origin(key, column) != _STORED))
 
     def _seal(self) -> None:
         """Move the rows that were added into a batch."""
@@ -155,9 +164,9 @@ class _BufferedRows:
         key_columns: Sequence[NestedField],
         positions: Mapping[Key, int | None],
         origins: Mapping[Key, _Origins],
+        incomplete: IncompleteRows,
     ) -> None:
-        self.incomplete: set[str] = set()
-        """The columns that became null because an unchanged value was found nowhere."""
+        self._incomplete = incomplete
         self._batch = batch
         self._key_columns = key_columns
         self._positions = positions
@@ -195,10 +204,11 @@ class _BufferedRows:
 
     def _filled(self, field: Any, keys: Sequence[Key], stored: Any) -> Any:
         origins = [self._origins.get(key, {}).get(field.name, self._positions[key]) for key in keys]
-        if _LOST in origins or (stored is None and _STORED in origins):
-            if not field.nullable:
-                raise MissingValueError(field.name)
-            self.incomplete.add(field.name)
+        for key, origin in zip(keys, origins, strict=True):
+            if origin == _LOST or (stored is None and origin == _STORED):
+                if not field.nullable:
+                    raise MissingValueError(field.name)
+                self._incomplete.add(field.name, key)
         positions = [None if origin in (_STORED, _LOST) else origin for origin in origins]
         buffered = self._batch.column(field.name).take(pa.array(positions, pa.int64()))
         if stored is None:

@@ -14,8 +14,6 @@ class FileChanges(Struct, frozen=True, kw_only=True):
 
     added: list[DataFile]
     removed: list[DataFile] = []
-    incomplete: frozenset[str] = frozenset()
-    """The columns that are null in some new row because its unchanged value was found nowhere."""
 
 
 class _MergingOverwrite(_OverwriteFiles, _MergeAppendFiles):

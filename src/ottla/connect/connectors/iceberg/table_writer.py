@@ -14,6 +14,7 @@ from pyiceberg.table.update.snapshot import ManageSnapshots
 
 from ottla.connect.connectors.iceberg.buffers import Appends, Buffer
 from ottla.connect.connectors.iceberg.destination import Destination, RewindError, Row, retry_conflicts
+from ottla.connect.connectors.iceberg.incomplete import IncompleteRows
 from ottla.connect.connectors.iceberg.keys import KeyHashes
 from ottla.connect.connectors.iceberg.offsets import (
     MAIN,
@@ -39,6 +40,8 @@ class TaskResources(Struct, frozen=True, kw_only=True):
     hashes: KeyHashes
     warn: Callable[[str], None]
     """Says in the task's status why a table may differ from its topics."""
+    show_incomplete: Callable[[str, IncompleteRows], None]
+    """Says in the status what a table lacks now."""
     has_siblings: Callable[[str], bool]
     """Returns True if the topic of a partition has more than one."""
 
@@ -95,6 +98,7 @@ class TableWriter:
             return False
         self._stored = stored_offsets(table.metadata, self._task.connector, self._options.branch)
         self._firsts = first_offsets(table.metadata, self._task.connector, self._options.branch)
+        self._task.show_incomplete(self._name, incomplete_rows(table, self._task.connector, self._options.branch))
         return True
 
     def _row(self, change: Change) -> Row | None:
@@ -131,14 +135,16 @@ class TableWriter:
         connector = self._task.connector
         branch = self._options.branch
         stored = stored_offsets(latest.metadata, connector, branch)
+        incomplete = incomplete_rows(latest, connector, branch)
         if all(stored.get(partition, 0) >= end for partition, end in self._ends.items()):
+            self._task.show_incomplete(self._name, incomplete)
             return
         if any(stored.get(partition, 0) > start for partition, start in self.starts.items()):
             raise RewindError(f"another task has written some of the same records to {self._name}")
         if branch != MAIN and branch not in latest.refs():
             self._create_branch(latest, stored)
             raise CommitFailedException(f"the branch {branch} did not exist")
-        files = self._stage(latest)
+        files = self._stage(latest, incomplete)
         offsets = encode(stored | self._ends)
         firsts = first_offsets(latest.metadata, connector, branch)
         firsts |= {partition: start for partition, start in self.starts.items() if partition not in stored}
@@ -147,21 +153,18 @@ class TableWriter:
             transaction.set_properties(
                 {property_key(connector, branch): offsets, first_offsets_key(connector, branch): encode(firsts)}
             )
+            if incomplete.columns or incomplete.property_key in latest.properties:
+                transaction.set_properties({incomplete.property_key: incomplete.encode()})
+        self._task.show_incomplete(self._name, incomplete)
 
-    def _stage(self, latest: Table) -> FileChanges:
+    def _stage(self, latest: Table, incomplete: IncompleteRows) -> FileChanges:
         try:
-            files = self._buffer.stage(latest, self._options.branch)
+            return self._buffer.stage(latest, self._options.branch, incomplete)
         except MissingValueError as error:
             if not self._options.evolve:
                 raise
             latest.update_schema().make_column_optional((error.column,)).commit()
             raise CommitFailedException(f"the column {error.column} was required") from None
-        for column in sorted(files.incomplete):
-            self._task.warn(
-                f"{self._name} has stored null in the column {column}, which a change left unchanged in a row that the "
-                "table did not have: snapshot the source table again, and give it REPLICA IDENTITY FULL"
-            )
-        return files
 
     def _create_branch(self, table: Table, offsets: Offsets) -> None:
         with table.transaction() as transaction:
@@ -171,3 +174,9 @@ class TableWriter:
             else:
                 ManageSnapshots(transaction).create_branch(head.snapshot_id, self._options.branch).commit()
                 transaction.set_properties({property_key(self._task.connector, self._options.branch): encode(offsets)})
+
+
+def incomplete_rows(table: Table, connector: str, branch: str) -> IncompleteRows:
+    """Return the rows of a branch that lack an unchanged value. A table that another writer has emptied has none."""
+    has_records = bool(stored_offsets(table.metadata, connector, branch))
+    return IncompleteRows(table.properties if has_records else {}, connector, branch)

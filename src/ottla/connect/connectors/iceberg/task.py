@@ -16,19 +16,23 @@ from msgspec import Struct
 from ottla.client import TopicMetadata
 from ottla.client.sync import Admin
 from ottla.connect.api import BadRecordError, RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition, Values
+from ottla.connect.connectors.changes.notices import Notices
 from ottla.connect.connectors.iceberg.catalog import open_catalog
 from ottla.connect.connectors.iceberg.destination import MissingTableError, RewindError
+from ottla.connect.connectors.iceberg.incomplete import IncompleteRows
 from ottla.connect.connectors.iceberg.keys import KeyHashes
 from ottla.connect.connectors.iceberg.offsets import Offsets
 from ottla.connect.connectors.iceberg.routing import Router, UnfitRecordError
 from ottla.connect.connectors.iceberg.settings import DYNAMIC, INTERVAL, TABLES, table_options
-from ottla.connect.connectors.iceberg.table_writer import TableWriter, TaskResources
+from ottla.connect.connectors.iceberg.table_writer import TableWriter, TaskResources, incomplete_rows
 from ottla.runtime.logging import get_logger
 from ottla.services.errors import describe
 
 BUFFER_BYTES_MAX: Final = 64 * 1024 * 1024
 """For all tables of a task together."""
 RETRY_SECONDS: Final = 5.0
+REVIEW_SECONDS: Final = 60.0
+"""How often a table with incomplete rows is loaded, because another task or its owner may have repaired it."""
 _WARNINGS_MAX: Final = 20
 
 log = get_logger(__name__)
@@ -60,9 +64,12 @@ class IcebergSinkTask(SinkTask):
             catalog=self._catalog,
             hashes=KeyHashes(),
             warn=self._warn,
+            show_incomplete=self._show_incomplete,
             has_siblings=self._has_siblings,
         )
         self._warnings: list[str] = []
+        self._notices = Notices()
+        self._review_at = time.monotonic() + REVIEW_SECONDS
         self._partitions: dict[TopicPartition, str] = {}
         self._writers: dict[str, TableWriter] = {}
         self._blocked: dict[str, _Blockage] = {}
@@ -70,6 +77,7 @@ class IcebergSinkTask(SinkTask):
         self._has_unsent_reports = False
 
     def assigned(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
+        self._notices.release(offsets)
         topics = _describe(self._context, {partition.topic for partition in offsets})
         topic_ids = {topic.name: topic.topic_id for topic in topics}
         for partition in offsets:
@@ -98,11 +106,13 @@ class IcebergSinkTask(SinkTask):
             else:
                 self._commit_if_due()
         self._has_unsent_reports = False
+        self._review_notices()
         held: Offsets = {}
         pending = [writer.starts for writer in self._writers.values()]
         for starts in (*pending, *(blockage.dropped for blockage in self._blocked.values())):
             held |= {partition: min(offset, held.get(partition, offset)) for partition, offset in starts.items()}
-        return {partition: held.get(self._partitions[partition], offset) for partition, offset in offsets.items()}
+        durable = {partition: held.get(self._partitions[partition], offset) for partition, offset in offsets.items()}
+        return self._notices.committable(durable)
 
     def close(self) -> None:
         self._catalog.close()
@@ -132,6 +142,7 @@ class IcebergSinkTask(SinkTask):
                         del self._writers[table]
                         return missing.setdefault(table, UnfitRecordError(str(error)))
                     self._block(table, error).failed_write = write
+            self._notices.routed(table, record)
             if table in self._blocked:
                 self._blocked[table].dropped.setdefault(partition, record.offset)
         return unfit
@@ -151,6 +162,21 @@ class IcebergSinkTask(SinkTask):
             self._warnings.append(warning)
             log.warning("an Iceberg table may differ from its topics", connector=self._context.name, reason=warning)
             self._context.waiting(self._reasons())
+
+    def _show_incomplete(self, table: str, rows: IncompleteRows) -> None:
+        self._notices.replace(table, rows.notices(table))
+        self._context.waiting(self._reasons() or None)
+
+    def _review_notices(self) -> None:
+        if time.monotonic() < self._review_at:
+            return
+        self._review_at = time.monotonic() + REVIEW_SECONDS
+        for table in self._notices.targets:
+            branch = table_options(self._config, table).branch
+            # The notice stays while the table cannot be loaded. Each catalog has errors of its own.
+            with suppress(Exception):
+                rows = incomplete_rows(self._catalog.load_table(table), self._context.name, branch)
+                self._show_incomplete(table, rows)
 
     def _report(self, record: SinkRecord, error: UnfitRecordError) -> None:
         try:
@@ -226,7 +252,7 @@ class IcebergSinkTask(SinkTask):
 
     def _reasons(self) -> str:
         blocked = [f"cannot write {table}: {blockage.reason}" for table, blockage in self._blocked.items()]
-        return "; ".join(blocked + self._warnings)
+        return "; ".join(blocked + self._warnings + self._notices.lines)
 
 
 def _describe(context: SinkContext, topics: set[str]) -> Sequence[TopicMetadata]:
