@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from harness import mariadb
 from harness.jdbc_databases import DEBEZIUM_SINK, TOLERANT, Db
 from harness.mysql_cdc.servers import binlog_server
-from ottla.connect.api import DataType, Default, SinkRecord, TopicPartition, array_of, struct_of
+from ottla.connect.api import DataType, Default, RetriableError, SinkRecord, TopicPartition, array_of, struct_of
 from ottla.connect.connectors.jdbc.sink.destinations import TableError
 from ottla.connect.connectors.jdbc.sink.waiting import resolver
 from ottla.connect.testing import SinkTester
@@ -203,11 +203,30 @@ def test_keys_that_the_table_takes_for_equal_never_merge(target: Db) -> None:
         sink.put([topics.write("t", id=(TEXT, "a"), n=(INT, 1))])
         sink.put([topics.write("t", 1, id=(TEXT, "A"), n=(INT, 2))])
         assert "the row id='a' already has id='A'" in str(sink.waiting)
+        assert "give the key an exact collation" in str(sink.waiting)
         assert target.rows() == [("a", 1)]
         for _ in range(2):
             sink.put([topics.delete("t", (TEXT, "a"))])
             settle(sink)
             assert target.rows() == [("A", 2)]
+
+
+@pytest.mark.parametrize("action", ["NO ACTION", "CASCADE"])
+def test_a_key_that_changes_only_its_case_keeps_its_children(target: Db, action: str) -> None:
+    if target.dialect == "postgres":
+        target.run("CREATE EXTENSION citext")
+    key_type = {"postgres": "citext", "mysql": "VARCHAR(9)", "sqlite": "TEXT COLLATE NOCASE"}[target.dialect]
+    target.run(
+        f"CREATE TABLE t (id {key_type} PRIMARY KEY, n INT)",
+        f"CREATE TABLE child (id INT PRIMARY KEY, t {key_type}, FOREIGN KEY (t) REFERENCES t (id) ON DELETE {action})",
+        "INSERT INTO t VALUES ('a', 1)",
+        "INSERT INTO child VALUES (1, 'a')",
+    )
+    topics = Topics()
+    with target.sink(COPY, DEBEZIUM_SINK) as sink:
+        sink.put([topics.delete("t", (TEXT, "a")), topics.write("t", 1, id=(TEXT, "A"), n=(INT, 2))])
+        settle(sink)
+    assert (target.rows(), target.rows("child")) == ([("A", 2)], [(1, "a")])
 
 
 def test_a_created_key_tells_all_strings_apart(target: Db) -> None:
@@ -284,6 +303,47 @@ def test_widening_keeps_all_digits_of_the_stored_numbers(dialect: str, request: 
             sink.put([topics.write("t", id=(INT, key), v=(DataType("decimal", scale=20), number))])
         settle(sink)
     assert [Decimal(value) for _, value in db.rows()] == numbers
+
+
+@pytest.mark.parametrize("dialect", ["pg", "mysql"])
+def test_a_double_is_never_stored_as_the_real_that_prints_like_it(dialect: str, request: pytest.FixtureRequest) -> None:
+    db: Db = request.getfixturevalue(dialect)
+    db.run("CREATE TABLE t (id INT PRIMARY KEY, v FLOAT(24))")
+    topics = Topics()
+    with db.sink(EVOLVE, DEBEZIUM_SINK) as sink:
+        for key, number in enumerate([0.5, 0.1, 1e100]):
+            sink.put([topics.write("t", id=(INT, key), v=(DataType("float64"), number))])
+    assert db.rows(columns="v") == [(0.1,), (0.5,), (1e100,)]
+
+
+@pytest.mark.parametrize(("dialect", "field"), [("pg", "n"), ("mysql", "added")])
+def test_ddl_gives_way_to_other_transactions(dialect: str, field: str, request: pytest.FixtureRequest) -> None:
+    db: Db = request.getfixturevalue(dialect)
+    db.run("CREATE TABLE t (id INT PRIMARY KEY, n INT)", "BEGIN", "SELECT * FROM t")
+    event = Topics().write("t", id=(INT, 1), **{field: (LONG, 2**40)})
+    with db.sink(EVOLVE | {"flush.max.retries": "0"}, DEBEZIUM_SINK) as sink:
+        with pytest.raises(RetriableError, match=r"ALTER TABLE .* waits until other transactions"):
+            sink.put([event])
+        db.run("COMMIT")
+        sink.put([event])
+    assert db.rows(columns=field) == [(2**40,)]
+
+
+@pytest.mark.parametrize("value", [2**40, None])
+def test_a_column_that_leaves_its_domain_keeps_the_other_rules(pg: Db, value: int | None) -> None:
+    pg.run(
+        "CREATE DOMAIN positive AS int NOT NULL CHECK (VALUE > 0)",
+        "CREATE DOMAIN amount AS positive DEFAULT 7 CHECK (VALUE::text <> 'VALUE' AND VALUE <> 13)",
+        'CREATE TABLE t (id INT PRIMARY KEY, "V" amount, other amount)',
+    )
+    with pg.sink(EVOLVE, DEBEZIUM_SINK) as sink:
+        sink.put([Topics().write("t", id=(INT, 1), V=(DataType("int64", True), value))])
+        settle(sink)
+    pg.run("INSERT INTO t VALUES (2)")
+    assert pg.rows() == [(1, value, 7), (2, 7, 7)]
+    for rejected in ("0", "13", "1, NULL", *(["NULL"] if value else [])):
+        with pytest.raises(Exception, match=r"violates|does not allow"):
+            pg.run(f"INSERT INTO t VALUES (3, {rejected})")
 
 
 def test_widening_keeps_the_collation(pg: Db) -> None:

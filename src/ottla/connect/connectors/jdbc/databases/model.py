@@ -56,6 +56,8 @@ class Column(Struct, frozen=True, kw_only=True, cache_hash=True):
     is_loose: bool = False
     """Different values can be equal, as 'a' and 'A' are in a case-insensitive collation."""
     nullable: bool = True
+    has_required_domain: bool = False
+    """Its type is a domain with NOT NULL, whatever ``nullable`` says."""
     has_default: bool = False
     generated: bool = False
     """The database computes it, and rejects a value for it."""
@@ -65,9 +67,13 @@ class Column(Struct, frozen=True, kw_only=True, cache_hash=True):
     readable: bool = True
 
     @property
+    def takes_null(self) -> bool:
+        return self.nullable and not self.has_required_domain
+
+    @property
     def is_required(self) -> bool:
         """Return True if an INSERT needs a value for it."""
-        return not (self.nullable or self.has_default or self.generated or self.auto_increment)
+        return not (self.takes_null or self.has_default or self.generated or self.auto_increment)
 
 
 class ForeignKey(Struct, frozen=True, kw_only=True):

@@ -1,7 +1,7 @@
 """PostgreSQL, through psycopg. The session's formats are fixed, so that the server's defaults do not matter."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import psycopg
 from psycopg import sql
@@ -67,7 +67,8 @@ WHERE k.contype = 'f' AND k.conparentid = 0 AND to_regclass(%s) IN (c.oid, p.oid
 """
 """The foreign key of a single partition counts as one of its partitioned table, through which rows are written."""
 _TYPE: Final = """
-SELECT typname, typbasetype::bigint, typtypmod, CASE typcategory WHEN 'A' THEN typelem::bigint ELSE 0 END
+SELECT typname, typbasetype::bigint, typtypmod, CASE typcategory WHEN 'A' THEN typelem::bigint ELSE 0 END,
+  typnotnull, typdefaultbin IS NOT NULL
 FROM pg_type WHERE oid = %s::bigint::oid
 """
 _FAMILIES: Final[Mapping[str, Family]] = {
@@ -94,6 +95,17 @@ _MICROSECOND_DIGITS: Final = 6
 _READ_ONLY: Final = "25006"
 
 
+class _Type(NamedTuple):
+    name: str
+    base: int
+    """The base type of a domain, or else 0."""
+    base_modifier: int
+    element: int
+    """The element type of an array, or else 0."""
+    is_required: bool
+    has_default: bool
+
+
 class Postgres:
     """Implements ``Database``."""
 
@@ -106,7 +118,7 @@ class Postgres:
         # A prepared statement would fail when its table changes, and behind PgBouncer.
         self.connection = psycopg.connect(autocommit=True, prepare_threshold=None, **keywords)
         self.name = self.connection.info.dbname
-        self._types: dict[int, Row] = {}
+        self._types: dict[int, _Type] = {}
         try:
             calls = (f"set_config('{name}', {self.literal(value)}, false)" for name, value in session.items())
             self.execute(f"SELECT {', '.join(calls)}")
@@ -194,15 +206,37 @@ class Postgres:
     def close(self) -> None:
         self.connection.close()
 
-    def _column(self, name: str, oid: int, modifier: int, *, is_loose: bool = False, **constraints: Any) -> Column:
-        declaration, is_array = f"{oid}({modifier})", False
-        while True:
-            if oid not in self._types:
-                (self._types[oid],) = self.connection.execute(_TYPE, (oid,)).fetchall()
-            type_name, base, base_modifier, element = self._types[oid]
-            if not (base or element):
-                break
-            oid, modifier, is_array = (base, base_modifier, is_array) if base else (element, modifier, True)
+    def _type(self, oid: int) -> _Type:
+        found = self._types.get(oid)
+        # A domain's NOT NULL can be dropped at any time.
+        if found is None or found.is_required:
+            (row,) = self.connection.execute(_TYPE, (oid,)).fetchall()
+            found = self._types[oid] = _Type(*row)
+        return found
+
+    def _column(
+        self,
+        name: str,
+        oid: int,
+        modifier: int,
+        *,
+        is_loose: bool = False,
+        has_default: bool = False,
+        **constraints: Any,
+    ) -> Column:
+        declaration = f"{oid}({modifier})"
+        is_array = has_required_domain = False
+        current = self._type(oid)
+        has_default = has_default or current.has_default
+        while current.base or current.element:
+            if current.is_required and not is_array:
+                has_required_domain = True
+            if current.base:
+                modifier = current.base_modifier
+            else:
+                is_array = True
+            current = self._type(current.base or current.element)
+        type_name = current.name
         precision = scale = length = fraction_digits = None
         if type_name == "numeric" and modifier >= 0:
             # The scale is a signed number of 11 bits.
@@ -224,5 +258,7 @@ class Postgres:
             length=length,
             fraction_digits=fraction_digits,
             is_loose=is_loose or type_name == "citext",
+            has_required_domain=has_required_domain,
+            has_default=has_default,
             **constraints,
         )

@@ -1,19 +1,48 @@
-"""The SQL that gives a column another type or makes it nullable, and leaves the rest of its definition as it is."""
+"""The SQL that gives a column another type or makes it nullable, and leaves the rest of its definition as it is.
+
+While DDL waits for its lock, all other users of the table wait behind it. So it gives up soon, and is tried again.
+"""
 # ruff: noqa: S608 - names are quoted, and values are the driver's literals
 
 import re
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from ottla.connect.connectors.jdbc.databases.model import Column, Database
 from ottla.connect.connectors.jdbc.sink.batches import Table
 
 if TYPE_CHECKING:
+    from ottla.connect.connectors.jdbc.databases.mysql import Mysql
     from ottla.connect.connectors.jdbc.databases.sqlite import Sqlite
 
 _SQLITE_TOKEN: Final = re.compile(
     r"""--[^\n]*|/\*.*?\*/|"(?:[^"]|"")*"|'(?:[^']|'')*'|`(?:[^`]|``)*`|\[[^\]]*\]|[\w$]+|\S""", re.DOTALL
 )
 _SQLITE_REBUILT: Final = "ottla_rebuilt"
+LOCK_WAIT_SECONDS: Final = 1
+_POSTGRES_LOCK_NOT_AVAILABLE: Final = "55P03"
+_MYSQL_LOCK_WAIT_TIMEOUT: Final = 1205
+_POSTGRES_DOMAINS: Final = """
+WITH RECURSIVE domains (type, depth, has_own_default) AS (
+  SELECT atttypid, 0, atthasdef FROM pg_attribute WHERE attrelid = to_regclass({table}) AND attname = {column}
+  UNION ALL SELECT typbasetype, depth + 1, has_own_default FROM domains JOIN pg_type ON oid = type AND typtype = 'd'
+)
+SELECT format_type(typbasetype, typtypmod), CASE WHEN NOT has_own_default THEN pg_get_expr(typdefaultbin, 0) END,
+  ARRAY(SELECT pg_get_constraintdef(c.oid) FROM pg_constraint c WHERE contypid = type AND contype = 'c' ORDER BY c.oid)
+FROM domains JOIN pg_type t ON t.oid = type AND typtype = 'd' ORDER BY depth
+"""
+"""A column's domain, and the domains on which that is based."""
+_POSTGRES_QUOTED: Final = "'[^']*'|\"[^\"]*\""
+
+
+class TableBusyError(Exception):
+    """A table cannot be altered now, because a transaction of another client uses it."""
+
+
+class _Domain(NamedTuple):
+    base_type: str
+    default: str | None
+    """None if it has none, or if the column has its own."""
+    checks: list[str]
 
 
 def alteration(database: Database, table: Table, column: Column, new_type: str | None) -> list[str]:
@@ -21,8 +50,7 @@ def alteration(database: Database, table: Table, column: Column, new_type: str |
     name = database.quote(column.name)
     match database.dialect:
         case "postgres":
-            change = "DROP NOT NULL" if new_type is None else _postgres_type(database, table, column, new_type)
-            return [f"ALTER TABLE {table.sql} ALTER COLUMN {name} {change}"]
+            return [f"ALTER TABLE {table.sql} {', '.join(_postgres_actions(database, table, column, new_type))}"]
         case "mysql":
             return [f"ALTER TABLE {table.sql} MODIFY {name} {_mysql_definition(database, table, column, new_type)}"]
         case "sqlite":
@@ -30,10 +58,10 @@ def alteration(database: Database, table: Table, column: Column, new_type: str |
 
 
 def apply_alteration(database: Database, statements: list[str]) -> None:
-    """Run all of the statements of ``alteration``, or none. Raises the driver's errors."""
+    """Run all of the statements of ``alteration``, or none. Raises ``TableBusyError`` and the driver's errors."""
     if database.dialect != "sqlite":
         (statement,) = statements
-        database.execute(statement)
+        execute_ddl(database, statement)
         return
     # Dropping the old table must not cascade to its children.
     with cast("Sqlite", database).without_foreign_keys():
@@ -45,6 +73,59 @@ def apply_alteration(database: Database, statements: list[str]) -> None:
         except Exception:
             database.execute("ROLLBACK")
             raise
+
+
+def execute_ddl(database: Database, statement: str) -> None:
+    """Run a statement unless it has to wait long for a lock. Raises ``TableBusyError`` and the driver's errors."""
+    try:
+        match database.dialect:
+            case "postgres":
+                database.execute(f"SET LOCAL lock_timeout = '{LOCK_WAIT_SECONDS}s'; {statement}")
+            case "mysql":
+                _execute_mysql_ddl(database, statement)
+            case "sqlite":
+                database.execute(statement)
+    except Exception as error:
+        is_postgres_timeout = getattr(error, "sqlstate", None) == _POSTGRES_LOCK_NOT_AVAILABLE
+        if is_postgres_timeout or error.args[:1] == (_MYSQL_LOCK_WAIT_TIMEOUT,):
+            raise TableBusyError(f"{statement} waits until other transactions have released the table") from error
+        raise
+
+
+def _execute_mysql_ddl(database: Database, statement: str) -> None:
+    ((usual_seconds,),) = database.execute("SELECT @@lock_wait_timeout")
+    database.execute(f"SET lock_wait_timeout = {LOCK_WAIT_SECONDS}")
+    try:
+        database.execute(statement)
+    finally:
+        if cast("Mysql", database).connection.open:
+            database.execute(f"SET lock_wait_timeout = {int(usual_seconds)}")
+
+
+def _postgres_actions(database: Database, table: Table, column: Column, new_type: str | None) -> list[str]:
+    """Return the actions of an ALTER TABLE. Other columns may have the same domain, so the column leaves it instead."""
+    name = database.quote(column.name)
+    alter = f"ALTER COLUMN {name}"
+    if new_type is None and not column.has_required_domain:
+        return [f"{alter} DROP NOT NULL"]
+    query = _POSTGRES_DOMAINS.format(table=database.literal(table.sql), column=database.literal(column.name))
+    domains = [_Domain(*row) for row in database.execute(query)]
+    actions = [f"{alter} {_postgres_type(database, table, column, new_type or domains[-1].base_type)}"]
+    if new_type is None:
+        actions.append(f"{alter} DROP NOT NULL")
+    elif column.has_required_domain:
+        actions.append(f"{alter} SET NOT NULL")
+    if domains and domains[0].default is not None:
+        actions.append(f"{alter} SET DEFAULT {domains[0].default}")
+    checks = [_about_column(check, name, domains[-1].base_type) for domain in domains for check in domain.checks]
+    return actions + [f"ADD {check}" for check in checks]
+
+
+def _about_column(check: str, name: str, base_type: str) -> str:
+    """Return a domain's CHECK with the quoted name of a column in place of VALUE."""
+    # A domain that is based on another casts VALUE to the base type, which is too narrow now.
+    value = rf"\(VALUE\)::{re.escape(base_type)}|\bVALUE\b"
+    return re.sub(f"{_POSTGRES_QUOTED}|({value})", lambda token: name if token[1] else token[0], check)
 
 
 def _postgres_type(database: Database, table: Table, column: Column, new_type: str) -> str:

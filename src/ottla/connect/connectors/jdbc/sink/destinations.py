@@ -11,7 +11,7 @@ from msgspec.structs import astuple, replace
 from ottla.connect.api import Field
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.jdbc.databases.model import Column, Constraints, Database, find_column
-from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration
+from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration, execute_ddl
 from ottla.connect.connectors.jdbc.sink.batches import Row, Statement, Table, statement
 from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX, Change, Layout
 from ottla.connect.connectors.jdbc.sink.encoders import ENCODING_ERRORS, Encoders
@@ -146,7 +146,7 @@ class Destinations:
         database = self._database
         try:
             for text in statements:
-                database.execute(text)
+                execute_ddl(database, text)
                 log.info("changed a table", statement=text)
         except Exception as error:
             # Another task may have made the same change just now.
@@ -233,7 +233,7 @@ class Destinations:
             # A trigger may replace the null of any other record.
             is_relaxed = target.is_captured or (self._options.evolves and not self._options.is_tolerant)
             has_nulls = field.type.optional and (target.is_captured or field.type.kind != "any")
-            forbids_null = is_relaxed and has_nulls and not (is_key or column.nullable or column.auto_increment)
+            forbids_null = is_relaxed and has_nulls and not (is_key or column.takes_null or column.auto_increment)
             if placeholders or check or convert or forbids_null:
                 steps.append(_Step(position, field.name, placeholders, check, convert, forbids_null))
         return steps

@@ -136,12 +136,29 @@ class Fitting(Struct, frozen=True, kw_only=True):
         if column.family == "integer":
             return is_whole and int(number) in self._integer_range()
         if column.family == "float":
-            return not self.is_exact or (_is_single(number) if self._is_single() else is_exact_double(number))
+            return not self.is_exact or (self._fits_single(number) if self._is_single() else is_exact_double(number))
         if column.precision is None or not number:
             return True
         scale = column.scale or 0
         may_round = not self.is_exact and (is_float or self.field.kind == "any")
         return number.adjusted() < column.precision - scale and (may_round or _scale_of(number) <= scale)
+
+    def _fits_single(self, number: Decimal) -> bool:
+        """Return True if a 32-bit float has this value, or prints as it unless the source has a wider binary type.
+
+        The double 0.1 must not be stored as a real: it would be 0.10000000149 after the column is widened.
+        """
+        double = float(number)
+        try:
+            (single,) = struct.unpack("<f", struct.pack("<f", double))
+        except OverflowError:
+            return False
+        if not math.isfinite(single):
+            return False
+        if self.field.kind in ("float64", *INTEGER_BITS):
+            return bool(single == double) and is_exact_double(number)
+        prints = (Decimal(f"{single:.{digits}g}") for digits in range(1, _SINGLE_DIGITS_MAX + 1))
+        return single == double or number in prints
 
     def _integer_range(self) -> range:
         bits = 64 if self.dialect == "sqlite" else _COLUMN_BITS.get(self.column.type, 64)
@@ -225,14 +242,3 @@ def _scale_of(number: Decimal) -> int:
     _, digits, exponent = number.as_tuple()
     zeros = len(digits) - len(bytes(digits).rstrip(b"\0"))
     return -int(exponent) - zeros
-
-
-def _is_single(number: Decimal) -> bool:
-    """Return True if a 32-bit float has this value, or prints as it."""
-    double = float(number)
-    try:
-        (single,) = struct.unpack("<f", struct.pack("<f", double))
-    except OverflowError:
-        return False
-    prints = (Decimal(f"{single:.{digits}g}") for digits in range(1, _SINGLE_DIGITS_MAX + 1))
-    return math.isfinite(single) and (single == double or number in prints)

@@ -17,6 +17,7 @@ from msgspec import Struct
 from ottla.connect.api import ConfigError, RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition
 from ottla.connect.connectors.jdbc.connection import connect
 from ottla.connect.connectors.jdbc.databases.address import Address
+from ottla.connect.connectors.jdbc.sink.alterations import TableBusyError
 from ottla.connect.connectors.jdbc.sink.changes import Change, ChangeReader
 from ottla.connect.connectors.jdbc.sink.destinations import TableError
 from ottla.connect.connectors.jdbc.sink.options import Options
@@ -210,6 +211,9 @@ class JdbcSinkTask(SinkTask):
         """Provide a session, and turn an outage into ``RetriableError`` until the retries are used up."""
         try:
             yield self._session or self._connect()
+        except TableBusyError as error:
+            # A report or a backup can hold its lock for hours, so these retries have no limit.
+            raise RetriableError(str(error), backoff_ms=self._options.backoff_ms) from error
         except Exception as error:
             if self._session is not None and self._session.database.fault(error) != "outage":
                 raise

@@ -88,6 +88,8 @@ class Obstacles:
                 holder, reason = identity(statement.table, key), f"the row {describe(key)} already has {wanted}"
             else:
                 holder, reason = claimants[0].identity, f"another new row also has {wanted}"
+            if set(columns) == set(statement.keys):
+                reason += ", as the table compares keys: if the source has both rows, give the key an exact collation"
             obstacle = Obstacle(kind="holder", identity=holder, reason=reason, columns=tuple(columns), values=values)
             yield from ((claimant.identity, obstacle) for claimant in claimants if claimant.identity != holder)
 
@@ -136,20 +138,31 @@ class Obstacles:
             start += len(parts)
 
     def _has_key(self, row: Row) -> str:
-        values = [self._literal(value) for value in row.values[: row.statement.key_size]]
-        return same_key(self._database, row.statement.keys, values, "own")
+        return has_key(self._database, row, "own")
 
     def _equals(self, columns: Sequence[Column], values: Sequence[Any]) -> str:
-        pairs = zip(columns, values, strict=True)
-        return " AND ".join(f"{self._database.quote(column.name)} = {self._literal(value)}" for column, value in pairs)
+        return " AND ".join(equations(self._database, columns, values))
 
     def _names(self, columns: Sequence[Column], table: str) -> str:
         return ", ".join(f"{table}.{self._database.quote(column.name)}" for column in columns)
 
-    def _literal(self, value: Any) -> str:
-        # PostgreSQL gives a string the type of the column that it is compared with.
-        is_text = self._database.dialect == "postgres" and not isinstance(value, bytes)
-        return self._database.literal(str(value) if is_text else value)
+
+def has_key(database: Database, row: Row, table: str = "") -> str:
+    """Return the condition that a row of a table has exactly the key of this one."""
+    values = [_literal(database, value) for value in row.values[: row.statement.key_size]]
+    return same_key(database, row.statement.keys, values, table)
+
+
+def equations(database: Database, columns: Sequence[Column], values: Sequence[Any]) -> list[str]:
+    """Return ``COLUMN = VALUE`` for each column."""
+    pairs = zip(columns, values, strict=True)
+    return [f"{database.quote(column.name)} = {_literal(database, value)}" for column, value in pairs]
+
+
+def _literal(database: Database, value: Any) -> str:
+    # PostgreSQL gives a string the type of the column that it is compared with.
+    is_text = database.dialect == "postgres" and not isinstance(value, bytes)
+    return database.literal(str(value) if is_text else value)
 
 
 def _columns(columns: Sequence[Column], names: Sequence[str]) -> list[Column]:

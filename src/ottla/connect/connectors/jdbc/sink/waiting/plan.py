@@ -63,6 +63,23 @@ def decide(changes: Mapping[str, Pending], obstacles: Mapping[str, list[Obstacle
     return Plan(ready=ready, groups=groups, blocked=blocked)
 
 
+def respellings(changes: Mapping[str, Pending], obstacles: Mapping[str, list[Obstacle]]) -> dict[str, Pending]:
+    """Return the writes whose key the table takes for that of a deleted row with children, by that delete's identity.
+
+    When the key 'a' becomes 'A', the children refer to both. Neither the delete nor the write could ever be applied.
+    """
+    found: dict[str, Pending] = {}
+    for identity, own in obstacles.items():
+        change = changes[identity]
+        for obstacle in own:
+            if obstacle.kind != "holder" or set(obstacle.columns) != set(change.row.statement.keys):
+                continue
+            holder = changes.get(obstacle.identity or "")
+            if holder is not None and holder.write is None and holder.identity in obstacles:
+                found.setdefault(holder.identity, change)
+    return found
+
+
 def _blocked(changes: Mapping[str, Pending], obstacles: Mapping[str, list[Obstacle]]) -> dict[str, Obstacle]:
     blocked: dict[str, Obstacle] = {}
     dependents: dict[str | None, list[tuple[str, Obstacle]]] = {}

@@ -8,8 +8,8 @@ from ottla.connect.connectors.jdbc.sink.batches import Row, by_statement, merged
 from ottla.connect.connectors.jdbc.sink.destinations import Destinations
 from ottla.connect.connectors.jdbc.sink.transactions import Reject, Transactions
 from ottla.connect.connectors.jdbc.sink.waiting.identity import describe
-from ottla.connect.connectors.jdbc.sink.waiting.obstacles import Obstacles
-from ottla.connect.connectors.jdbc.sink.waiting.plan import Obstacle, decide
+from ottla.connect.connectors.jdbc.sink.waiting.obstacles import Obstacles, equations, has_key
+from ottla.connect.connectors.jdbc.sink.waiting.plan import Obstacle, decide, respellings
 from ottla.connect.connectors.jdbc.sink.waiting.store import Pending, WaitingStore
 from ottla.connect.connectors.jdbc.sink.waiting.vacating import Vacating
 
@@ -54,6 +54,8 @@ class Resolver:
         current = self._gather()
         if not current.changes:
             return None
+        if respelled := self._respell(current):
+            return respelled  # The obstacles have changed, and the next round looks them up again.
         plan = decide(current.changes, current.obstacles, cascade_before)
         before = sum(self._store.counts().values())
         with self._store.transaction():
@@ -90,6 +92,28 @@ class Resolver:
             new = current.add(filter(None, map(store.get, awaited)), shares=3) if lookups_left else []
         current.obstacles = {identity: own for identity, own in found.items() if identity in current.changes}
         return current
+
+    def _respell(self, current: _Round) -> int:
+        """Give rows the new spelling of their keys in place of deleting them. Return the number of rows."""
+        transactions = self._transactions
+        database = transactions.database
+        count = 0
+        for identity, change in respellings(current.changes, current.obstacles).items():
+            keys = change.row.statement.keys
+            assignments = ", ".join(equations(database, keys, change.row.values[: len(keys)]))
+            condition = has_key(database, current.changes[identity].row)
+            try:
+                # MySQL would reject the update for its children, although they still refer to the row.
+                with transactions.writer.without_foreign_keys(), transactions.transaction():
+                    database.execute(f"UPDATE {change.table.sql} SET {assignments} WHERE {condition}")  # noqa: S608
+            except Exception as error:
+                if database.fault(error) != "row":
+                    raise
+                continue  # Both changes keep waiting, and the status says for what.
+            with self._store.transaction():
+                self._store.remove([identity])
+            count += 1
+        return count
 
     def _block(self, change: Pending, awaited: str | None, cause: str) -> None:
         key = describe(zip(change.row.statement.keys, change.row.values, strict=False))

@@ -50,7 +50,7 @@ class Vacating:
             return Row(row.record, statement("update", table, (*keys, column), len(keys)), [*key, value])
 
         for column in columns:
-            if column.nullable:
+            if column.takes_null:
                 return update(column, None)
         # A row that is written whole can be inserted again, which no CHECK or foreign key of its own prevents.
         if not referenced and all(column in row.statement.columns or column.generated for column in table.columns):
