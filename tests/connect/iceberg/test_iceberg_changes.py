@@ -365,3 +365,11 @@ def test_infinity_is_the_last_or_the_first_day(lake: Lake) -> None:
     with lake.recipe() as sink:
         deliver(sink, source.records)
     assert copy_of(lake, source) == [{"id": 1, "day": date.max, "at": datetime.fromisoformat("0001-01-01")}]
+
+
+def test_a_log_of_change_events_keeps_a_null_beside_a_default(lake: Lake) -> None:
+    source = Source(id=INT, note=DataType("string", optional=True, default=Default("none")))
+    source.emit("c", id=1, note=None)
+    with lake.sink(UNWRAP) as sink:
+        deliver(sink, source.records)
+    assert lake.rows() == [{"id": 1, "note": None}]

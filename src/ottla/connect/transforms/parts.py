@@ -17,8 +17,9 @@ from ottla.formats.types.conversion import Convert
 CACHE_SIZE: Final = 1024
 """The schemas or topics for which a transform keeps its results."""
 REPLACE_NULL: Final = Setting(
-    "replace.null.with.default", Type.BOOLEAN, "Whether a field's default replaces null.", default=True
+    "replace.null.with.default", Type.BOOLEAN, "Whether an optional field's default replaces null.", default=False
 )
+"""True in Apache Kafka, where any transform turns SQL's NULL into its column's default."""
 
 Compiled = tuple[DataType | None, Convert]
 """The new schema, and the conversion of a value."""
@@ -66,10 +67,13 @@ class PartTransform(Transform):
 
 
 def fields_reader(schema: DataType | None, *, with_defaults: bool) -> Callable[[Any], Fields]:
-    """Return the function that checks that a value has fields, and returns them. The result must not be changed."""
+    """Return the function that checks that a value has fields, and returns them. The result must not be changed.
+
+    A required field cannot be null, so it gets its default even without ``with_defaults``.
+    """
     if schema is not None and schema.kind != "struct":
         raise ValueError(f"expected a struct, but the schema is {schema}")
-    fields = schema.fields if schema is not None and with_defaults else ()
+    fields = [] if schema is None else [field for field in schema.fields if with_defaults or not field.type.optional]
     defaults = [(field.name, field.type.default.value) for field in fields if field.type.default is not None]
 
     def read(value: Any) -> Fields:

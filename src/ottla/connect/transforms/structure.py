@@ -91,7 +91,7 @@ class HoistField(PartTransform):
 class Flatten(PartTransform):
     """Replaces nested structs by their fields, whose names are joined. Arrays stay as they are."""
 
-    settings = Definition(Setting("delimiter", Type.STRING, "The text between the names.", default="."))
+    settings = Definition(Setting("delimiter", Type.STRING, "The text between the names.", default="."), REPLACE_NULL)
 
     def __init__(self, config: Values) -> None:
         super().__init__(config)
@@ -103,9 +103,11 @@ class Flatten(PartTransform):
             return None, lambda value: dict(self._flat_items(read(value), ""))
         leaves = list(self._leaves(schema, (), schema.optional, schema.default.value if schema.default else None))
 
+        with_defaults = self.config[REPLACE_NULL.name]
+
         def flatten(value: Any) -> Fields:
             fields = read(value)
-            return {field.name: _value_at(fields, path) for field, path in leaves}
+            return {field.name: _value_at(fields, path, with_defaults=with_defaults) for field, path in leaves}
 
         return rebuilt(schema, (field for field, _ in leaves)), flatten
 
@@ -131,10 +133,10 @@ class Flatten(PartTransform):
                 yield Field(self._delimiter.join(step.name for step in steps), leaf), steps
 
 
-def _value_at(value: Any, path: tuple[Field, ...]) -> Any:
+def _value_at(value: Any, path: tuple[Field, ...], *, with_defaults: bool) -> Any:
     for field in path:
         if (value := value.get(field.name)) is None:
-            if field.type.default is None:
+            if field.type.default is None or (field.type.optional and not with_defaults):
                 return None
             value = field.type.default.value
     return value

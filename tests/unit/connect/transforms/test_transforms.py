@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from harness.connect_oracle.change_events import change_event
-from ottla.connect.api import ConfigError, DataType, Header, SourceRecord, array_of, map_of, struct_of
+from ottla.connect.api import ConfigError, DataType, Default, Header, SourceRecord, array_of, map_of, struct_of
 from ottla.connect.transforms import PREDICATES, TRANSFORMS
 from ottla.connect.transforms.json_path import json_path
 
@@ -36,6 +36,24 @@ def test_a_schema_is_derived_once() -> None:
     insert = transform("InsertField$Value", {"topic.field": "topic"})
     first, second = (insert(record({"a": "x"}, struct_of([("a", STRING)]))) for _ in range(2))
     assert first.value_schema is second.value_schema
+
+
+@pytest.mark.parametrize(
+    ("name", "config"),
+    [
+        ("ReplaceField$Value", {"exclude": "x"}),
+        ("InsertField$Value", {"topic.field": "topic"}),
+        ("Cast$Value", {"spec": "note:string"}),
+        ("SetSchemaMetadata$Value", {"schema.name": "Row"}),
+        ("Flatten$Value", {}),
+    ],
+)
+def test_null_stays_null_beside_a_default_unless_the_field_is_required(name: str, config: dict[str, str]) -> None:
+    required = replace(STRING, default=Default("none"))
+    row = record({"note": None}, struct_of([("note", replace(required, optional=True)), ("code", required)]))
+    value = transform(name, config)(row).value
+    assert (value["note"], value["code"]) == (None, "none")
+    assert transform(name, config | {"replace.null.with.default": "true"})(row).value["note"] == "none"
 
 
 def test_whitelist_and_blacklist_are_the_old_names() -> None:

@@ -22,7 +22,7 @@ from ottla.connect.connectors.iceberg.settings import (
     unwraps_deletes_to_tombstones,
 )
 from ottla.formats.java.regex import compile_pattern
-from ottla.formats.types.conversion import with_defaults
+from ottla.formats.types.conversion import Convert, with_defaults
 
 
 class UnfitRecordError(ValueError):
@@ -65,10 +65,9 @@ class Router:
             table: compile_pattern(regex) for table in self._tables if (regex := route_regex(config, table)) is not None
         }
         self._replaces_rows = replaces_rows(config)
-        self._replaces_nulls = replaces_nulls(config)
         self._deletes_are_tombstones = unwraps_deletes_to_tombstones(config)
         self._placeholders = Placeholders(config["unavailable.value.placeholder"])
-        self._defaults = lru_cache(maxsize=256)(with_defaults)
+        self._defaults = lru_cache(maxsize=256)(self._compile_defaults)
 
     def route(self, record: SinkRecord) -> tuple[Change, list[str]] | None:
         """Return a record's change and the names of its tables, or None if it changes nothing."""
@@ -132,7 +131,12 @@ class Router:
         )
 
     def _with_defaults(self, value: dict[str, Any], schema: DataType | None) -> dict[str, Any]:
-        return dict(self._defaults(schema)(value)) if schema is not None and self._replaces_nulls else value
+        fill = None if schema is None else self._defaults(schema)
+        return value if fill is None else dict(fill(value))
+
+    def _compile_defaults(self, schema: DataType) -> Convert | None:
+        is_captured = any(map(_is_debezium_row, schema.walk())) or schema.field(CDC_STRUCT) is not None
+        return with_defaults(schema) if replaces_nulls(self._config, is_captured=is_captured) else None
 
     def _tables_of(self, value: dict[str, Any]) -> list[str]:
         """Return the names of a record's tables. There are none if its route field is null or matches no pattern."""

@@ -157,7 +157,7 @@ SETTINGS: Final = Definition(
         _flag(f"{TABLES}.schema-case-insensitive", "Match fields to columns in any case."),
         _flag(
             _REPLACE_NULL,
-            "Write a field's default instead of null. With upserts or a cdc-field, only if it is set explicitly.",
+            "Write a field's default instead of null. In change events and upserts, only if it is set explicitly.",
             default=True,
         ),
     ),
@@ -197,9 +197,9 @@ def replaces_rows(config: Values) -> bool:
     return bool(config[UPSERT] or config[CDC_FIELD])
 
 
-def replaces_nulls(config: Values) -> bool:
-    """Return True if a field's default is written instead of null. In a copy of a table, that null is SQL's NULL."""
-    return bool(config[_REPLACE_NULL]) and (_REPLACE_NULL in config or not replaces_rows(config))
+def replaces_nulls(config: Values, *, is_captured: bool) -> bool:
+    """Return True if a field's default is written instead of null. In the row of a table, that null is SQL's NULL."""
+    return bool(config[_REPLACE_NULL]) and (_REPLACE_NULL in config or not (is_captured or replaces_rows(config)))
 
 
 def unwraps_deletes_to_tombstones(config: Values) -> bool:
