@@ -13,6 +13,7 @@ have named the cause; and every statement of the application must have succeeded
 | `servers`, `databases`, `capture` | one server for each release; a database and its plain driver; its connector |
 | `tasks`, `sinks`, `clock`, `topics` | tasks in this process, their clock, and their records in partitions |
 | `decoding`, `targets`, `comparison` | a topic read without Ottla's converters; the sinks' recipes; equal rows |
+| `constraints` | the foreign keys and case-insensitive keys of a JDBC target |
 | `run`, `outcome`, `shrinking` | one history from start to verdict, and a shorter one with the same verdict |
 | `deployed` | one history through `ottla start` |
 """

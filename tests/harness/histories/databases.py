@@ -38,6 +38,14 @@ CREATE PROCEDURE replace_key(name regclass, key text) LANGUAGE plpgsql AS $$ BEG
 _server_ids = itertools.count(5000)
 
 
+class Reference(Struct, frozen=True):
+    """A foreign key from one column to the `id` of a table."""
+
+    column: str
+    parent: str
+    on_delete: str
+
+
 class SourceTable(Struct, frozen=True, kw_only=True):
     """A table at the end of a history."""
 
@@ -49,6 +57,7 @@ class SourceTable(Struct, frozen=True, kw_only=True):
     root: str | None = None
     """The partitioned table of a partition."""
     is_partitioned: bool = False
+    references: tuple[Reference, ...] = ()
 
 
 class Database(ABC):
@@ -183,9 +192,19 @@ class PostgresDatabase(Database):
                 unstreamed=tuple(table["unstreamed"]),
                 root=table["root"],
                 is_partitioned=table["is_partitioned"],
+                references=self._references(table["relname"]),
             )
             for table in found
         ]
+
+    def _references(self, table: str) -> tuple[Reference, ...]:
+        found = self.sql(
+            f"""SELECT attname, confrelid::regclass::text,
+                CASE confdeltype WHEN 'c' THEN 'CASCADE' WHEN 'n' THEN 'SET NULL' ELSE 'NO ACTION' END
+            FROM pg_constraint JOIN pg_attribute ON (attrelid, attnum) = (conrelid, conkey[1])
+            WHERE contype = 'f' AND conrelid = '{table}'::regclass"""
+        )
+        return tuple(Reference(*row.values()) for row in found)
 
     def create_standby(self) -> None:
         self._standby = self._standby_stack.enter_context(self.server.standby())
@@ -250,7 +269,12 @@ class MysqlDatabase(Database):
 
     def tables(self) -> list[SourceTable]:
         return [
-            SourceTable(name=name, key=tuple(self._key(name)), rows=self.sql(f"SELECT * FROM {name}"))
+            SourceTable(
+                name=name,
+                key=tuple(self._key(name)),
+                rows=self.sql(f"SELECT * FROM {name}"),
+                references=self._references(name),
+            )
             for name in self.table_names()
         ]
 
@@ -263,6 +287,15 @@ class MysqlDatabase(Database):
 
     def promote_standby(self) -> None:
         self._take_over(self._replica.promote())
+
+    def _references(self, table: str) -> tuple[Reference, ...]:
+        found = self.sql(
+            f"""SELECT k.column_name, k.referenced_table_name, r.delete_rule
+            FROM information_schema.key_column_usage k JOIN information_schema.referential_constraints r
+                ON r.constraint_name = k.constraint_name AND r.table_name = k.table_name
+            WHERE k.table_schema = '{self.name}' AND r.constraint_schema = '{self.name}' AND k.table_name = '{table}'"""
+        )
+        return tuple(Reference(*row.values()) for row in found)
 
     def _key(self, table: str) -> Sequence[str]:
         return [row["Column_name"] for row in self.sql(f"SHOW INDEX FROM {table} WHERE Key_name = 'PRIMARY'")]

@@ -14,6 +14,7 @@ from urllib.request import Request, urlopen
 from harness.histories.capture import captured_tables, converters, second_source_config, source_config
 from harness.histories.clock import SkippingClock
 from harness.histories.comparison import difference
+from harness.histories.constraints import create_constrained_tables
 from harness.histories.databases import DRIVER_ERRORS, Database, SourceTable, new_database
 from harness.histories.decoding import decode, fold
 from harness.histories.history import EXCUSES, KEYLESS_EXCUSES, SINK_EXCUSES, TYPE_CHANGES, History, Step
@@ -254,6 +255,8 @@ class Trial:
         # Each batch is a commit to several Iceberg tables, which takes long.
         batch_sizes = range(20, 80) if name == "iceberg" else range(1, rng.choice([10, 40]))
         with empty_target(name, self._history, self._servers) as target:
+            if target.database is not None and "change_key" not in self._history.kinds:
+                create_constrained_tables(target.database, tables, Random(f"{self._history.seed} {name} tables"))
             config = {**target.config, "name": name, "topics.regex": ".*", **converters(self._registry_url)}
             problem = Sink(config, self._topics, subscribed, rng).consume(self._clock, batch_sizes, place)
             if problem is not None:

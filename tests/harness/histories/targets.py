@@ -11,7 +11,7 @@ from urllib.request import urlopen
 
 from msgspec import Struct
 
-from harness.histories.databases import Row, new_database
+from harness.histories.databases import Database, Row, new_database
 from harness.histories.history import History, is_postgres
 from harness.histories.servers import Server, Servers
 from harness.iceberg_lake import Lake
@@ -33,6 +33,8 @@ class Target(Struct, frozen=True):
     """The sink's settings, without its topics and converters."""
     rows: Callable[[str], list[Row]]
     """Returns the copy of a table."""
+    database: Database | None = None
+    """That of a JDBC sink."""
 
 
 @contextmanager
@@ -73,7 +75,7 @@ def _jdbc(server: Server, *, unwraps: bool) -> Iterator[Target]:
         }
     with closing(new_database(server)) as database:
         shared = {"connection.url": database.jdbc_url, "insert.mode": "upsert", "delete.enabled": "true"}
-        yield Target(recipe | shared, database.rows)
+        yield Target(recipe | shared, database.rows, database)
 
 
 @contextmanager
