@@ -6,15 +6,18 @@ Covers: streams/processors, streams/runtime/commit_schedule.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
 
 from harness.clusters import Cluster
-from harness.streams import create, read_records, read_values, run
+from harness.streams import create, read_records, read_values, run, until
 from ottla.client import Consumer, Producer, TopicPartition
 from ottla.streams import App, Processor, Record, RecordError, SinkError, Timer, TopologyError, Ttl
+from ottla.streams.runtime.commit_schedule import CommitSchedule
+from ottla.streams.task import Task
 
 
 @pytest.fixture
@@ -77,28 +80,37 @@ def test_a_failed_call_names_its_record_and_its_line(cluster: Cluster, name: str
 
 
 @pytest.mark.parametrize("exactly_once", [False, True])
-def test_commits_wait_for_the_batch_of_a_sink(cluster: Cluster, name: str, exactly_once: bool) -> None:
+def test_commits_wait_for_the_batch_of_a_sink(
+    cluster: Cluster, name: str, exactly_once: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each phase ends with a batch that is empty or not full, so it does not matter where steps end."""
+    seen: list[bytes] = []
+    batches: list[int] = []
+    overdue_checks: list[float] = []
+    seconds_left = CommitSchedule.seconds_left
+
+    def note_overdue(schedule: CommitSchedule, tasks: Iterable[Task]) -> float:
+        if len(seen) == 2 and time.monotonic() > schedule._due_at:
+            overdue_checks.append(schedule._due_at)
+        return seconds_left(schedule, tasks)
+
     async def main() -> None:
-        await fill(cluster, name, 5)
-        batches: asyncio.Queue[int] = asyncio.Queue()
-
-        async def deliver(records: list[Record[bytes, bytes]]) -> None:
-            batches.put_nowait(len(records))
-
+        await fill(cluster, name, 2)
         app = App(name, cluster.bootstrap, exactly_once=exactly_once, commit_interval_ms=10)
-        app.stream(f"{name}-in").sink(deliver, max_records=3, max_wait="5m")
+        values = app.stream(f"{name}-in").peek(seen.append)
+        values.sink(lambda records: batches.append(len(records)), max_records=3, max_wait="5m")
         async with app.running(), Producer(cluster.bootstrap) as producer:
-            assert await batches.get() == 3
-            await asyncio.sleep(0.5)  # Many commit intervals.
-            assert (batches.empty(), await committed(cluster, name)) == (True, 0)
+            await until(lambda: len(overdue_checks) >= 5)
+            assert (batches, await committed(cluster, name)) == ([], 0)
             await producer.send(f"{name}-in", b"fills the batch")
-            assert await batches.get() == 3
-            while await committed(cluster, name) < 6:
+            while await committed(cluster, name) < 3:
                 await asyncio.sleep(0.02)
-            await (await producer.send_many(f"{name}-in", [(None, b"")] * 4))
-            assert await batches.get() == 3
-        assert (batches.get_nowait(), await committed(cluster, name)) == (1, 10)
+            assert batches == [3]
+            await producer.send(f"{name}-in", b"is delivered by the last commit")
+            await until(lambda: len(seen) == 4)
+        assert (batches, await committed(cluster, name)) == ([3, 1], 4)
 
+    monkeypatch.setattr(CommitSchedule, "seconds_left", note_overdue)
     run(main())
 
 

@@ -72,6 +72,19 @@ async def test_by_default_a_worker_keeps_turning_for_its_wall_clock_timers() -> 
     consumer.poll.assert_called_once_with(POLL_SECONDS)
 
 
+async def test_the_commit_interval_begins_when_a_commit_has_ended() -> None:
+    worker, _ = joined_worker(Pacing())
+    clock = Mock(monotonic=Mock(return_value=50.0))
+
+    async def commit_slowly(_: object) -> None:
+        clock.monotonic.return_value += 5.0
+
+    worker._committer = AsyncMock(commit=commit_slowly)
+    with patch("ottla.streams.runtime.commit_schedule.time", clock):
+        await worker._commit()
+        assert (clock.monotonic(), worker._seconds_to_commit()) == (55.0, pytest.approx(0.1))
+
+
 @pytest.mark.parametrize(("backlog_ms", "caught_up", "seconds"), [(1000, False, 1), (1000, True, 0.1), (0, False, 0.1)])
 def test_the_commit_interval_can_grow_with_a_backlog(backlog_ms: int, caught_up: bool, seconds: float) -> None:
     worker, _ = joined_worker(Pacing(backlog_commit_interval_ms=backlog_ms))
