@@ -10,7 +10,7 @@ from ottla.streams.dsl.flow import Flow, key_value_store
 from ottla.streams.durations import Duration, duration_ms
 from ottla.streams.errors import TopologyError
 from ottla.streams.operators.tables import View
-from ottla.streams.processors.async_map import MapAsync
+from ottla.streams.processors.async_map import CallLimits, MapAsync
 from ottla.streams.processors.batch_sink import DeliverBatches, SinkLimits
 from ottla.streams.processors.processor import Processor
 from ottla.streams.processors.runner import ProcessorSpec, RunProcessor
@@ -43,10 +43,14 @@ def add_processor(
 
 
 def add_async_map(
-    stream: Flow[Any, Any], function: Callable[..., Any], concurrency: int, timeout: Duration | None
+    stream: Flow[Any, Any], function: Callable[..., Any], concurrency: int, timeout: Duration | None, retries: int
 ) -> Node:
-    timeout_ms = None if timeout is None else duration_ms(timeout, "timeout", minimum_ms=1)
-    node = stream.node.then("map_async", partial(MapAsync, function, _count(concurrency, "concurrency"), timeout_ms))
+    limits = CallLimits(
+        concurrency=_count(concurrency, "concurrency"),
+        timeout_ms=None if timeout is None else duration_ms(timeout, "timeout", minimum_ms=1),
+        retries=_count(retries, "retries", minimum=0),
+    )
+    node = stream.node.then("map_async", partial(MapAsync, function, limits))
     node.is_stateless = True
     return node
 

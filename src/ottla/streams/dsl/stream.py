@@ -61,13 +61,15 @@ class Stream(Flow[K, V]):
         *,
         concurrency: int = 16,
         timeout: Duration | None = None,
+        retries: int = 5,
         value: Any = None,
     ) -> Stream[K, W]:
         """Replace each value by the result of an asynchronous function, in the order of the input.
 
         Up to ``concurrency`` calls run at a time. One that exceeds ``timeout`` is cancelled, as a retriable error.
+        After a retriable error, a call is repeated up to ``retries`` times.
         """
-        return self._next(processing.add_async_map(self, function, concurrency, timeout), serde_or(value))
+        return self._next(processing.add_async_map(self, function, concurrency, timeout, retries), serde_or(value))
 
     def filter(self, predicate: Callable[[V], object]) -> Stream[K, V]:
         """Keep the records for whose value ``predicate`` is true."""

@@ -10,30 +10,40 @@ from collections.abc import Awaitable, Callable
 from inspect import isawaitable
 from typing import Any, Final
 
-from ottla.services.errors import is_bad_record
+from msgspec import Struct
+
+from ottla.runtime.backoff import Backoff
+from ottla.services.errors import is_bad_record, is_retriable
 from ottla.streams.batch import Batch
 from ottla.streams.errors import TopologyError
 from ottla.streams.operators.context import Context, Forward, Operator
 
 CALLS_PER_SLOT: Final = 4
 """The smallest step, per unit of concurrency. Slots are idle while the last calls of a batch finish."""
+BACKOFF_SECONDS: Final = (0.025, 1.0)
+"""The delay before the second retry of a call, and the longest. The first has none: its whole batch would wait."""
+
+
+class CallLimits(Struct, frozen=True, kw_only=True):
+    """The arguments of ``Stream.map_async``."""
+
+    concurrency: int
+    timeout_ms: int | None
+    """Of each attempt."""
+    retries: int
 
 
 class MapAsync(Operator):
-    """Calls the function once for each value, at most ``concurrency`` at a time."""
+    """Calls the function for each value, at most ``concurrency`` at a time, and again after a retriable error."""
 
     def __init__(
-        self,
-        function: Callable[[Any], Awaitable[Any]],
-        concurrency: int,
-        timeout_ms: int | None,
-        context: Context,
-        forward: Forward,
+        self, function: Callable[[Any], Awaitable[Any]], limits: CallLimits, context: Context, forward: Forward
     ) -> None:
-        self.step_records_min = CALLS_PER_SLOT * concurrency
+        self.step_records_min = CALLS_PER_SLOT * limits.concurrency
         self._function = function
-        self._concurrency = concurrency
-        self._timeout_ms = timeout_ms
+        self._concurrency = limits.concurrency
+        self._timeout_ms = limits.timeout_ms
+        self._retries = limits.retries
         self._context = context
         self._forward = forward
 
@@ -48,16 +58,31 @@ class MapAsync(Operator):
         results: list[Any] = [None] * len(values)
         errors: dict[int, Exception] = {}
         pending = deque(range(len(values)))
+        has_failed = False
+
+        async def call_with_retries(value: Any) -> Any:
+            backoff = None
+            for _ in range(self._retries):
+                try:
+                    return await self._call(value)
+                except Exception as error:
+                    if has_failed or not is_retriable(error):
+                        raise
+                if backoff is None:
+                    backoff = Backoff(*BACKOFF_SECONDS)
+                else:
+                    await asyncio.sleep(backoff.next_seconds())
+            return await self._call(value)
 
         async def call_pending() -> None:
-            while pending:
+            nonlocal has_failed
+            while pending and not has_failed:
                 index = pending.popleft()
                 try:
-                    results[index] = await self._call(values[index])
+                    results[index] = await call_with_retries(values[index])
                 except Exception as error:
                     errors[index] = error
-                    if not (self._context.skips_errors and is_bad_record(error)):
-                        pending.clear()
+                    has_failed = has_failed or not (self._context.skips_errors and is_bad_record(error))
 
         async with asyncio.TaskGroup() as group:
             for _ in range(min(self._concurrency, len(values))):

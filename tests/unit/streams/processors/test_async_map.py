@@ -87,6 +87,35 @@ def test_a_timeout_is_retriable_and_never_skipped() -> None:
         run(hangs, 2, "skip", timeout=1)
 
 
+def test_only_the_call_that_fails_is_retried() -> None:
+    calls: list[int] = []
+
+    async def flaky(number: int) -> int:
+        calls.append(number)
+        if number == 1 and calls.count(1) < 3:
+            raise ConnectionResetError
+        if number == 2:
+            raise KeyError(number)
+        return number
+
+    driver = run(flaky, 4, "skip", concurrency=1)
+    assert [value for _, value in driver.read("out", value=int)] == [0, 1, 3]
+    assert calls == [0, 1, 1, 1, 2, 3]
+
+
+@pytest.mark.parametrize("retries", [0, 2])
+def test_an_outage_ends_the_step_when_the_retries_are_used_up(retries: int) -> None:
+    calls: list[int] = []
+
+    async def refused(number: int) -> int:
+        calls.append(number)
+        raise ConnectionRefusedError("refused")
+
+    with pytest.raises(UnavailableError, match="in-0, from offset 0: refused"):
+        run(refused, 5, "skip", concurrency=1, retries=retries)
+    assert calls == [0] * (retries + 1)
+
+
 def test_a_cancelled_call_is_a_failure() -> None:
     async def cancelled(_: int) -> int:
         raise asyncio.CancelledError
@@ -101,6 +130,8 @@ def test_misuse_is_rejected() -> None:
         run(synchronous, 1, "skip")
     with pytest.raises(TopologyError, match="concurrency=0 must be an integer of at least 1"):
         run(Probe(), 1, concurrency=0)
+    with pytest.raises(TopologyError, match="retries=-1 must be an integer of at least 0"):
+        run(Probe(), 1, retries=-1)
 
 
 async def test_all_calls_of_a_driver_share_one_event_loop() -> None:
