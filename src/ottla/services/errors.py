@@ -5,13 +5,16 @@ fails every record alike, so skipping would lose them all.
 
 An exception is classified by the outermost recognized exception of its ``__cause__`` chain, so wrapping it with
 ``raise ... from`` does not change its class. ``__context__`` is not followed: it may be unrelated.
+
+For one exception, Ottla's own types decide first, then the user's rules, then those for libraries and the system.
 """
 
 import errno
 import socket
-from collections.abc import Iterator
-from enum import IntEnum
-from typing import Final
+from collections.abc import Callable, Iterator
+from typing import Any, Final, Literal, TypeVar
+
+from msgspec import Struct
 
 from ottla.client import (
     AuthenticationError,
@@ -26,26 +29,56 @@ from ottla.client import (
 )
 from ottla.client._internal import is_retriable as is_retriable_request
 from ottla.formats.registry_client import RegistryClientError
+from ottla.services.error_class import ErrorClass as ErrorClass  # noqa: PLC0414 - callers import it from here
+from ottla.services.library_errors import class_of_library_error
+
+E = TypeVar("E", bound=Exception)
 
 _NETWORK_ERRNOS: Final = frozenset({errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENETUNREACH})
 _SYSTEM_ERRNOS: Final = frozenset(
     {errno.EACCES, errno.EDQUOT, errno.EIO, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOSPC, errno.EROFS}
 )
-
-
-class ErrorClass(IntEnum):
-    """What to do about an exception, in ascending order of severity."""
-
-    BAD_RECORD = 1
-    """The record itself is bad and will fail again. The user's error policy decides: stop, skip or dead-letter."""
-    RETRIABLE = 2
-    """The same work may succeed later: back off, then resume from the last commit."""
-    FATAL = 3
-    """Nothing changes until an operator acts: stop, and report the cause."""
+_CLIENT_ERRORS: Final = (TimeoutError, BrokenPipeError, ConnectionRefusedError, ConnectionResetError)
+"""The built-in exceptions with which Ottla's clients report an outage of the cluster."""
 
 
 class FatalError(Exception):
     """Base class of errors that are never a record's fault and that no retry fixes, such as a damaged state store."""
+
+
+class _UserRule(Struct, frozen=True, kw_only=True):
+    kind: type[Exception]
+    error_class: ErrorClass
+    when: Callable[[Any], object] | None
+
+
+_USER_RULES: Final[list[_UserRule]] = []
+"""Newest first. They belong to the process: what an exception means does not depend on the code that catches it."""
+
+
+def register_error(
+    kind: type[E],
+    error_class: Literal["retriable", "fatal", "bad_record"],
+    *,
+    when: Callable[[E], object] | None = None,
+) -> None:
+    """Classify an exception type and its subclasses, in all applications of this process.
+
+    ``when`` limits the rule to the exceptions for which it is true. A rule outranks earlier ones, and the built-in
+    rules for libraries. Raises ``TypeError`` and ``ValueError``.
+    """
+    if not (isinstance(kind, type) and issubclass(kind, Exception)):
+        raise TypeError(f"register_error takes an exception class, not {kind!r}")
+    if error_class not in ("retriable", "fatal", "bad_record"):
+        raise ValueError(f"the class of an error must be 'retriable', 'fatal' or 'bad_record', not {error_class!r}")
+    if when is not None and not callable(when):
+        raise TypeError(f"when= takes a function of the exception, not {when!r}")
+    if kind.__module__.partition(".")[0] == "ottla" or any(issubclass(own, kind) for own in _CLIENT_ERRORS):
+        raise ValueError(
+            f"{kind.__name__} cannot be classified, because Ottla raises it too: catch it in your function, "
+            "and raise an exception of your own"
+        )
+    _USER_RULES.insert(0, _UserRule(kind=kind, error_class=ErrorClass[error_class.upper()], when=when))
 
 
 def classify(error: BaseException, default: ErrorClass = ErrorClass.FATAL) -> ErrorClass:
@@ -110,8 +143,22 @@ def _class_of(error: BaseException) -> ErrorClass | None:
         return ErrorClass.RETRIABLE if error.retriable else ErrorClass.BAD_RECORD
     if isinstance(error, KafkaError):
         return _class_of_kafka_error(error)
-    if isinstance(error, OSError):
-        return _class_of_os_error(error)
+    if (error_class := _class_by_user(error) or class_of_library_error(error)) is not None:
+        return error_class
+    return _class_of_os_error(error) if isinstance(error, OSError) else None
+
+
+def _class_by_user(error: BaseException) -> ErrorClass | None:
+    for rule in _USER_RULES:
+        try:
+            if isinstance(error, rule.kind) and (rule.when is None or rule.when(error)):
+                return rule.error_class
+        except Exception as failure:
+            # It is not known whose fault the error is, so the record must not be skipped.
+            note = f"the when= of register_error({rule.kind.__name__}) has raised {describe(failure)}"
+            if note not in getattr(error, "__notes__", ()):
+                error.add_note(note)
+            return ErrorClass.FATAL
     # A user's own exception can ask for a retry with the attribute that Kafka's errors have.
     return ErrorClass.RETRIABLE if getattr(error, "retriable", False) is True else None
 

@@ -11,6 +11,7 @@
 from typing import TYPE_CHECKING
 
 from ottla.formats.serdes import Serde
+from ottla.services.errors import register_error
 from ottla.streams.app import App
 from ottla.streams.batch import Batch, Record
 from ottla.streams.dsl import Cogrouped, GlobalTable, Grouped, GroupedTable, Stream, Table
@@ -88,6 +89,7 @@ __all__ = [
     "VersionedStore",
     "WindowStore",
     "Windowed",
+    "register_error",
 ]
 
 if not TYPE_CHECKING:  # A type checker would accept any name.
