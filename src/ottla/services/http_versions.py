@@ -53,7 +53,7 @@ class VersionDetector(asyncio.Protocol):
         else:
             # With httptools, which uvicorn prefers if it is installed, Java's "Upgrade: h2c" loses the request body.
             self._options["app_state"] = state
-            protocol = H11Protocol(self._config, self._state, **self._options)
+            protocol = _Http1Connection(self._config, self._state, **self._options)
         self._retire()
         self._transport.set_protocol(protocol)
         protocol.connection_made(self._transport)
@@ -62,6 +62,11 @@ class VersionDetector(asyncio.Protocol):
     def _retire(self) -> None:
         self._connections.discard(self)
         self._idle.cancel()
+
+
+class _Http1Connection(H11Protocol):
+    def _unsupported_upgrade_warning(self) -> None:
+        """Log nothing: ksqlDB's Java client offers h2c, and uvicorn would advise to install a WebSocket library."""
 
 
 def websocket_protocol(**options: Any) -> asyncio.Protocol:

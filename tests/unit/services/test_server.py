@@ -92,16 +92,17 @@ def test_a_rejected_request_does_not_start_the_service() -> None:
     asyncio.run(run())
 
 
-def test_the_body_of_a_request_that_offers_http_2_arrives() -> None:
+def test_the_body_of_a_request_that_offers_http_2_arrives(caplog: pytest.LogCaptureFixture) -> None:
     """Java's HttpClient sends these headers by default. uvicorn's other parser, httptools, drops the body."""
 
     async def run() -> None:
         async with serving() as echo:
             upgrade = "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAEAAEAA\r\n"
             assert await echo.ask("POST /connectors", upgrade) == (200, ["/connectors", "body"])
-            assert echo.protocols == {"H11Protocol"}
+            assert echo.protocols == {"_Http1Connection"}
 
     asyncio.run(run())
+    assert caplog.text == ""
 
 
 def test_a_client_that_leaves_within_its_body_logs_no_error(caplog: pytest.LogCaptureFixture) -> None:
