@@ -48,10 +48,11 @@ def recoveries(subject: str) -> list[Any]:
     return [pytest.param((archive, source), id=f"{name_of(archive)}-from-{source}") for archive, source in cases]
 
 
-def empty_changelogs(bootstrap: str) -> None:
+def empty_changelogs(bootstrap: str, containing: str = "") -> None:
     """Delete the records of all changelogs, so that state can only come from the state directory."""
     with Admin(bootstrap) as admin:
-        changelogs = [topic.name for topic in admin.list_topics() if topic.name.endswith("-changelog")]
+        names = [topic.name for topic in admin.list_topics()]
+        changelogs = [name for name in names if name.endswith("-changelog") and containing in name]
         policy = {"cleanup.policy": "compact,delete"}
         admin.alter_configs({ConfigResource("topic", name): policy for name in changelogs})
         ends = {

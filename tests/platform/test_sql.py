@@ -14,6 +14,7 @@ import pytest
 
 from harness import clusters
 from harness.processes import end, wait_until
+from harness.released_shop import empty_changelogs
 from harness.sql_server import Refused, Server, start_service
 from ottla.client.sync import Admin, Producer
 
@@ -265,6 +266,22 @@ def test_bad_records_and_failed_expressions_go_to_the_processing_log(server: Ser
     )
     assert (skipped, failed[0]) == ([stream, None], None)
     assert "zero" in failed[1]
+
+
+def test_a_restart_finds_the_state_without_the_changelog(server: Server, stream: str) -> None:
+    server.run(
+        f"TERMINATE ALL; CREATE TABLE {stream}_T AS SELECT user, SUM(amount) AS total FROM {stream} GROUP BY user;"
+        f"INSERT INTO {stream} VALUES (1, 'ann', 3);"
+    )
+    scan = f"SELECT * FROM {stream}_T;"
+    wait_until(lambda: server.rows(scan) == [["ann", 3]], seconds=60, what="the sum")
+    assert server.stop() == 0
+    try:
+        empty_changelogs(server.bootstrap, containing=stream)
+    finally:
+        server.start()
+    server.run(f"INSERT INTO {stream} VALUES (1, 'ann', 4);")
+    wait_until(lambda: server.rows(scan) == [["ann", 7]], seconds=60, what="the sum to continue")
 
 
 def test_each_server_answers_for_all_partitions_and_one_takes_over(server: Server, stream: str, tmp_path: Path) -> None:

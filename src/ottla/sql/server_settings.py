@@ -19,6 +19,7 @@ from ottla.streams.topology import TOPIC_NAME
 
 SERVICE_ID: Final = "default_"
 CONNECT_URL: Final = "ksql.connect.url"
+STATE_DIR: Final = "ksql.streams.state.dir"
 _USER_INFO: Final = re.compile(r"(^|,)(\s*\w+://)?[^,]*@")
 
 
@@ -50,10 +51,11 @@ SETTINGS: Final = Definition(
         validator=parse_endpoint,
     ),
     Setting(
-        "ksql.streams.state.dir",
+        STATE_DIR,
         Type.STRING,
         "Keeps the state of persistent queries between runs. `ottla start` sets it to `__cluster_metadata-0/sql-state` "
-        "in its data directory. If it is empty, state is in temporary files, and is restored at each start.",
+        "in its data directory, and `ottla sql start` to a directory below `$XDG_STATE_HOME/ottla/sql`. If it is set "
+        "to an empty value, state is in temporary files, and is restored at each start.",
         importance="HIGH",
     ),
     Setting(
@@ -125,7 +127,7 @@ def server_settings(config: Mapping[str, Any]) -> ServerSettings:
     values = SETTINGS.validate(own, others=_other_names(own))
     values.errors += properties.errors
     values.raise_errors()
-    state_dir, log = values["ksql.streams.state.dir"], "ksql.logging.processing"
+    state_dir, log = values[STATE_DIR], "ksql.logging.processing"
     return ServerSettings(
         clients=split_config(values.others)[1],
         registry=split_config(config)[0],

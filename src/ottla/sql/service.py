@@ -19,7 +19,7 @@ class Sql:
     """One SQL server, for any Kafka cluster."""
 
     def __init__(self, config: Mapping[str, Any], pool: WorkerPool | None = None) -> None:
-        self._engine = Engine(config, pool)
+        self._engine = Engine(config, pool, keeps_state=True)
         transient = TransientQueries()
         self.metrics = ServiceMetrics(
             "sql", partial(add_query_metrics, self._engine, transient), self._engine.not_ready

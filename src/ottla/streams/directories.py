@@ -33,7 +33,7 @@ class StateDirectory:
 
     def __init__(self, directory: Path, first: int = 0) -> None:
         try:
-            self._path, self._lock = _lock_first(directory, first)
+            self._path, self._lock = lock_first_directory(directory, first)
             _mark_open(self._path, self._lock)
             self.instance = _instance(self._path / "instance")
         except OSError as error:
@@ -92,7 +92,7 @@ def _open_backend(directory: Path, *, durable: bool) -> Backend:
     return DirectoryBackend(directory, durable=durable)
 
 
-def _lock_first(directory: Path, first: int) -> tuple[Path, int]:
+def lock_first_directory(directory: Path, first: int) -> tuple[Path, int]:
     """Return the first unused directory from number ``first`` on, and the descriptor of its lock."""
     import fcntl  # noqa: PLC0415 - not on every system, and for applications with a state directory
 

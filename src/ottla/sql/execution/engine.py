@@ -8,6 +8,8 @@ from functools import partial
 from typing import Any, Final
 from uuid import uuid4
 
+from msgspec.structs import replace
+
 from ottla.client import ErrorCode, KafkaError, Producer
 from ottla.runtime.supervisor import Supervisor
 from ottla.security.acls.model import Operation
@@ -60,7 +62,8 @@ from ottla.sql.properties import (
     collection_limits,
     timestamp_ahead_ms,
 )
-from ottla.sql.server_settings import SERVICE_ID
+from ottla.sql.server_settings import SERVICE_ID, STATE_DIR, server_settings
+from ottla.sql.state_directory import default_state_directory
 from ottla.streams.durations import TIMESTAMP_MAX
 from ottla.streams.topology import Topology
 
@@ -77,7 +80,9 @@ class Engine:
     A method with a ``caller`` raises ``HttpError`` unless this user has the permissions for it.
     """
 
-    def __init__(self, config: Mapping[str, Any], pool: WorkerPool | None = None) -> None:
+    def __init__(self, config: Mapping[str, Any], pool: WorkerPool | None = None, *, keeps_state: bool = False) -> None:
+        """With ``keeps_state``, there is a default for the state directory."""
+        self._needs_state_directory = keeps_state and STATE_DIR not in config
         self._pool = pool or WorkerPool()
         self._config = dict(config)
         self.cluster = cluster_of(config)
@@ -102,6 +107,8 @@ class Engine:
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(self.cluster.admin)
             await stack.enter_async_context(self._producer)
+            if self._needs_state_directory:
+                await self._choose_state_directory(stack)
             await self._driver.start()
             stack.push_async_callback(self._driver.stop)
             self.queries = PersistentQueries(f"{PREFIX}query_", self.cluster, self._pool, self._config)
@@ -113,6 +120,12 @@ class Engine:
             supervisor.spawn(self._authors.watch(partial(authored_queries, self.catalog), self._revoke), "authors")
             stack.push_async_callback(supervisor.stop)
             self._started = stack.pop_all()
+
+    async def _choose_state_directory(self, stack: AsyncExitStack) -> None:
+        description = await self.cluster.admin.describe_cluster()
+        directory = stack.enter_context(default_state_directory(description.cluster_id))
+        self._config[STATE_DIR] = str(directory or "")
+        self.cluster = replace(self.cluster, settings=server_settings(self._config))
 
     async def stop(self) -> None:
         """Commit what the queries have done, and disconnect."""
