@@ -171,6 +171,48 @@ def test_rows_are_acknowledged_while_an_http_2_request_is_open(url: str) -> None
             assert json.loads(data) == {"status": "ok", "seq": number}
 
 
+def test_an_idle_query_sends_empty_lines_only_if_asked_and_ends_with_its_client(url: str) -> None:
+    run(url, "CREATE STREAM idle (n INT) WITH (KAFKA_TOPIC='idle', VALUE_FORMAT='JSON', PARTITIONS=1);")
+    body = json.dumps({"sql": "SELECT n FROM idle EMIT CHANGES;"}).encode()
+    with (
+        urlopen(f"{url}/query-stream", body, timeout=60) as plain,
+        urlopen(f"{url}/query-stream?keepalive=true", body, timeout=60) as kept_alive,
+    ):
+        query_id = json.loads(plain.readline())["queryId"]
+        kept_alive.readline()
+        assert [kept_alive.readline() for _ in range(2)] == [b"\n", b"\n"]
+        ask(f"{url}/ksql", {"ksql": "INSERT INTO idle VALUES (1);"})
+        assert plain.readline() == b"[1]\n"
+    wait_until(lambda: query_id not in push_queries(url), seconds=30, what="the query to end with its client")
+
+
+def test_only_the_header_of_a_pull_query_on_a_table_marks_keys(url: str) -> None:
+    def schema(text: str) -> Any:
+        return ask(f"{url}/query", {"ksql": text})[0]["header"]["schema"]
+
+    assert schema("SELECT * FROM visits;") == "`ID` INTEGER, `VISITOR` STRING"
+    assert schema("SELECT * FROM counts;") == "`VISITOR` STRING KEY, `N` BIGINT"
+
+
+def test_a_range_of_keys_is_not_a_table_scan(url: str) -> None:
+    def rows(condition: str) -> list[Any]:
+        properties = {"ksql.query.pull.table.scan.enabled": "false"}
+        body = {"ksql": f"SELECT * FROM counts WHERE {condition};", "streamsProperties": properties}
+        return [line["row"]["columns"] for line in ask(f"{url}/query", body)[1:]]
+
+    wait_until(lambda: rows("visitor > 'b'") == [["ben", 1]], seconds=60, what="the row in the range")
+    with pytest.raises(HTTPError) as caught:
+        rows("n > 0")
+    with caught.value as response:
+        assert "this query scans the table" in json.load(response)["message"]
+
+
+@pytest.mark.parametrize("total", ["SUM(id * 1000000000)", "SUM(id + 9000000000000000000)"])
+def test_a_pull_query_whose_aggregate_overflows_has_an_error_and_no_row(url: str, total: str) -> None:
+    _, error = ask(f"{url}/query", {"ksql": f"SELECT {total} FROM visits;"})
+    assert "is out of range for" in error["errorMessage"]["message"]
+
+
 def test_a_websocket_streams_a_query_until_its_limit(url: str) -> None:
     with websocket(url, f"{PUSH} LIMIT 1;") as received:
         _, fields, row, close = (next(received) for _ in range(4))

@@ -33,7 +33,9 @@ def first_duplicate(names: Iterable[str]) -> str | None:
 def quoting(name: str, known: Iterable[str]) -> str:
     """Return how to write the known name that differs from ``name`` in upper and lower case only, if there is one."""
     same = next((candidate for candidate in known if candidate.upper() == name.upper()), None)
-    return "" if same is None else f'. Only names in double quotes keep their case: write "{same}"'
+    if same is None:
+        return ""
+    return f'. Names in double quotes or backticks keep their case, and others are in upper case: write "{same}"'
 
 
 def suggestion(name: str, known: Iterable[str], listed_max: int = 20) -> str:

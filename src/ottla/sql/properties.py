@@ -114,7 +114,12 @@ SETTINGS: Final = Definition(
         "`true` repartitions all inputs of a persistent query's joins, for topics of another partitioner.",
         default=False,
     ),
-    Setting(TABLE_SCANS, Type.BOOLEAN, "`false` rejects pull queries that do not name their keys.", default=True),
+    Setting(
+        TABLE_SCANS,
+        Type.BOOLEAN,
+        "`false` rejects pull queries that neither name their keys nor bound the only key column with `<` or `>`.",
+        default=True,
+    ),
     Setting(STANDBY_READS, Type.BOOLEAN, "`true` answers from a standby replica if the owner does not.", default=False),
     *(
         Setting(name, Type.LONG, f"The most values that `{function}` keeps.", default=1000, minimum=1, maximum=math.inf)

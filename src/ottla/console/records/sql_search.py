@@ -40,7 +40,7 @@ async def search(
     decoder = RecordDecoder(topic, backends.registered_values, "preview")
     hits: list[tuple[int, int]] = []
     async with (
-        backends.sql.stream("/query-stream", {"sql": _query(topic, condition)}, DELIMITED) as lines,
+        backends.sql.stream("/query-stream?keepalive=true", {"sql": _query(topic, condition)}, DELIMITED) as lines,
         backends.consumer(**CONSUMER_OPTIONS) as consumer,
     ):
         reader, clock = PageReader(consumer, topic, decoder), asyncio.get_running_loop().time

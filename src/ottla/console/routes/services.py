@@ -53,7 +53,7 @@ async def statement(request: Request, backends: Backends) -> Any:
 async def query(message: bytes, backends: Backends) -> AsyncGenerator[Any, None]:
     """Yield the columns, then the rows. The SQL server accepts only queries here, so read-only mode allows it."""
     wanted = decode(message, QueryStatement)
-    path = "/query-stream?warnings=true" if wanted.warnings else "/query-stream"
+    path = "/query-stream?keepalive=true&warnings=true" if wanted.warnings else "/query-stream?keepalive=true"
     async with backends.sql.stream(path, Statement(sql=wanted.sql, properties=wanted.properties), DELIMITED) as lines:
         async for line in lines:
             if line.startswith(b"{") and "message" in (fields := msgspec.json.decode(line)):

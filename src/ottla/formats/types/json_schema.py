@@ -34,6 +34,7 @@ _JSON_TYPES: Final[Mapping[Kind, str]] = {
     "bytes": "string",
 }
 """Of the kinds that need ``connect.type``."""
+_DECIMAL_TITLE: Final = "org.apache.kafka.connect.data.Decimal"
 _SCALARS: Final[Mapping[str, DataType]] = {
     "null": DataType("null"),
     "boolean": DataType("boolean"),
@@ -148,7 +149,9 @@ class _Reader:
         if not stated and any("properties" in part for part in parts):
             stated["object"] = parts[0]
         if stated:
-            return union_of(self._annotated(self._plain(name, part, parts), part) for name, part in stated.items())
+            return union_of(
+                self._annotated(name, self._plain(name, part, parts), part) for name, part in stated.items()
+            )
         alternatives = [
             self.type(branch) for part in parts for key in ("anyOf", "oneOf") for branch in part.get(key, ())
         ]
@@ -185,14 +188,25 @@ class _Reader:
             open=all(part.get("additionalProperties") is not False or "patternProperties" in part for part in parts),
         )
 
-    def _annotated(self, plain: DataType, schema: Schema) -> DataType:
+    def _annotated(self, name: str, plain: DataType, schema: Schema) -> DataType:
         if not self._connect or plain.kind == "null":
             return plain
-        physical = next((kind for kind in _JSON_TYPES if kind == schema.get("connect.type")), None)
+        physical = _physical_kind(name, schema)
         plain = plain if physical is None else DataType(physical)
         if isinstance(schema.get("description"), str):
             plain = replace(plain, doc=schema["description"])
         return annotated(plain, *map(schema.get, ("title", "connect.version", "connect.parameters")))
+
+
+def _physical_kind(name: str, schema: Schema) -> Kind | None:
+    """Return the kind that ``connect.type`` names, unless that contradicts the JSON type with this ``name``."""
+    kind = next((kind for kind in _JSON_TYPES if kind == schema.get("connect.type")), None)
+    is_number = name in ("integer", "number")
+    if kind == "bytes":
+        # A decimal is bytes to Connect, also where JSON has it as a number.
+        fits = name == "string" or (is_number and schema.get("title") == _DECIMAL_TITLE)
+        return kind if fits else None
+    return kind if is_number else None
 
 
 def _type_names(schema: Schema) -> list[str]:

@@ -8,6 +8,7 @@ from typing import Final, assert_never
 from ottla.formats.types.model import DataType
 from ottla.sql.analysis import operators
 from ottla.sql.errors import SqlError, first_duplicate
+from ottla.sql.functions.aggregates.exact_sums import as_exact
 from ottla.sql.functions.catalog import functions_named, overloads_of, scalar_function_of
 from ottla.sql.functions.coercion import TIMES, coerce, converted, is_string_literal, literal
 from ottla.sql.functions.definitions import AggregateFunction, IntervalUnit
@@ -26,19 +27,29 @@ _Variables = Mapping[str, ir.Variable]
 
 
 def analyze(
-    node: ast.Expression, resolve: Callable[[ast.ColumnRef], ir.Expression], dialect: Dialect = Dialect.KSQL
+    node: ast.Expression,
+    resolve: Callable[[ast.ColumnRef], ir.Expression],
+    dialect: Dialect = Dialect.KSQL,
+    *,
+    exact_sums: bool = False,
 ) -> ir.Expression:
     """Return an expression with its types and implicit casts. Raises ``SqlError`` with the position of the mistake.
 
-    Aggregate and table functions are accepted anywhere outside of lambdas.
+    Aggregate and table functions are accepted anywhere outside of lambdas. ``exact_sums`` is for pull queries.
     """
-    return _Analyzer(resolve, dialect, {}).typed(node)
+    return _Analyzer(resolve, dialect, {}, exact_sums=exact_sums).typed(node)
 
 
 class _Analyzer:
     def __init__(
-        self, resolve: Callable[[ast.ColumnRef], ir.Expression], dialect: Dialect, variables: _Variables
+        self,
+        resolve: Callable[[ast.ColumnRef], ir.Expression],
+        dialect: Dialect,
+        variables: _Variables,
+        *,
+        exact_sums: bool = False,
     ) -> None:
+        self._exact_sums = exact_sums
         self._resolve = resolve
         self._dialect = dialect
         self._variables = variables
@@ -142,6 +153,8 @@ class _Analyzer:
             return call.arguments[0] if call.arguments[0].type == INTEGER else call  # It was not widened to BIGINT.
         if self._variables and not isinstance(call, ir.Call):
             raise SqlError(f"{node.name} cannot be used in a lambda, because it is not a scalar function")
+        if self._exact_sums and isinstance(call, ir.AggregateCall):
+            return as_exact(call)
         return call
 
     def _lambda(self, node: ast.Lambda, types: tuple[DataType, ...]) -> ir.Lambda:

@@ -10,11 +10,13 @@ from typing import Any, Final
 
 from ottla.sql.codegen.code import Code, and_present, distinct, variable_code
 from ottla.sql.codegen.operators import OPERATORS, compare
+from ottla.sql.codegen.overflow import FailOnOverflow
 from ottla.sql.codegen.source import FunctionSource
 from ottla.sql.codegen.writer import Writer, has_any_size
 from ottla.sql.errors import SqlError
 from ottla.sql.functions.budget import ELEMENT_COST, ROW_BUDGET, Budget
 from ottla.sql.functions.catalog import scalar_function_of
+from ottla.sql.functions.coercion import widens
 from ottla.sql.plan import ir
 
 _BLOCKS_MAX: Final = 10
@@ -25,6 +27,7 @@ _COMPUTED_READS: Final = 8
 """What reading the result of a call counts for, since each call of a chain may multiply the size."""
 _CONSTRUCTORS: Final = ("ARRAY", "MAP", "STRUCT")
 _LAZY: Final = ("AND", "OR", "CASE", "CASE OF")
+_INLINED_FUNCTIONS: Final = ("COALESCE", "IFNULL", "AS_VALUE")
 _READING: Final = ("+", "||", "LIKE", "CAST", "EXACT CAST", *_CONSTRUCTORS)
 _Input = ir.Column | ir.Variable
 _Names = Mapping[_Input, str]
@@ -81,6 +84,20 @@ def _inputs(expressions: Sequence[ir.Expression]) -> list[_Input]:
 
 def _is_function(call: ir.Call) -> bool:
     return call.function not in OPERATORS and call.function not in _LAZY and call.function not in _CONSTRUCTORS
+
+
+def _is_written_as_call(expression: ir.Expression) -> bool:
+    """Return True for a function, also for one that is compiled like an operator."""
+    return isinstance(expression, ir.Call) and (_is_function(expression) or expression.function in _INLINED_FUNCTIONS)
+
+
+def _before_implicit_cast(expression: ir.Expression) -> ir.Expression:
+    """Return an expression without its widening cast. A plan does not say whether that one was written out."""
+    if isinstance(expression, ir.Call) and expression.function in ("CAST", "EXACT CAST"):
+        (value,) = expression.arguments
+        if widens(value.type, expression.type):
+            return value
+    return expression
 
 
 def _needs_budget(expressions: Sequence[ir.Expression], reads: int) -> bool:
@@ -151,9 +168,31 @@ class _Compiler:
         if expression.function in _LAZY or expression.function in _CONSTRUCTORS:
             code = self._nested(expression)
         else:
-            operands = list(map(self.code, expression.arguments))
+            compile_operand = self._argument if _is_written_as_call(expression) else self.code
+            operands = list(map(compile_operand, expression.arguments))
             code = OPERATORS.get(expression.function, _function_call)(self._writer, expression, operands)
         return code if code.depth < _INLINE_DEPTH_MAX else self._cut(code)
+
+    def _argument(self, argument: ir.Expression) -> Code:
+        """Return an argument of a function. As in ksqlDB, a call that fails is NULL here, and the function still runs.
+
+        An operator or a CAST that fails makes the function NULL instead.
+        """
+        if not _is_written_as_call(_before_implicit_cast(argument)):
+            return self.code(argument)
+        writer = self._writer
+        may_fail = writer.may_fail
+        writer.may_fail = False
+        compile_call = self._call_of_function if self._source.depth > _BLOCKS_MAX else self.code
+        with self._source.deferred() as lines:
+            code = writer.stored(compile_call(argument))
+        code = writer.isolated(lines, code, is_argument=True)
+        writer.may_fail = may_fail or writer.budget is not None
+        return code
+
+    def _call_of_function(self, expression: ir.Expression) -> Code:
+        function, inputs = self._function(expression, ())
+        return self._writer.computed(f"{function}({', '.join(inputs)})", (), may_be_null=True)
 
     def _cut(self, code: Code) -> Code:
         stored = self._writer.stored(code)
@@ -162,8 +201,7 @@ class _Compiler:
     def _nested(self, call: ir.Call) -> Code:
         """Return a call whose arguments are computed in blocks."""
         if self._source.depth > _BLOCKS_MAX:
-            function, inputs = self._function(call, ())
-            return self._writer.computed(f"{function}({', '.join(inputs)})", (), may_be_null=True)
+            return self._call_of_function(call)
         if call.function in _CONSTRUCTORS:
             return self._constructor(call)
         return self._logic(call) if call.function in ("AND", "OR") else self._case(call)
@@ -171,7 +209,7 @@ class _Compiler:
     def _folded(self, call: ir.Call, budget: Budget) -> Code:
         """Compute a call now. If it fails, it has to do so for each row."""
         errors: list[str] = []
-        source = FunctionSource(errors.append)
+        source = FunctionSource(FailOnOverflow(errors.append) if self._writer.fails_on_overflow else errors.append)
         source.line(f"return {_Compiler(Writer(source, budget), {}, None).isolated(call).text}")
         value = source.compile()()
         return _Compiler(self._writer, {}, None).code(call) if errors else self._writer.constant(value)

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from ottla.formats.types.model import DataType
 from ottla.sql.codegen.code import NULL_CODE, Code, NullOperand, and_present, any_null, distinct, or_null, variable_code
+from ottla.sql.codegen.overflow import FailOnOverflow, NumberOverflow, overflowed
 from ottla.sql.codegen.source import FunctionSource, Line
 from ottla.sql.functions.budget import ELEMENT_COST, Budget, OverBudget, weight
 from ottla.sql.functions.operators.arithmetic import narrow
@@ -24,6 +25,7 @@ class Writer:
     def __init__(self, source: FunctionSource, budget: Budget | None) -> None:
         self.source = source
         self.budget = budget
+        self.fails_on_overflow = isinstance(source.on_error, FailOnOverflow)
         self.may_fail = False
         """Whether a statement since the start of the innermost isolated expression may raise an exception."""
 
@@ -43,7 +45,7 @@ class Writer:
         if not (bits := code.overflows):
             return code
         name, end = self.source.variable(), 1 << (bits - 1)
-        wrapped = f"{self.source.bind(narrow)}({name}, {bits})"
+        wrapped = f"{self.source.bind(overflowed if self.fails_on_overflow else narrow)}({name}, {bits})"
         return replace(code, text=f"({name} if {-end} <= ({name} := {code.text}) < {end} else {wrapped})", overflows=0)
 
     def value(self, code: Code) -> str:
@@ -96,8 +98,11 @@ class Writer:
         if sizes:
             self.pay(sizes[0] if len(sizes) == 1 else f"sum(({', '.join(sizes)}))")
 
-    def isolated(self, lines: list[Line], code: Code) -> Code:
-        """Write the statements for a stored value so that their failure only makes it NULL, and is reported."""
+    def isolated(self, lines: list[Line], code: Code, *, is_argument: bool = False) -> Code:
+        """Write the statements for a stored value so that their failure only makes it NULL, and is reported.
+
+        An argument that exceeds the budget still fails the whole expression.
+        """
         source = self.source
         if not self.may_fail:
             source.paste(lines)
@@ -106,11 +111,18 @@ class Writer:
         with source.block("try"):
             source.paste(lines)
             source.line(f"{result} = {code.text}")
+        if is_argument and self.budget is not None:
+            with source.block(f"except {source.bind(OverBudget)}"):
+                source.line("raise")
         with source.block("except Exception as _error"):
             source.line(f"{result} = {source.bind(_report)}({source.bind(source.on_error)}, _error)")
         return variable_code(result)
 
 
 def _report(on_error: Callable[[str], None], error: Exception) -> None:
+    if isinstance(error, NumberOverflow):
+        raise error
+    if isinstance(error, OverflowError) and isinstance(on_error, FailOnOverflow):
+        raise NumberOverflow(str(error)[:_MESSAGE_MAX])
     if not isinstance(error, NullOperand):
         on_error((str(error) or type(error).__name__)[:_MESSAGE_MAX])

@@ -325,7 +325,7 @@ class Engine:
                 "CREATE TABLE ... AS SELECT"
             )
         plan = plan_pull_query(select, table)
-        if plan.keys is None and properties.get(TABLE_SCANS) == "false":
+        if plan.keys is None and not plan.is_range_scan and properties.get(TABLE_SCANS) == "false":
             raise SqlError(f"this query scans the table, but {TABLE_SCANS} is false: give each key column a value")
         self._lookups.add(text, self.metastore.offset, select, table, plan)
         return await self._pull_query(plan, query, properties, caller)

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from ottla.formats.java.datetimes.patterns import timestamp_parser
 from ottla.formats.types.model import DataType
+from ottla.formats.values.decimals import from_unscaled, to_unscaled
 from ottla.sql.analysis.expressions import analyze, coerce
 from ottla.sql.codegen.expressions import constants
 from ottla.sql.errors import SqlError, first_duplicate, suggestion
@@ -18,11 +19,13 @@ from ottla.sql.formats.coercion import FAILURES
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.formats.serdes import key_serde, value_serde
 from ottla.sql.functions.coercion import adapted, literal
+from ottla.sql.functions.operators.casts import field_origins
+from ottla.sql.functions.operators.parsing import parse_decimal, parse_double
 from ottla.sql.metastore.resolution import check_writable
 from ottla.sql.parser import ast
 from ottla.sql.parser.statement_ast import InsertValues
 from ottla.sql.plan import ir
-from ottla.sql.plan.relation import ROWTIME, Relation
+from ottla.sql.plan.relation import ROWTIME, Format, Relation
 from ottla.sql.types import BIGINT
 
 
@@ -42,7 +45,8 @@ class Inserter:
         if relation.window is not None:
             raise SqlError(f"{relation.name} is windowed, and an INSERT cannot set the window of a key")
         self.relation = relation
-        self._types = {column.name: column.type for column in relation.columns if column.role != "headers"}
+        self._types = {column.name: column.type for column in (*relation.key_columns, *relation.value_columns)}
+        """In the order of an INSERT without column names: the key comes first, wherever it was declared."""
         self._key = key_serde(relation.key_columns, relation.key_format, relation.topic, schemas)
         self._value = value_serde(relation.value_columns, relation.value_format, relation.topic, schemas)
 
@@ -53,13 +57,19 @@ class Inserter:
         if (duplicate := first_duplicate(names)) is not None:
             raise SqlError(f"column {duplicate!r} is given twice")
         expressions = []
+        given_types = []
         for name, node in zip(names, statement.values, strict=True):
             data_type, expression = self._type_of(name), analyze(node, _no_column)
             try:
-                expressions.append(coerce(expression, data_type))
+                expressions.append(coerce(expression, data_type, drops_fields=True))
             except SqlError as error:
                 raise SqlError(f"invalid value for column {name!r}: {error}", node.at) from None
-        return self._record(dict(zip(names, constants(expressions), strict=True)))
+            given_types.append(expression.type)
+        row = {}
+        for name, value, given in zip(names, constants(expressions), given_types, strict=True):
+            has_defaults = self._format_of(name).schema_id is not None
+            row[name] = _given_fields(value, given, self._type_of(name)) if has_defaults else value
+        return self._record(row)
 
     def of_json(self, fields: Mapping[str, Any]) -> Record:
         """Numbers with a fraction must be decoded as ``Decimal``."""
@@ -78,6 +88,10 @@ class Inserter:
         if any(column.name == name for column in self.relation.columns):
             raise SqlError(f"{name} is a header column, which an INSERT cannot set")
         raise SqlError(f"{self.relation.name} has no column {name!r}{suggestion(name, self._types)}")
+
+    def _format_of(self, name: str) -> Format:
+        is_key = any(column.name == name for column in self.relation.key_columns)
+        return self.relation.key_format if is_key else self.relation.value_format
 
     def _record(self, row: Mapping[str, Any]) -> Record:
         relation = self.relation
@@ -111,6 +125,23 @@ def _no_column(reference: ast.ColumnRef) -> NoReturn:
     )
 
 
+def _given_fields(value: Any, given: DataType, column: DataType) -> Any:
+    """Return a column's value without the fields of structs that were not given, so that they get their defaults."""
+    if value is None:
+        return None
+    match column.kind:
+        case "array":
+            return [_given_fields(item, given.item, column.item) for item in value]
+        case "map":
+            return {key: _given_fields(item, given.item, column.item) for key, item in value.items()}
+        case "struct":
+            return {
+                field.name: _given_fields(value[field.name], origin.type, field.type)
+                for field, origin in field_origins(given, column).items()
+            }
+    return value
+
+
 def _json_value(value: Any, data_type: DataType) -> Any:
     match value, data_type.kind:
         case None, _:
@@ -132,7 +163,11 @@ def _json_value(value: Any, data_type: DataType) -> Any:
         case list() | dict(), _:
             raise TypeError(value)
         case Decimal(), "float64":
-            return float(value)
+            return parse_double(str(value))
+        case str(), "decimal":  # ksqlDB's Java client sends a BigDecimal as text.
+            return _json_value(parse_decimal(value), data_type)
+        case Decimal(), "decimal":
+            return from_unscaled(to_unscaled(value, data_type.scale or 0, data_type.precision), data_type.scale or 0)
         case int(), _ if not -(2**63) <= value < 2**63:
             return _json_value(Decimal(value), data_type)
     constant = coerce(literal(value), data_type)

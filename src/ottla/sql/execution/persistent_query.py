@@ -153,7 +153,8 @@ class RunningQuery:
     async def _run_once(self) -> None:
         query, schemas = self.query, self._cluster.schemas
         app = await self._application()
-        built = build_query(query, app.topology, Environment(schemas=schemas, on_error=self.log.expression_failed))
+        environment = Environment(schemas=schemas, on_error=self.log.expression_failed, on_warning=self.log.warn)
+        built = build_query(query, app.topology, environment)
         if query.sink is not None:
             await register_schemas(query.sink, self._cluster)
             await provide_late_topic(query, self._cluster)

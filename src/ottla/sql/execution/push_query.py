@@ -44,7 +44,7 @@ class PushQuery:
         self._cluster = cluster
         self._run = TransientRun(
             plan,
-            Environment(schemas=cluster.schemas, on_error=log.expression_failed),
+            Environment(schemas=cluster.schemas, on_error=log.expression_failed, on_warning=log.warn),
             log.record_skipped,
             on_dropped=log.records_dropped,
             timestamp_ahead_ms=timestamp_ahead_ms,

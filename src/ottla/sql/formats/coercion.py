@@ -1,8 +1,8 @@
 """Makes the values of columns of what a format has decoded, as leniently as ksqlDB does.
 
 Field names match in their own case first, then in any. Numbers may be strings, and anything may be read as a string.
-A number loses its fraction and its highest bits in an integer column, as in Java, unless the conversion is ``exact``; a
-decimal is never rounded.
+A number that is out of its column's range is an error, where Java would wrap it. In an integer column it loses its
+fraction, as in Java, and ``on_fraction`` is told; without one that is an error too. A decimal is never rounded.
 """
 
 import re
@@ -11,18 +11,20 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
 from functools import partial
+from math import isinf
 from typing import Any, Final
 
 from msgspec import Struct
 
 from ottla.formats.java.numbers import double_text
 from ottla.formats.types.conversion import Convert, each_item, expect, from_entries, nullable
-from ottla.formats.types.model import DataType, Kind
+from ottla.formats.types.model import INTEGER_BITS, DataType, Kind
 from ottla.formats.types.temporal import day_milliseconds, epoch_days, epoch_milliseconds
 from ottla.formats.values.decimals import abbreviated, decimal_text, from_unscaled, to_decimal, to_unscaled
 from ottla.formats.values.json_numbers import encode_decimals
+from ottla.sql.formats.layout import OnFraction
 from ottla.sql.plan.relation import Column
-from ottla.sql.types import UNIT_MS
+from ottla.sql.types import BIGINT, INTEGER, UNIT_MS
 
 FAILURES: Final = (ValueError, TypeError, ArithmeticError, RecursionError)
 """What a conversion raises for a value that does not fit."""
@@ -46,24 +48,24 @@ class Microseconds(Struct, frozen=True):
     count: int
 
 
-def coercer(data_type: DataType, *, exact: bool = False) -> Convert:
+def coercer(data_type: DataType, on_fraction: OnFraction | None) -> Convert:
     """Return the function that makes a type's value of a decoded one, or of None. It raises one of ``FAILURES``."""
     if data_type.kind == "struct":
-        return nullable(_struct(data_type, exact))
-    convert = _converter(data_type, exact)
+        return nullable(_struct(data_type, on_fraction))
+    convert = _converter(data_type, on_fraction)
     return lambda value: None if value is None else convert(value.value if type(value) is Branch else value)
 
 
 def row_coercer(
-    columns: Sequence[Column], decode: Convert | None = None, *, exact: bool = False
+    columns: Sequence[Column], on_fraction: OnFraction | None, decode: Convert | None = None
 ) -> Callable[[Any], list[Any]]:
     """Return the function that makes a row of a record's fields, after ``decode`` of those that are columns."""
-    return _fields([(column.name, column.type) for column in columns], "column", decode, exact)
+    return _fields([(column.name, column.type) for column in columns], "column", decode, on_fraction)
 
 
-def column_coercer(column: Column, *, exact: bool = False) -> Convert:
+def column_coercer(column: Column, on_fraction: OnFraction | None) -> Convert:
     """Return ``coercer`` of a column's type, with errors that name the column."""
-    return naming(column, coercer(column.type, exact=exact))
+    return naming(column, coercer(column.type, _within(f"column {column.name}", on_fraction)))
 
 
 def naming(column: Column, convert: Convert) -> Convert:
@@ -83,10 +85,17 @@ def by_upper_case(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {name.upper(): fields[name] for name in reversed(list(fields))}
 
 
+def _within(place: str, on_fraction: OnFraction | None) -> OnFraction | None:
+    """Return a callback whose messages begin with a column or a field."""
+    return None if on_fraction is None else lambda message: on_fraction(f"{place}: {message}")
+
+
 def _fields(
-    fields: Sequence[tuple[str, DataType]], noun: str, decode: Convert | None, exact: bool
+    fields: Sequence[tuple[str, DataType]], noun: str, decode: Convert | None, on_fraction: OnFraction | None
 ) -> Callable[[Any], list[Any]]:
-    steps = [(name, name.upper(), coercer(data_type, exact=exact)) for name, data_type in fields]
+    steps = [
+        (name, name.upper(), coercer(data_type, _within(f"{noun} {name}", on_fraction))) for name, data_type in fields
+    ]
 
     def convert_fields(record: Any) -> list[Any]:
         if type(record) is not dict:
@@ -118,20 +127,20 @@ def _record(value: Any, upper_names: set[str]) -> dict[str, Any]:
     return value
 
 
-def _struct(struct: DataType, exact: bool) -> Convert:
+def _struct(struct: DataType, on_fraction: OnFraction | None) -> Convert:
     names = [field.name for field in struct.fields]
-    convert = _fields([(field.name, field.type) for field in struct.fields], "field", None, exact)
+    convert = _fields([(field.name, field.type) for field in struct.fields], "field", None, on_fraction)
     return lambda record: dict(zip(names, convert(record), strict=True))
 
 
-def _converter(data_type: DataType, exact: bool) -> Convert:
+def _converter(data_type: DataType, on_fraction: OnFraction | None) -> Convert:
     match data_type.kind:
         case "array":
-            return each_item(coercer(data_type.item, exact=exact))
+            return each_item(coercer(data_type.item, on_fraction))
         case "map":
-            return from_entries(data_type, partial(coercer, exact=exact))
-        case "int32" | "int64" if exact:
-            return partial(_exact_integer, data_type)
+            return from_entries(data_type, partial(coercer, on_fraction=on_fraction))
+        case "int32" | "int64":
+            return _integer(data_type, on_fraction)
         case "decimal":
             precision, scale = data_type.precision, data_type.scale or 0
             return lambda value: from_unscaled(to_unscaled(value, scale, precision), scale)
@@ -151,26 +160,28 @@ def _boolean(value: Any) -> bool:
     raise _mismatch(value, "a boolean")
 
 
-def _integer(bits: int) -> Convert:
-    half = 1 << (bits - 1)
+def _integer(data_type: DataType, on_fraction: OnFraction | None) -> Callable[[Any], int]:
+    bits = INTEGER_BITS[data_type.kind]
+    end = 1 << (bits - 1)
+    expected = "an INTEGER" if bits == 32 else "a BIGINT"
 
     def convert(value: Any) -> int:
-        if type(value) is not int:
-            if isinstance(value, str):
-                if not _INTEGER.fullmatch(value) or not -half <= int(value) < half:
-                    raise _mismatch(value, f"an integer of {bits} bits")
-                return int(value)
-            value = _whole(value)
-        return value if -half <= value < half else (value + half) % (2 * half) - half  # type: ignore[no-any-return]
+        if type(value) is int and -end <= value < end:
+            return value
+        if isinstance(value, str):
+            if not _INTEGER.fullmatch(value) or not -end <= int(value) < end:
+                raise _mismatch(value, f"an integer of {bits} bits")
+            return int(value)
+        whole = value if type(value) is int else _whole(value)
+        if not -end <= whole < end:
+            raise _mismatch(value, f"{expected}: it is out of range")
+        if isinstance(value, float | Decimal) and whole != value:
+            if on_fraction is None:
+                raise _mismatch(value, expected)
+            on_fraction(f"numbers lose their fractions in {expected}: declare a DOUBLE or a DECIMAL")
+        return whole
 
     return convert
-
-
-def _exact_integer(data_type: DataType, value: Any) -> Any:
-    number = _SCALARS[data_type.kind](value)
-    if isinstance(value, int | float | Decimal) and number != value:
-        raise _mismatch(value, f"a {data_type}")
-    return number
 
 
 def _whole(value: Any) -> int:
@@ -188,16 +199,23 @@ def _whole(value: Any) -> int:
     raise _mismatch(value, "an integer")
 
 
-_int32: Final = _integer(32)
-_int64: Final = _integer(64)
+# A DATE has no part of a day, and a time none of a millisecond, however these are written.
+_int32: Final = _integer(INTEGER, lambda _: None)
+_int64: Final = _integer(BIGINT, lambda _: None)
 
 
 def _double(value: Any) -> float:
-    if isinstance(value, float | Decimal) or type(value) is int:
-        return float(value)
-    if isinstance(value, str) and (number := _DOUBLE.fullmatch(value)):
-        return float(number[1])
-    raise _mismatch(value, "a number")
+    if isinstance(value, float):
+        return value
+    if isinstance(value, Decimal) or type(value) is int:
+        number = float(value)
+    elif isinstance(value, str) and (match := _DOUBLE.fullmatch(value)):
+        number = float(match[1])
+    else:
+        raise _mismatch(value, "a number")
+    if isinf(number) and "Infinity" not in str(value):
+        raise _mismatch(value, "a DOUBLE: it is out of range")
+    return number
 
 
 def _string(value: Any) -> str:
@@ -245,7 +263,7 @@ def _is_iso_text(value: Any) -> bool:
 
 
 def _date(value: Any) -> int:
-    return _int32(date.fromisoformat(value) if _is_iso_text(value) else value)  # type: ignore[no-any-return]
+    return _int32(date.fromisoformat(value) if _is_iso_text(value) else value)
 
 
 def _time(value: Any) -> int:
@@ -265,8 +283,6 @@ def _milliseconds(value: Any) -> int:
 
 _SCALARS: Final[Mapping[Kind, Convert]] = {
     "boolean": _boolean,
-    "int32": _int32,
-    "int64": _int64,
     "float64": _double,
     "string": _string,
     "bytes": _bytes,

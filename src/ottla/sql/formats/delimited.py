@@ -28,10 +28,10 @@ def delimited_reader(layout: Layout, needed: Sequence[int]) -> Read:
     """Return the function that reads the columns with these indexes."""
     split = Splitter(Dialect(delimiter=layout.format.delimiter, after_quote="spaces", ignores_other_lines=True)).split
     count = len(layout.columns)
-    steps = [
-        (index, _boolean if layout.columns[index].type.kind == "boolean" else column_coercer(layout.columns[index]))
-        for index in needed
-    ]
+    steps = []
+    for index in needed:
+        column = layout.columns[index]
+        steps.append((index, _boolean if column.type.kind == "boolean" else column_coercer(column, layout.on_fraction)))
 
     def read(data: bytes) -> Row:
         text = str(data, "utf-8")

@@ -118,7 +118,7 @@ def _has_events(layout: Layout) -> bool:
 
 
 def _row_reader(layout: Layout, needed: Sequence[Column], decode: Convert) -> Read:
-    coerce = row_coercer(needed, exact=layout.format.is_sampled)
+    coerce = row_coercer(needed, layout.on_fraction)
 
     def read(data: bytes) -> Row | None:
         record = decode(data)

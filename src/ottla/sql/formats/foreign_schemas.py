@@ -111,7 +111,8 @@ def _struct_fitter(given: DataType, target: DataType) -> Convert:
             raise ValueError(f"{field.name}: {error}") from None
 
     def fit(value: Mapping[str, Any]) -> Any:
-        values = {name: convert(value[source]) for name, (source, convert) in steps.items()}
+        # The STRUCT of an INSERT lacks the fields that it has not given.
+        values = {name: convert(value[source]) for name, (source, convert) in steps.items() if source in value}
         if target.name not in (UNION, ONEOF):
             return _complete(values, target.fields)
         chosen = {name: content for name, content in values.items() if content is not None}

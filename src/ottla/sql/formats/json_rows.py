@@ -19,7 +19,7 @@ from ottla.formats.types.conversion import Convert, nullable, within
 from ottla.formats.types.model import DataType, Kind
 from ottla.formats.values.json_numbers import encode_decimals
 from ottla.sql.formats.coercion import FAILURES, column_coercer, row_coercer
-from ottla.sql.formats.layout import Layout, Read, Row, Write
+from ottla.sql.formats.layout import Layout, OnFraction, Read, Row, Write
 from ottla.sql.plan.relation import Column
 from ottla.sql.types import UNIT_MS
 
@@ -45,10 +45,9 @@ _decode_fields: Final = Decoder(dict[str, Raw] | None).decode
 
 def json_reader(layout: Layout, needed: Sequence[Column]) -> Read:
     """Return the function that reads the ``needed`` columns."""
-    exact = layout.format.is_sampled
     if not layout.is_unwrapped:
-        return ObjectReader(needed, exact=exact).read
-    coercers = [column_coercer(column, exact=exact) for column in needed]
+        return ObjectReader(needed, layout.on_fraction).read
+    coercers = [column_coercer(column, layout.on_fraction) for column in needed]
     return lambda data: [coerce(decode_value(data)) for coerce in coercers]
 
 
@@ -76,7 +75,10 @@ def json_writer(layout: Layout) -> Write:
         for index in doubles:
             if row[index] is not None and not isfinite(row[index]):
                 return write_prepared(row)
-        data = encode_decimals(record(*row))
+        try:
+            data = encode_decimals(record(*row))
+        except TypeError:  # A map has the key NULL.
+            return write_prepared(row)
         return write_prepared(row) if nests_doubles and b"null" in data else data
 
     return write
@@ -89,12 +91,12 @@ class ObjectReader:
     coercion. Unknown names must fail that path, because any of them might be another spelling of a column.
     """
 
-    def __init__(self, columns: Sequence[Column], *, exact: bool = False) -> None:
+    def __init__(self, columns: Sequence[Column], on_fraction: OnFraction | None = None) -> None:
         self._columns = columns
         self._count = len(columns)
-        self._coerce = row_coercer(columns, decode_value, exact=exact)
+        self._coerce = row_coercer(columns, on_fraction, decode_value)
         self._untyped = [
-            (index, column_coercer(column, exact=exact))
+            (index, column_coercer(column, on_fraction))
             for index, column in enumerate(columns)
             if _typed(column.type) is None
         ]
@@ -175,12 +177,23 @@ def _preparer(data_type: DataType, *, java_doubles: bool) -> Convert | None:
     def compile_part(part: DataType) -> Convert | None:
         if part.kind == "float64":
             return _java_double if java_doubles else _double
-        if part.kind == "map" and part.key.kind != "string":
-            item = nullable(compile_part(part.item))
-            return lambda entries: {_key_text(key): item(value) for key, value in entries.items()}
+        if part.kind == "map":
+            return _map_preparer(part, compile_part(part.item))
         return within(part, compile_part)
 
     return compile_part(data_type)
+
+
+def _map_preparer(map_type: DataType, prepare_item: Convert | None) -> Convert:
+    item = nullable(prepare_item)
+    key_text = _string_key_text if map_type.key.kind == "string" else _key_text
+
+    def prepare(entries: dict[Any, Any]) -> dict[str, Any]:
+        return {key_text(key): item(value) for key, value in entries.items()}
+
+    if map_type.key.kind == "string" and prepare_item is None:
+        return lambda entries: prepare(entries) if None in entries else entries
+    return prepare
 
 
 def _double(value: float) -> float | str:
@@ -191,7 +204,11 @@ def _java_double(value: float) -> Raw | str:
     return Raw(double_text(value)) if isfinite(value) else double_text(value)
 
 
+def _string_key_text(key: str | None) -> str:
+    return "null" if key is None else key
+
+
 def _key_text(key: Any) -> str:
-    if key is None:
+    if key is None:  # As a key that is not a STRING, "null" could not be read back.
         raise ValueError("a key of a MAP is NULL")
     return double_text(key) if type(key) is float else encode_decimals(key).decode().strip('"')

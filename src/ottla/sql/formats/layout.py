@@ -13,6 +13,8 @@ AVRO_NAMESPACE: Final = "io.confluent.ksql.avro_schemas"
 Row = Sequence[Any]
 Read = Callable[[bytes], Row | None]
 Write = Callable[[Row], bytes | None]
+OnFraction = Callable[[str], None]
+"""Gets a message whenever a number loses its fraction in an integer column."""
 
 
 class Traits(Struct, frozen=True, kw_only=True):
@@ -44,6 +46,8 @@ class Layout(Struct, frozen=True):
     part: Part
     columns: tuple[Column, ...]
     format: Format
+    on_fraction: OnFraction | None = None
+    """Without it, such a number makes its record unreadable."""
 
     @property
     def is_unwrapped(self) -> bool:

@@ -128,9 +128,9 @@ def _row_reader(layout: Layout, needed: Sequence[Column], schema: RegisteredSche
     if decode is None:
         return json_reader(layout, needed)
     if layout.is_unwrapped:
-        coercers = list(map(column_coercer, needed))
+        coercers = [column_coercer(column, layout.on_fraction) for column in needed]
         return lambda payload: [coerce(decode(payload)) for coerce in coercers]
-    coerce_row = row_coercer(needed)
+    coerce_row = row_coercer(needed, layout.on_fraction)
 
     def read(payload: bytes) -> list[Any] | None:
         record = decode(payload)

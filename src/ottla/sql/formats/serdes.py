@@ -17,7 +17,7 @@ from ottla.sql.formats.coercion import FAILURES
 from ottla.sql.formats.delimited import delimited_reader, delimited_writer
 from ottla.sql.formats.envelopes import avro_envelope_readers, json_envelope_reader
 from ottla.sql.formats.json_rows import ObjectReader, json_reader, json_writer
-from ottla.sql.formats.layout import Layout, registered_layouts
+from ottla.sql.formats.layout import Layout, OnFraction, registered_layouts
 from ottla.sql.formats.registered import (
     RowReaders,
     registered_readers,
@@ -40,14 +40,21 @@ _KAFKA: Final[Mapping[Kind, Serde]] = {
 }
 
 
-def key_serde(columns: Sequence[Column], serialization: Format, topic: str, schemas: Schemas | None) -> Serde:
+def key_serde(
+    columns: Sequence[Column],
+    serialization: Format,
+    topic: str,
+    schemas: Schemas | None,
+    *,
+    on_fraction: OnFraction | None = None,
+) -> Serde:
     """Return the serde of keys, without their window. Raises ``SqlError`` for columns that the format cannot hold."""
     for column in columns:
         if any(part.kind == "map" for part in column.type.walk()):
             raise SqlError(f"key column {column.name} contains a MAP: equal maps may be serialized differently")
     if not columns:
         return Serde("none", _nothing, _nothing)
-    return _serde(Layout("key", tuple(columns), serialization), topic, schemas, range(len(columns)))
+    return _serde(Layout("key", tuple(columns), serialization, on_fraction), topic, schemas, range(len(columns)))
 
 
 def value_serde(
@@ -56,12 +63,14 @@ def value_serde(
     topic: str,
     schemas: Schemas | None,
     needed: Sequence[int] | None = None,
+    *,
+    on_fraction: OnFraction | None = None,
 ) -> Serde:
     """Return the serde of values, which reads only the ``needed`` columns, in that order. Raises ``SqlError`` for
     columns that the format cannot hold."""
     if not columns:
         return Serde("none", _nothing, lambda _: ())
-    layout = Layout("value", tuple(columns), serialization)
+    layout = Layout("value", tuple(columns), serialization, on_fraction)
     return _serde(layout, topic, schemas, range(len(columns)) if needed is None else needed)
 
 
@@ -107,7 +116,7 @@ def _serde(layout: Layout, topic: str, schemas: Schemas | None, needed: Sequence
         case "JSON":
             _check_map_keys(layout, strings_only=False)
             if layout.part == "value" and not layout.is_unwrapped:
-                write, reader = json_writer(layout), ObjectReader(columns, exact=layout.format.is_sampled)
+                write, reader = json_writer(layout), ObjectReader(columns, layout.on_fraction)
                 return BulkSerde("json", write, reader.read, deserialize_all=reader.read_all)  # type: ignore[arg-type]
             write, read = json_writer(layout), json_reader(layout, columns)
         case "PROTOBUF_NOSR":

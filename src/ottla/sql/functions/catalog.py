@@ -6,6 +6,7 @@ from importlib import import_module
 from typing import Any, Final
 
 from ottla.sql.errors import SqlError, suggestion
+from ottla.sql.functions.aggregates.exact_sums import exact_accumulator
 from ottla.sql.functions.aggregates.failures import guarded
 from ottla.sql.functions.definitions import Accumulator, AggregateFunction, Function, ScalarFunction, TableFunction
 from ottla.sql.functions.resolution import resolve
@@ -72,6 +73,8 @@ def scalar_function_of(call: ir.Call) -> ScalarFunction:
 
 def accumulator_of(call: ir.AggregateCall, on_error: Callable[[str], None] | None = None) -> Accumulator:
     """Return the computation of a call. With ``on_error`` it reports its failures instead of raising them."""
+    if call.exact:
+        return exact_accumulator(call)
     function = resolve(overloads_of(call.function), (*call.arguments, *call.constants)).function
     assert isinstance(function, AggregateFunction)
     types = [argument.type for argument in call.arguments]

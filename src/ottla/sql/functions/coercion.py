@@ -11,7 +11,7 @@ from typing import Final
 from ottla.formats.types.model import INTEGER_BITS, DataType, Kind
 from ottla.sql.errors import SqlError
 from ottla.sql.functions.operators.arithmetic import decimal_rounding, narrow, precision_and_scale
-from ottla.sql.functions.operators.casts import NUMBERS, caster
+from ottla.sql.functions.operators.casts import NUMBERS, caster, field_origins
 from ottla.sql.functions.operators.parsing import parse_boolean, parse_decimal
 from ottla.sql.parser.data_types import PRECISION_MAX
 from ottla.sql.plan import ir
@@ -86,6 +86,14 @@ def widened(types: Iterable[DataType]) -> DataType:
     raise incompatible(known[0], next(data_type for data_type in known if not _is_related(known[0], data_type)))
 
 
+def widens(source: DataType, target: DataType) -> bool:
+    """Return True if no number loses digits, other than by becoming a DOUBLE."""
+    try:
+        return widened([target, source]) == target
+    except SqlError:
+        return False
+
+
 def incompatible(first: DataType, second: DataType) -> SqlError:
     return SqlError(f"{first} and {second} are incompatible types: use CAST")
 
@@ -138,15 +146,16 @@ def converted(expression: ir.Expression, to: DataType) -> ir.Expression:
         types = to.children
         parts = (converted(part, types[index % len(types)]) for index, part in enumerate(expression.arguments))
         return ir.Call(to, expression.function, tuple(parts))
-    return ir.Call(to, "CAST" if _widens(expression.type, to) else "EXACT CAST", (expression,))
+    return ir.Call(to, "CAST" if widens(expression.type, to) else "EXACT CAST", (expression,))
 
 
-def coerce(expression: ir.Expression, to: DataType) -> ir.Expression:
+def coerce(expression: ir.Expression, to: DataType, *, drops_fields: bool = False) -> ir.Expression:
     """Return an expression as a value for a column. Raises ``SqlError`` if the types do not allow that.
 
     A number that the column cannot hold exactly is an error, here for a literal and otherwise when it is computed.
+    With ``drops_fields``, a STRUCT may have fields that the column lacks.
     """
-    if not _is_assignable(expression.type, to):
+    if not _is_assignable(expression.type, to, drops_fields):
         raise SqlError(f"expected {to}, not {expression.type}: use CAST")
     return converted(expression, to)
 
@@ -156,22 +165,16 @@ def _is_related(first: DataType, second: DataType) -> bool:
     return len(kinds) == 1 or kinds <= set(NUMBERS) or kinds == {"date", "timestamp"}
 
 
-def _widens(source: DataType, target: DataType) -> bool:
-    """Return True if no number loses digits, other than by becoming a DOUBLE."""
-    try:
-        return widened([target, source]) == target
-    except SqlError:
-        return False
-
-
-def _is_assignable(source: DataType, target: DataType) -> bool:
+def _is_assignable(source: DataType, target: DataType, drops_fields: bool) -> bool:
     if source.kind != target.kind:
         return source.kind == "null" or (source.kind, target.kind) in _ASSIGNABLE
     if source.kind != "struct":
-        return all(map(_is_assignable, source.children, target.children))
-    types = {field.name.upper(): field.type for field in target.fields} | {f.name: f.type for f in target.fields}
-    wanted = [types.get(field.name) or types.get(field.name.upper()) for field in source.fields]
-    return all(to is not None and _is_assignable(part, to) for part, to in zip(source.children, wanted, strict=True))
+        pairs = zip(source.children, target.children, strict=True)
+        return all(_is_assignable(part, to, drops_fields) for part, to in pairs)
+    origins = field_origins(source, target)
+    if not drops_fields and len(set(origins.values())) < len(source.fields):
+        return False
+    return all(_is_assignable(origin.type, field.type, drops_fields) for field, origin in origins.items())
 
 
 def _common_container(leader: DataType, containers: Sequence[ir.Expression]) -> DataType:
@@ -188,7 +191,13 @@ def _common_container(leader: DataType, containers: Sequence[ir.Expression]) -> 
             parts = tuple(ir.Column(child, 0) for child in data_type.children)
         for index, part in enumerate(parts):
             contents.setdefault(names[index % len(names)], []).append(part)
-    types = {name: common_type(parts) for name, parts in contents.items()}
+    types = {name: _common_content(parts) for name, parts in contents.items()}
     if leader.kind == "struct":
         return struct_type((str(name), data_type) for name, data_type in types.items())
     return array_type(types[0]) if leader.kind == "array" else map_type(types[0], types[1])
+
+
+def _common_content(parts: Sequence[ir.Expression]) -> DataType:
+    """The NULL in ``ARRAY['9', NULL]`` is a STRING only because of the literal beside it, which may become a number."""
+    deciding = [part for part in parts if part != ir.constant(STRING, None)]
+    return common_type(deciding or parts)

@@ -27,7 +27,7 @@ from ottla.sql.functions.definitions import (
 )
 from ottla.sql.functions.operators.arithmetic import precision_and_scale
 from ottla.sql.plan import ir
-from ottla.sql.types import BIGINT, NULL, array_type, decimal_type, map_type
+from ottla.sql.types import BIGINT, NULL, STRING, array_type, decimal_type, map_type
 
 INTERVAL_UNIT: Final = replace(BIGINT, name="interval unit")
 """The type of a word such as ``DAYS``, whose value is its length in milliseconds."""
@@ -128,14 +128,7 @@ def _argument_text(argument: Argument) -> str:
 
 def _fit(function: Function, arguments: Sequence[Argument]) -> Resolved:
     pairs = list(zip(_patterns(function, len(arguments)), arguments, strict=True))
-    bindings: _Bindings = {}
-    for pattern, argument in pairs:
-        if isinstance(pattern, LambdaOf) != isinstance(argument, UntypedLambda | ir.Lambda):
-            raise _Mismatch
-        if not isinstance(argument, UntypedLambda | ir.Lambda):
-            is_time = isinstance(pattern, DataType) and pattern.kind in TIMES and is_string_literal(argument)
-            if not is_time:
-                _bind(pattern, argument.type, bindings)
+    bindings = _bindings_of(pairs)
     typed: list[ir.Expression] = []
     casts = 0
     for pattern, argument in pairs:
@@ -154,6 +147,25 @@ def _fit(function: Function, arguments: Sequence[Argument]) -> Resolved:
             if not isinstance(typed[index], ir.Constant):
                 raise _Mismatch(f": {function.parameters[index][0]} must be a literal")
     return Resolved(function, tuple(typed), bindings, casts)
+
+
+def _bindings_of(pairs: Sequence[tuple[Pattern, Argument]]) -> _Bindings:
+    """Return the types of the type variables. String literals come last: the others decide if they stand for times."""
+    bindings: _Bindings = {}
+    for_literals = []
+    for pattern, argument in pairs:
+        if isinstance(pattern, LambdaOf) != isinstance(argument, UntypedLambda | ir.Lambda):
+            raise _Mismatch
+        if isinstance(argument, UntypedLambda | ir.Lambda):
+            continue
+        if is_string_literal(argument):
+            for_literals.append(pattern)
+        else:
+            _bind(pattern, argument.type, bindings)
+    for pattern in for_literals:
+        if _instantiated(pattern, bindings).kind not in TIMES:
+            _bind(pattern, STRING, bindings)
+    return bindings
 
 
 def _patterns(function: Function, count: int) -> list[Pattern]:

@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from ottla.formats.avro_schema import parse_avro
 from ottla.formats.framing import Part, schema_header
 from ottla.formats.registry.readers import Message
 from ottla.formats.registry_client import RegisteredSchema, topic_subject
@@ -159,7 +160,20 @@ async def _schema(serialization: Format, topic: str, part: Part, schemas: Schema
             f"schema {schema.id} is of type {schema.type}, but the {part} format is {serialization.name}: "
             f"set {part.upper()}_FORMAT='{'JSON_SR' if schema.type == 'JSON' else schema.type}'"
         )
+    if serialization.name == "AVRO" and number is not None and serialization.schema_name is not None:
+        await asyncio.to_thread(_check_avro_name, schema, serialization.schema_name, part)
     return schema
+
+
+def _check_avro_name(schema: RegisteredSchema, stated: str, part: Part) -> None:
+    try:
+        name = parse_avro(schema.text, list(schema.references.values()), check_names=False).name
+    except ValueError as error:
+        raise SqlError(f"schema {schema.label} cannot be read: {error}") from None
+    if name != stated:
+        prefix = part.upper()
+        actual = f"whose name is {name!r}" if name else "which has no name"
+        raise SqlError(f"{prefix}_SCHEMA_FULL_NAME cannot rename the schema of {prefix}_SCHEMA_ID, {actual}")
 
 
 def registered_part(serialization: Format, part: Part, schema: RegisteredSchema) -> InferredPart:

@@ -31,6 +31,8 @@ from ottla.sql.plan.relation import ROWTIME, WINDOWEND, WINDOWSTART, Column, For
 from ottla.sql.plan.steps import Plan
 from ottla.sql.properties import OUTPUT_PREFIX
 
+_ROWTIME_IS_RESERVED = f"{ROWTIME} is reserved for the record timestamp: rename the column"
+
 __all__ = [
     "Defaults",
     "Inferred",
@@ -77,6 +79,8 @@ def source_relation(statement: CreateSource, inferred: Inferred | None, defaults
     for option in ("TTL", "ENVELOPE"):
         if options.get(option) is not None and relation.kind != "TABLE":
             raise SqlError(f"{option} is a property of tables: use CREATE TABLE")
+    if any(column.name == ROWTIME for column in columns):
+        raise SqlError(_ROWTIME_IS_RESERVED)
     relation = _completed(relation, options)
     if relation.ttl_ms is not None and any(key.name == relation.timestamp_column for key in relation.key_columns):
         raise SqlError("with TTL, the TIMESTAMP column must be a value column")
@@ -122,8 +126,9 @@ def check_relation(relation: Relation) -> None:
         raise SqlError(f"{relation.name} has no columns: declare them, or use a format with a registered schema")
     if (duplicate := first_duplicate(names)) is not None:
         raise SqlError(f"duplicate column name {duplicate!r}")
-    if ROWTIME in names:
-        raise SqlError(f"{ROWTIME} is reserved for the record timestamp: rename the column")
+    # SELECT * with PARTITION BY ROWTIME has a key of that name.
+    if any(column.name == ROWTIME and column.role != "key" for column in relation.columns):
+        raise SqlError(_ROWTIME_IS_RESERVED)
     for bound in (WINDOWSTART, WINDOWEND):
         if relation.window is not None and bound in names:
             raise SqlError(f"{bound} is reserved for the window of {relation.name}: rename the column, or use AS")

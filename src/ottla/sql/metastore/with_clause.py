@@ -219,5 +219,6 @@ def _check_schema_properties(serialization: Format, prefix: str) -> None:
         raise SqlError(f"{prefix}_SCHEMA_ID requires the format AVRO, JSON_SR or PROTOBUF, not {name}")
     if serialization.protobuf_nulls is not None:
         raise SqlError(f"{nulls} cannot change the schema of {prefix}_SCHEMA_ID")
-    if serialization.schema_name is not None and name != "PROTOBUF":
+    # The name selects a message of Protobuf. That of Avro is compared with the schema's once it is fetched.
+    if serialization.schema_name is not None and name == "JSON_SR":
         raise SqlError(f"{prefix}_SCHEMA_FULL_NAME cannot rename the schema of {prefix}_SCHEMA_ID")

@@ -1,18 +1,19 @@
 """Aggregations: the generated functions over their states, and the partial aggregation before a repartition."""
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import count, repeat
 from math import inf
 from typing import Any, Final
 
 from msgspec import Struct
-from msgspec.structs import astuple
 
 from ottla.sql.codegen.expressions import emit
 from ottla.sql.codegen.source import FunctionSource
 from ottla.sql.functions.catalog import accumulator_of
-from ottla.sql.operators.chains import OnError, unpack
-from ottla.sql.plan import steps
+from ottla.sql.operators.chains import unpack
+from ottla.sql.operators.environment import Environment
+from ottla.sql.plan import ir, steps
 from ottla.streams.batch import Batch, Headers
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.windows.calendar import Calendar
@@ -36,30 +37,36 @@ def depends_on_order(step: steps.Aggregate) -> bool:
 class States:
     """The functions over the state of one group: a list with the state of each call."""
 
-    def __init__(self, step: steps.Aggregate, width: int, on_error: OnError) -> None:
+    def __init__(self, step: steps.Aggregate, width: int, environment: Environment) -> None:
         """``width`` is that of the input's rows."""
         self._step = step
         self._width = width
-        self._on_error = on_error
-        self._first = int(step.leading_timestamp)
-        self._accumulators = [accumulator_of(call, on_error) for call in step.calls]
+        self._environment = environment
+        self._first = 1 if step.leading_timestamp else 0
+        """The index of the first call's state."""
+        self._accumulators = [accumulator_of(call, partial(self._report, call)) for call in step.calls]
         self.add = self._updating([accumulator.add for accumulator in self._accumulators])
 
-    def of_each(self, context: Context, batch: Batch) -> Batch:
+    def single_row_states(self, context: Context, batch: Batch) -> Batch:
         """Turn each row into the state of a group that has only this row."""
-        add, initial = self.add, self.initial
+        add = self.add
+        initial = self.initial
         batch, states = context.apply(lambda row: add(initial(), row), batch, batch.values)
         return batch.with_values(states)
 
     def initial(self) -> State:
-        return [0] * self._first + [accumulator.initial() for accumulator in self._accumulators]
+        """Return the state of a group without rows."""
+        state = [accumulator.initial() for accumulator in self._accumulators]
+        return [0, *state] if self._step.leading_timestamp else state
 
     def merge(self, earlier: State, later: State) -> State:
+        """Add the state of later rows to that of earlier ones, in place."""
         for index, accumulator in enumerate(self._accumulators, self._first):
             earlier[index] = accumulator.merge(earlier[index], later[index])
         return earlier
 
     def subtraction(self) -> Callable[[State, Row], State]:
+        """Return the function that undoes ``add``, for the old row of a table."""
         return self._updating([accumulator.subtract for accumulator in self._accumulators])
 
     def head(self, source: FunctionSource) -> list[str]:
@@ -70,10 +77,18 @@ class States:
         for state, accumulator in zip(states, self._accumulators, strict=True):
             if accumulator.result is not None:
                 source.line(f"{state} = {source.bind(accumulator.result)}({state})")
-        return columns + states + (unpack(source, "key.start, key.end", 2) if is_windowed else [])
+        bounds = unpack(source, "key.start, key.end", 2) if is_windowed else []
+        return columns + states + bounds
+
+    def _report(self, call: ir.AggregateCall, reason: str) -> None:
+        """A failure here spoils a result for many rows, so it is a warning of the query too."""
+        self._environment.on_error(reason)
+        self._environment.on_warning(call.function, f"a result of {call.function} was NULL, or omits a row: {reason}")
 
     def _updating(self, updates: Sequence[Any]) -> Callable[[State, Row], State]:
-        source, calls = FunctionSource(self._on_error), self._step.calls
+        """Compile the function that computes a row's arguments, and passes them to one update for each call."""
+        source = FunctionSource(self._environment.on_error)
+        calls = self._step.calls
         arguments = [argument for call in calls for argument in call.arguments]
         values = iter(emit(source, arguments, unpack(source, "row", self._width)))
         for index, (call, update) in enumerate(zip(calls, updates, strict=True), self._first):
@@ -99,8 +114,9 @@ class Partials(Struct):
 
     all: list[_Partial] = []
     latest: dict[Any, _Partial] = {}
-    """Of each key."""
+    """The newest partial state of each key."""
     rows: int = 0
+    """How many rows were added since the last flush."""
     lagging: set["PartialAggregate"] = set()
     """The operators that have added rows and have not caught up since."""
 
@@ -135,35 +151,42 @@ class PartialAggregate(Operator):
         """Rows with lower timestamps have missed a window. Each is forwarded alone, so that late rows are counted."""
 
     def process(self, batch: Batch) -> None:
-        add, initial, partials, latest = self._states.add, self._states.initial, self._partials, self._partials.latest
+        partials = self._partials
         partials.rows += len(batch)
         partials.lagging.add(self)
         if partials.rows <= UNCOALESCED_RECORDS:
-            self._forward(self._states.of_each(self._context, batch))
+            self._forward(self._states.single_row_states(self._context, batch))
             return
+        self._add_rows(batch)
+        if len(partials.all) >= PARTIAL_KEYS_MAX or partials.rows >= PARTIAL_ROWS_MAX:
+            self.flush()
+
+    def _add_rows(self, batch: Batch) -> None:
+        # The loop runs for each row of a backlog, so it looks these up once.
+        add = self._states.add
+        latest = self._partials.latest
         has_windows = self._windows is not None
-        columns = count(), batch.keys, batch.values, batch.timestamps, batch.headers or repeat(())
-        for index, key, row, timestamp, headers in zip(*columns, strict=False):
-            if closes := has_windows and timestamp >= self._closing_timestamp:
+        records = zip(count(), batch.keys, batch.values, batch.timestamps, batch.headers or repeat(()), strict=False)
+        for index, key, row, timestamp, headers in records:
+            may_close = has_windows and timestamp >= self._closing_timestamp
+            if may_close:
                 self._forward_partials()
             try:
-                partial = latest.get(key)
-                if partial is None or (
-                    has_windows and (timestamp not in partial.pane or timestamp < self._late_before)
+                current = latest.get(key)
+                if current is None or (
+                    has_windows and (timestamp not in current.pane or timestamp < self._late_before)
                 ):
-                    partial = latest[key] = _Partial(key, initial(), self._pane_of(timestamp), timestamp)
-                    partials.all.append(partial)
-                elif timestamp > partial.timestamp:
-                    partial.timestamp = timestamp
-                add(partial.state, row)
-                partial.headers = headers
+                    current = latest[key] = _Partial(key, self._states.initial(), self._pane_of(timestamp), timestamp)
+                    self._partials.all.append(current)
+                elif timestamp > current.timestamp:
+                    current.timestamp = timestamp
+                add(current.state, row)
+                current.headers = headers
             except Exception as error:
                 self._context.fail(batch, index, error)
                 continue
-            if closes:
+            if may_close:
                 self._close_windows(timestamp)
-        if len(partials.all) >= PARTIAL_KEYS_MAX or partials.rows >= PARTIAL_ROWS_MAX:
-            self.flush()
 
     def caught_up(self) -> None:
         self._partials.lagging.discard(self)
@@ -182,30 +205,39 @@ class PartialAggregate(Operator):
 
     def _pane_of(self, timestamp: int) -> range:
         if self._windows is not None and timestamp not in self._pane:
-            self._pane = self._windows.starts_at(timestamp)[1]
+            _, self._pane = self._windows.starts_at(timestamp)
         return self._pane
 
     def _close_windows(self, timestamp: int) -> None:
+        """Forward the row that has advanced stream time, and note when the next window closes."""
         assert self._windows is not None
         grace_ms = self._windows.grace_ms
-        closing_pane = self._windows.starts_at(max(timestamp - grace_ms, 0))[1]
+        _, closing_pane = self._windows.starts_at(max(timestamp - grace_ms, 0))
         self._late_before = closing_pane.start
         self._closing_timestamp = closing_pane.stop + grace_ms
         self._forward_partials()
 
     def _take_partials(self) -> list[_Partial]:
-        partials, self._partials.all = self._partials.all, []
+        partials = self._partials.all
+        self._partials.all = []
         self._partials.latest.clear()
         return partials
 
     def _forward_partials(self) -> None:
-        if partials := self._take_partials():
-            keys, states, _, timestamps, headers = map(list, zip(*map(astuple, partials), strict=True))
-            self._forward(Batch(keys, states, timestamps, headers if any(headers) else None))
+        partials = self._take_partials()
+        if not partials:
+            return
+        keys = [each.key for each in partials]
+        states = [each.state for each in partials]
+        timestamps = [each.timestamp for each in partials]
+        headers = [each.headers for each in partials]
+        self._forward(Batch(keys, states, timestamps, headers if any(headers) else None))
 
 
 def windows_of(window: steps.Window) -> Hopping | Calendar | Session:
-    if (calendar := window.calendar) is not None:
+    """Return the definition of a plan's windows."""
+    calendar = window.calendar
+    if calendar is not None:
         return Calendar(
             calendar.unit, calendar.zone, grace=window.grace_ms, idle=window.idle_ms, retention=window.retention_ms
         )

@@ -9,6 +9,8 @@ from hashlib import blake2b
 from itertools import islice, zip_longest
 from typing import Any, Final
 
+from msgspec import Struct
+
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.formats.internal import INTERNAL
 from ottla.sql.operators.chains import OnError, RowOf
@@ -24,30 +26,43 @@ from ottla.streams.topology import Build
 Row = Sequence[Any]
 _ROWS: Final = b"r"
 _END: Final = b"s"
+"""After a partition's key, the keys of its ranked rows are between these two."""
 
 
-def appended(rows: Stream[Any, Any], step: steps.Analytic, on_error: OnError) -> Stream[Any, Any]:
-    return _then(_partitioned(rows, step, on_error), step, partial(Analytic, step, on_error))
+class _Ranked(Struct, frozen=True, gc=False):
+    """A row, and the end of its key in the store, by which it is sorted."""
+
+    position: bytes
+    row: Row
 
 
-def ranked_stream(rows: Stream[Any, Any], step: steps.Rank, on_error: OnError) -> Stream[Any, Any]:
-    changes = _partitioned(rows, step, on_error).map(lambda row: (row, None))
-    return _then(changes, step, partial(Rank, step, on_error, of_table=False))
+def append_analytic_columns(rows: Stream[Any, Any], step: steps.Analytic, on_error: OnError) -> Stream[Any, Any]:
+    """Return each row with its number and its lags."""
+    return _add_operator(_key_by_partition(rows, step, on_error), step, partial(Analytic, step, on_error))
 
 
-def ranked_table(table: Table[Any, Any], row_of: RowOf, step: steps.Rank, on_error: OnError) -> Stream[Any, Any]:
+def rank_stream(rows: Stream[Any, Any], step: steps.Rank, on_error: OnError) -> Stream[Any, Any]:
+    """Return the changes of the first rows of each partition of a stream."""
+    changes = _key_by_partition(rows, step, on_error).map(lambda row: (row, None))
+    return _add_operator(changes, step, partial(Rank, step, on_error, of_table=False))
+
+
+def rank_table(table: Table[Any, Any], row_of: RowOf, step: steps.Rank, on_error: OnError) -> Stream[Any, Any]:
+    """Return the changes of the first rows of each partition of a table."""
     assert step.repartition is not None
     partition_of = row_function(step.partition, on_error)
 
     def select(key: Any, value: Any) -> tuple[Any, Any]:
         row = row_of(key, value)
-        return None if row is None else partition_of(row), row
+        if row is None:
+            return None, None
+        return partition_of(row), row
 
     changes = table.group_by_pairs(select, key=INTERNAL, name=step.repartition.name, value=INTERNAL)
-    return _then(changes, step, partial(Rank, step, on_error, of_table=True))
+    return _add_operator(changes, step, partial(Rank, step, on_error, of_table=True))
 
 
-def _partitioned(rows: Stream[Any, Any], step: steps.Analytic | steps.Rank, on_error: OnError) -> Stream[Any, Any]:
+def _key_by_partition(rows: Stream[Any, Any], step: steps.Analytic | steps.Rank, on_error: OnError) -> Stream[Any, Any]:
     partition_of = row_function(step.partition, on_error)
 
     def rekey(context: Context, batch: Batch) -> Batch:
@@ -58,7 +73,7 @@ def _partitioned(rows: Stream[Any, Any], step: steps.Analytic | steps.Rank, on_e
     return keyed if step.repartition is None else keyed.repartition(name=step.repartition.name)
 
 
-def _then(records: Flow[Any, Any], step: steps.Analytic | steps.Rank, build: Build) -> Stream[Any, Any]:
+def _add_operator(records: Flow[Any, Any], step: steps.Analytic | steps.Rank, build: Build) -> Stream[Any, Any]:
     store = key_value_store(records.topology, step.store.name, INTERNAL, INTERNAL)
     return Stream(records.topology, records.node.then(store.name.lower(), build, writes=[store]), INTERNAL, INTERNAL)
 
@@ -75,11 +90,12 @@ class Analytic(Operator):
         self._forward = forward
 
     def process(self, batch: Batch) -> None:
-        batch, rows = self._context.apply(self._appended, batch, batch.keys, batch.values, batch.timestamps)
+        batch, rows = self._context.apply(self._append, batch, batch.keys, batch.values, batch.timestamps)
         self._forward(batch.with_values(rows))
 
-    def _appended(self, partition: Row, row: Row, timestamp: int) -> Row:
+    def _append(self, partition: Row, row: Row, timestamp: int) -> Row:
         offsets = self._offsets
+        # ``latest`` has the values of the lags for the partition's last rows, the newest first.
         count, latest = self._store.get(partition) or (0, [])
         lags = [
             latest[offset - 1][index] if offset <= count else default
@@ -110,33 +126,41 @@ class Rank(Operator):
         self._forward = forward
 
     def process(self, batch: Batch) -> None:
-        self._forward(flattened(*self._context.apply(self._changes, batch, batch.keys, batch.values, batch.timestamps)))
+        batch, changes = self._context.apply(self._changes, batch, batch.keys, batch.values, batch.timestamps)
+        self._forward(flattened(batch, changes))
 
     def _changes(self, partition: Row, change: tuple[Row | None, Row | None], timestamp: int) -> list[tuple[Row, Any]]:
-        store, prefix = self._store, INTERNAL.serialize(partition)
-        updates = [
-            (self._position(row), row, copies) for row, copies in zip(change, (1, -1), strict=True) if row is not None
-        ]
-        cutoff = store.read(prefix)[0]
+        """Apply a change. Return the key and the new row of each rank that differs afterwards."""
+        store = self._store
+        prefix = INTERNAL.serialize(partition)
+        added, removed = change
+        updates = []
+        if added is not None:
+            updates.append((self._position(added), added, 1))
+        if removed is not None:
+            updates.append((self._position(removed), removed, -1))
+
+        cutoff, _ = store.read(prefix)
         if cutoff is not None and all(position > cutoff for position, _, _ in updates):
-            for position, row, copies in updates if self._of_table else ():
-                self._count(prefix + position, row, copies, timestamp)
+            # No rank changes. Only the row of a table can move up later.
+            if self._of_table:
+                for position, row, copies in updates:
+                    self._add_copies(prefix + position, row, copies, timestamp)
             return []
+
         before = self._ranked(prefix)
         for position, row, copies in updates:
-            self._count(prefix + position, row, copies, timestamp)
+            self._add_copies(prefix + position, row, copies, timestamp)
         after = self._ranked(prefix)
+
         if len(after) == self._limit:
-            store.write(prefix, after[-1][0], timestamp)
+            store.write(prefix, after[-1].position, timestamp)
         elif cutoff is not None:
             store.delete(prefix, timestamp)
         if cutoff is not None and not self._of_table:
+            # The new row has displaced the last one for good.
             store.delete(prefix + cutoff, timestamp)
-        return [
-            ((*partition, rank), None if new is None else (*new[1], rank))
-            for rank, (old, new) in enumerate(zip_longest(before, after), 1)
-            if old is None or new is None or old[0] != new[0]
-        ]
+        return _changed_ranks(partition, before, after)
 
     def _position(self, row: Row) -> bytes:
         """Among equal rows of a stream, the earlier one comes first. A table's row must be found again to remove it."""
@@ -148,18 +172,30 @@ class Rank(Operator):
             tie_breaker = marks[self._arrivals_mark].to_bytes(8)
         return _ROWS + self._sort_key_of(row) + tie_breaker
 
-    def _count(self, key: bytes, row: Row, copies: int, timestamp: int) -> None:
-        stored = self._store.read(key)[0]
-        copies += 0 if stored is None else INTERNAL.deserialize(stored)[0]
+    def _add_copies(self, key: bytes, row: Row, copies: int, timestamp: int) -> None:
+        stored, _ = self._store.read(key)
+        if stored is not None:
+            stored_copies, _ = INTERNAL.deserialize(stored)
+            copies += stored_copies
         if copies > 0:
             self._store.write(key, INTERNAL.serialize((copies, row)), timestamp)
         else:
             self._store.delete(key, timestamp)
 
-    def _ranked(self, prefix: bytes) -> list[tuple[bytes, Row]]:
-        """Return the position and the row of each rank."""
-        ranked: list[tuple[bytes, Row]] = []
+    def _ranked(self, prefix: bytes) -> list[_Ranked]:
+        """Return the row of each rank. Equal rows of a table take several ranks."""
+        ranked: list[_Ranked] = []
         for key, value, _ in islice(self._store.scan(prefix + _ROWS, prefix + _END), self._limit):
             copies, row = INTERNAL.deserialize(value)
-            ranked += [(key[len(prefix) :], row)] * min(copies, self._limit - len(ranked))
+            ranked += [_Ranked(key[len(prefix) :], row)] * min(copies, self._limit - len(ranked))
         return ranked
+
+
+def _changed_ranks(partition: Row, before: list[_Ranked], after: list[_Ranked]) -> list[tuple[Row, Any]]:
+    changes: list[tuple[Row, Any]] = []
+    for rank, (old, new) in enumerate(zip_longest(before, after), 1):
+        if new is None:
+            changes.append(((*partition, rank), None))
+        elif old is None or old.position != new.position:
+            changes.append(((*partition, rank), (*new.row, rank)))
+    return changes

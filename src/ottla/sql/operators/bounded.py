@@ -29,31 +29,33 @@ TOP_ROWS_MAX: Final = 10_000
 
 
 def snapshot(table: Table[Any, Any], endings: list["Ending"]) -> Stream[Any, Any]:
+    """Return the final rows of a table. Each of these functions appends its operator to ``endings``."""
     assert table.store is not None
-    endings.append(Ending(partial(Snapshot, table.store)))
-    return Stream(table.topology, table.node.then("snapshot", endings[-1]), table.key_serde, INTERNAL)
+    ending = Ending(partial(Snapshot, table.store))
+    endings.append(ending)
+    return Stream(table.topology, table.node.then("snapshot", ending), table.key_serde, INTERNAL)
 
 
-def summarized(
+def aggregate_bounded(
     rows: Stream[Any, Any], step: steps.Aggregate, states: States, on_error: OnError, endings: list["Ending"]
 ) -> Stream[Any, Any]:
     """Return each group with its state."""
     group_of = row_function(step.group, on_error) if step.group else None
-    return _blocked(rows, step.store, partial(Summarize, states, group_of), endings)
+    return _add_blocking(rows, step.store, partial(BoundedAggregate, states, group_of), endings)
 
 
-def sorted_rows(
-    rows: Stream[Any, Any], step: steps.Sort, on_error: OnError, endings: list["Ending"]
-) -> Stream[Any, Any]:
-    return _blocked(rows, step.store, partial(Sort, key_encoder(step.order, on_error), step.limit), endings)
+def sort_rows(rows: Stream[Any, Any], step: steps.Sort, on_error: OnError, endings: list["Ending"]) -> Stream[Any, Any]:
+    """Return the rows in the order of ORDER BY, up to the limit."""
+    return _add_blocking(rows, step.store, partial(Sort, key_encoder(step.order, on_error), step.limit), endings)
 
 
-def _blocked(
+def _add_blocking(
     rows: Stream[Any, Any], store: steps.Internal, operator: Callable[..., "Blocking"], endings: list["Ending"]
 ) -> Stream[Any, Any]:
     spec = key_value_store(rows.topology, store.name, INTERNAL, INTERNAL)
-    endings.append(Ending(partial(operator, spec)))
-    return Stream(rows.topology, rows.node.then(store.name.lower(), endings[-1], writes=[spec]), INTERNAL, INTERNAL)
+    ending = Ending(partial(operator, spec))
+    endings.append(ending)
+    return Stream(rows.topology, rows.node.then(store.name.lower(), ending, writes=[spec]), INTERNAL, INTERNAL)
 
 
 class Blocking(Operator):
@@ -104,11 +106,18 @@ class Snapshot(Blocking):
         for page in super()._pages():
             if layout is None:
                 yield page
-            elif rows := [(*row, entry[2]) for entry in page if (row := layout.to_changelog(*entry)) and row[1]]:
-                yield rows  # type: ignore[misc]
+                continue
+            # In the form of their changelog, the entries of a window store have keys that their serde reads.
+            rows = []
+            for stored_key, stored_value, timestamp in page:
+                key, value = layout.to_changelog(stored_key, stored_value, timestamp) or (b"", None)
+                if value:
+                    rows.append((key, value, timestamp))
+            if rows:
+                yield rows
 
 
-class Summarize(Blocking):
+class BoundedAggregate(Blocking):
     """Aggregates rows in memory, and merges the states into its store whenever there are many."""
 
     def __init__(
@@ -123,13 +132,20 @@ class Summarize(Blocking):
         super().__init__(store, context, forward)
         self._states = states
         self._group_of = group_of or (lambda _: ())
-        self._groups: dict[bytes, State] = {} if group_of else {INTERNAL.serialize(()): states.initial()}
+        self._groups: dict[bytes, State] = {}
+        """The states of the rows since the last spill. Their keys are serialized, as not all values can be hashed."""
+        if group_of is None:
+            self._groups[INTERNAL.serialize(())] = states.initial()
         self._rows = 0
         self._timestamp = 0
 
     def process(self, batch: Batch) -> None:
-        groups, group_of, serialize = self._groups, self._group_of, INTERNAL.serialize
-        add, initial = self._states.add, self._states.initial
+        # ``aggregate`` runs for each row, so these are looked up once.
+        groups = self._groups
+        group_of = self._group_of
+        serialize = INTERNAL.serialize
+        add = self._states.add
+        initial = self._states.initial
 
         def aggregate(row: Sequence[Any] | None) -> None:
             if row is not None:
@@ -150,10 +166,11 @@ class Summarize(Blocking):
     def _spill(self) -> None:
         store = self._store
         for key, state in self._groups.items():
-            earlier = store.read(key)[0]
+            earlier, _ = store.read(key)
             merged = state if earlier is None else self._states.merge(store.decode(earlier), state)
             store.write(key, store.encode(merged), self._timestamp)
-        self._groups, self._rows = {}, 0
+        self._groups = {}
+        self._rows = 0
 
 
 class Sort(Blocking):
@@ -171,10 +188,12 @@ class Sort(Blocking):
         self._key_of = key_of
         self._limit = limit
         self._top: list[bytes] | None = [] if limit is not None and limit <= TOP_ROWS_MAX else None
+        """The sorted keys of the stored rows, if only those within the limit are stored."""
         self._count = 0
 
     def process(self, batch: Batch) -> None:
-        store, top = self._store, self._top
+        store = self._store
+        top = self._top
         for row, timestamp in zip(batch.values, batch.timestamps, strict=True):
             if row is None:
                 continue
@@ -182,7 +201,7 @@ class Sort(Blocking):
             key = self._key_of(row) + self._count.to_bytes(8)
             if top is not None:
                 if len(top) == self._limit:
-                    if not top or key > top[-1]:
+                    if self._limit == 0 or key > top[-1]:
                         continue
                     store.delete(top.pop(), timestamp)
                 insort(top, key)
@@ -200,14 +219,18 @@ def _pages(store: Store, left: int = 2**63) -> Iterator[list[Entry]]:
     start = b""
     while page := _page(store, start, min(left, PAGE_ROWS_MAX)):
         yield page
-        start, left = page[-1][0] + b"\x00", left - len(page)
+        last_key, _, _ = page[-1]
+        start = last_key + b"\x00"  # The lowest key after it.
+        left -= len(page)
 
 
 def _page(store: Store, start: bytes, rows_max: int) -> list[Entry]:
-    page, size_bytes = [], 0
+    page = []
+    size_bytes = 0
     for entry in islice(store.scan(start), rows_max):
         page.append(entry)
-        size_bytes += len(entry[1])
+        _, value, _ = entry
+        size_bytes += len(value)
         if size_bytes >= PAGE_BYTES_MAX:
             break
     return page

@@ -7,7 +7,7 @@ from msgspec import Struct
 from ottla.sql.formats.schemas import Schemas
 
 
-def ignore(_: str) -> None:
+def ignore(*_: str) -> None:
     return
 
 
@@ -15,3 +15,5 @@ class Environment(Struct, frozen=True, kw_only=True):
     schemas: Schemas | None = None
     on_error: Callable[[str], None] = ignore
     """Gets the reason of each expression that has failed for a row."""
+    on_warning: Callable[[str, str], None] = ignore
+    """Gets a subject and a message when a number is not what it should be. The latest of each subject is shown."""

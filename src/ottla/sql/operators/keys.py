@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from ottla.formats.framing import Part
 from ottla.formats.serdes import Serde
 from ottla.sql.formats.internal import INTERNAL
+from ottla.sql.formats.layout import OnFraction
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.formats.serdes import key_serde
 from ottla.sql.plan.relation import KeyWindow, Relation
@@ -17,13 +18,15 @@ from ottla.streams.windows.calendar import Calendar
 from ottla.streams.windows.keys import session_windowed_serde, time_windowed_serde
 
 NO_KEY: Serde = Serde("no key", lambda _: None, lambda _: None)  # type: ignore[arg-type, return-value]
-"""Of a stream without key columns: the keys of its records are neither read nor written."""
+"""The key serde of a stream without key columns: the keys of its records are neither read nor written."""
 
 
-def relation_key(relation: Relation, schemas: Schemas | None) -> Serde:
+def relation_key(relation: Relation, schemas: Schemas | None, on_fraction: OnFraction | None = None) -> Serde:
+    """Return the serde of the keys in the topic of a stream or table."""
     if not relation.key_columns:
         return NO_KEY
-    serde = _windowed(key_serde(relation.key_columns, relation.key_format, relation.topic, schemas), relation.window)
+    of_columns = key_serde(relation.key_columns, relation.key_format, relation.topic, schemas, on_fraction=on_fraction)
+    serde = _windowed(of_columns, relation.window)
     if len(relation.key_columns) > 1 or relation.key_format.name == "KAFKA":
         return serde
     is_windowed = relation.window is not None
@@ -46,6 +49,7 @@ def relation_key(relation: Relation, schemas: Schemas | None) -> Serde:
 
 
 def internal_key(layout: KeyLayout) -> Serde:
+    """Return the serde of the keys in a store or a repartition topic."""
     inner = INTERNAL if layout.format is None else key_serde(layout.columns, layout.format, "", None)
     return _windowed(inner, layout.window)
 
@@ -56,6 +60,6 @@ def _windowed(inner: Serde, window: KeyWindow | None) -> Serde:
     if window.calendar is not None:
         return time_windowed_serde(inner, Calendar(window.calendar.unit, window.calendar.zone).end_of)
     size_ms = window.size_ms
-    return (
-        session_windowed_serde(inner) if size_ms is None else time_windowed_serde(inner, lambda start: start + size_ms)
-    )
+    if size_ms is None:
+        return session_windowed_serde(inner)
+    return time_windowed_serde(inner, lambda start: start + size_ms)

@@ -17,6 +17,7 @@ from ottla.sql.operators.chains import OnError
 from ottla.sql.plan import steps
 
 _INVERTED: Final = bytes(range(255, -1, -1))
+"""The table that inverts each byte, and so the order of keys."""
 _SIGN: Final = 1 << 63
 _pack_double: Final = struct.Struct(">d").pack
 
@@ -29,7 +30,9 @@ def key_encoder(order: Sequence[steps.SortKey], on_error: OnError) -> Callable[[
 
 
 def _encoder(key: steps.SortKey) -> Callable[[Any], bytes]:
-    null, ascending = b"\x00" if key.nulls_first else b"\x02", _ascending(key.value.type)
+    """The first byte puts NULL before or after all values, in either direction."""
+    null = b"\x00" if key.nulls_first else b"\x02"
+    ascending = _ascending(key.value.type)
     if key.descending:
         return lambda value: null if value is None else b"\x01" + ascending(value).translate(_INVERTED)
     return lambda value: null if value is None else b"\x01" + ascending(value)
@@ -44,6 +47,7 @@ def _ascending(data_type: DataType) -> Callable[[Any], bytes]:
         case "string" | "bytes":
             as_bytes = sort_key(data_type)
             assert as_bytes is not None
+            # Zeros are escaped, so that the two at the end sort a text before all that continue it.
             return lambda value: as_bytes(value).replace(b"\x00", b"\x00\x01") + b"\x00\x00"
     return lambda number: (number + _SIGN).to_bytes(8)
 
@@ -52,7 +56,9 @@ def _double(number: float) -> bytes:
     if isnan(number):
         return b"\xff" * 8
     data = _pack_double(number)
-    return data.translate(_INVERTED) if data[0] & 0x80 else bytes([data[0] | 0x80]) + data[1:]
+    if data[0] & 0x80:  # Negative: a greater magnitude comes first.
+        return data.translate(_INVERTED)
+    return bytes([data[0] | 0x80]) + data[1:]
 
 
 def _decimal(data_type: DataType) -> Callable[[Decimal], bytes]:
@@ -61,6 +67,7 @@ def _decimal(data_type: DataType) -> Callable[[Decimal], bytes]:
     def encode(number: Decimal) -> bytes:
         unscaled = to_unscaled(number, scale)
         size = (abs(unscaled).bit_length() + 7) // 8
+        # The length comes first, so that a longer number is greater.
         magnitude = size.to_bytes(2) + abs(unscaled).to_bytes(size)
         return b"\x00" + magnitude.translate(_INVERTED) if unscaled < 0 else b"\x01" + magnitude
 

@@ -16,7 +16,7 @@ _PLACEHOLDERS: Final = (_TEXT, _TEXT.encode(), [_TEXT], [_TEXT.encode()], list(_
 """Debezium's default, as text, as bytes, and in arrays of text, of bytes and of integers."""
 
 
-def restored(rows: Stream[Any, Any], step: steps.Materialize) -> Stream[Any, Any]:
+def restore_toast_values(rows: Stream[Any, Any], step: steps.Materialize) -> Stream[Any, Any]:
     """Return the rows that ``step`` is to store. A placeholder stays if its key has no row."""
     if not step.toastable:
         return rows
@@ -29,13 +29,14 @@ def _restore(step: steps.Materialize, context: Context, batch: Batch) -> Batch:
     latest: dict[bytes, Row | None] = {}  # The store has none of this batch yet.
 
     def stored(key: bytes) -> Row | None:
-        data = store.read(key)[0]
+        data, _ = store.read(key)
         return None if data is None else store.decode(data)
 
     def restore(key: bytes, row: Row | None) -> Row | None:
         if row is not None and (omitted := [index for index in step.toastable if row[index] in _PLACEHOLDERS]):
-            previous = (latest[key] if key in latest else stored(key)) or row
-            row = [previous[index] if index in omitted else value for index, value in enumerate(row)]
+            previous = latest[key] if key in latest else stored(key)
+            if previous is not None:
+                row = [previous[index] if index in omitted else value for index, value in enumerate(row)]
         latest[key] = row
         return row
 

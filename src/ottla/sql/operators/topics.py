@@ -31,17 +31,23 @@ _PSEUDO_COLUMNS = {
 
 def read(scan: steps.Scan, topology: Topology, environment: Environment) -> tuple[Stream[Any, Any], Chain]:
     """Return the records of a relation with only the needed columns decoded, and the chain that makes rows of them."""
-    relation, schemas = scan.relation, environment.schemas
+    relation = scan.relation
+    schemas = environment.schemas
     wanted = {*scan.columns, relation.timestamp_column}
     needed = [index for index, column in enumerate(relation.value_columns) if column.name in wanted]
     decoded = [relation.value_columns[index] for index in needed]
-    key = relation_key(relation, schemas)
-    value = value_serde(relation.value_columns, relation.value_format, relation.topic, schemas, needed)
-    source = Source(label="source", topics=(relation.topic,), key=key, value=value, is_table=relation.kind == "TABLE")
-    # The planner has made all scans of a topic equal.
-    source = next((known for known in topology.sources if known.topics == source.topics), None) or add_source(
-        topology, source
+    # Columns that were inferred from a sample may be wrong, so a number with a fraction fails its record there.
+    on_fraction = None if relation.value_format.is_sampled else partial(_warn_of_fraction, relation, environment)
+    key = relation_key(relation, schemas, on_fraction)
+    value = value_serde(
+        relation.value_columns, relation.value_format, relation.topic, schemas, needed, on_fraction=on_fraction
     )
+    # The planner has made all scans of a topic equal, so they share one source.
+    topics = (relation.topic,)
+    source = next((known for known in topology.sources if known.topics == topics), None)
+    if source is None:
+        is_table = relation.kind == "TABLE"
+        source = add_source(topology, Source(label="source", topics=topics, key=key, value=value, is_table=is_table))
     stream: Stream[Any, Any] = Stream(topology, source, key, value)
     if any(column.name == relation.timestamp_column for column in decoded):
         # At the source, it also decides the order among the inputs of a join.
@@ -57,22 +63,34 @@ def write(rows: Stream[Any, Any], sink: Relation, environment: Environment) -> N
     _with_event_time(rows, sink).to(sink.topic, key=relation_key(sink, environment.schemas), value=value)
 
 
+def _warn_of_fraction(relation: Relation, environment: Environment, message: str) -> None:
+    warning = f"{relation.name}, {message}"
+    environment.on_warning(warning, warning)
+
+
 def _emit_columns(scan: steps.Scan, decoded: Sequence[Column], source: FunctionSource) -> list[str]:
+    """Write the head of a scan's chain: it takes each column from a record's value, key, headers or position."""
     relation = scan.relation
-    variables = dict(zip((column.name for column in decoded), unpack(source, "value", len(decoded)), strict=True))
-    keys = [column.name for column in relation.key_columns]
-    if not set(keys).isdisjoint(scan.columns):
-        values = f"{tuple_of(['None'] * len(keys))} if key is None else {'key.key' if relation.window else 'key'}"
-        variables |= zip(keys, unpack(source, values, len(keys)), strict=True)
+    value_names = [column.name for column in decoded]
+    variables = dict(zip(value_names, unpack(source, "value", len(value_names)), strict=True))
+
+    key_names = [column.name for column in relation.key_columns]
+    if not set(key_names).isdisjoint(scan.columns):
+        nulls = tuple_of(["None"] * len(key_names))
+        key_values = "key.key" if relation.window else "key"
+        key_variables = unpack(source, f"{nulls} if key is None else {key_values}", len(key_names))
+        variables |= zip(key_names, key_variables, strict=True)
+
     headers = {column.name: column for column in relation.columns if column.role == "headers"}
     for name in scan.columns:
-        if name not in variables:
-            variables[name] = source.variable()
-            if name in headers:
-                value = f"{source.bind(_header_reader(headers[name]))}(batch.headers[index] if batch.headers else ())"
-            else:
-                value = _PSEUDO_COLUMNS[name]
-            source.line(f"{variables[name]} = {value}")
+        if name in variables:
+            continue
+        variables[name] = source.variable()
+        if name in headers:
+            value = f"{source.bind(_header_reader(headers[name]))}(batch.headers[index] if batch.headers else ())"
+        else:
+            value = _PSEUDO_COLUMNS[name]
+        source.line(f"{variables[name]} = {value}")
     return [variables[name] for name in scan.columns]
 
 
@@ -90,16 +108,19 @@ def _with_event_time(stream: Stream[Any, Any], relation: Relation) -> Stream[Any
     extract = _event_time(relation, relation.key_columns if in_key else relation.value_columns)
 
     def timestamp_of(key: Any, row: Any, timestamp: int) -> int:
-        values = (key.key if key is not None and relation.window else key) if in_key else row
-        return timestamp if values is None else timestamp_ms(extract(values))
+        values = key if in_key else row
+        if values is None:
+            return timestamp
+        if in_key and relation.window:
+            values = key.key
+        return timestamp_ms(extract(values))
 
     def stamp(context: Context, batch: Batch) -> Batch:
         batch, timestamps = context.apply(timestamp_of, batch, batch.keys, batch.values, batch.timestamps)
         return batch.with_timestamps(timestamps)
 
-    return Stream(
-        stream.topology, stream.node.then("timestamp", transform(stamp)), stream.key_serde, stream.value_serde
-    )
+    node = stream.node.then("timestamp", transform(stamp))
+    return Stream(stream.topology, node, stream.key_serde, stream.value_serde)
 
 
 def _event_time(relation: Relation, columns: Sequence[Column]) -> Callable[[Sequence[Any]], int]:

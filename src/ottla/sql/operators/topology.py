@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from ottla.formats.serdes import Serde
 from ottla.sql.codegen.expressions import row_function
+from ottla.sql.codegen.overflow import FailOnOverflow
 from ottla.sql.formats.internal import INTERNAL, row_serde
 from ottla.sql.operators import analytics, bounded, late_rows, toast, topics
 from ottla.sql.operators.aggregates import (
@@ -24,10 +25,10 @@ from ottla.sql.operators.aggregates import (
     windows_of,
 )
 from ottla.sql.operators.bounded import Ending
-from ottla.sql.operators.chains import Chain, RowOf, batch_function, row_of, unpacking
+from ottla.sql.operators.chains import Chain, Link, OnError, RowOf, batch_function, row_of, unpacking
 from ottla.sql.operators.environment import Environment, ignore
 from ottla.sql.operators.keys import internal_key
-from ottla.sql.plan import steps
+from ottla.sql.plan import ir, steps
 from ottla.sql.plan.commands import Query
 from ottla.streams.batch import Batch
 from ottla.streams.dsl import GroupedTable, Stream, Table
@@ -40,6 +41,8 @@ from ottla.streams.topology import Topology
 from ottla.streams.windows.definitions import Session
 
 _JOIN_KINDS = {"INNER": JoinKind.INNER, "LEFT": JoinKind.LEFT, "RIGHT": JoinKind.LEFT, "FULL": JoinKind.OUTER}
+_UNCHANGED = object()
+"""Stands for a change of a table's record that is none of the result."""
 
 
 class Materialization(Struct, frozen=True):
@@ -51,12 +54,12 @@ class Materialization(Struct, frozen=True):
 
 
 class Built(Struct, frozen=True):
-    """The records of a plan's root; of a table, its changes. Write them with ``topics.write``."""
+    """The records of a plan's root, or its changes if it is a table. Write them with ``topics.write``."""
 
     rows: Stream[Any, Any]
     materialization: Materialization | None = None
     endings: Sequence[Ending] = ()
-    """Of a query that ends: finish them in this order after its last record."""
+    """The blocking operators of a query that ends. Finish them in this order after its last record."""
 
 
 class _Flow(Struct, frozen=True):
@@ -65,6 +68,7 @@ class _Flow(Struct, frozen=True):
     records: Stream[Any, Any] | Table[Any, Any]
     chain: Chain
     width: int
+    """How many columns a row has."""
     is_plain: bool = False
     """The records are the rows: the chain would change nothing."""
 
@@ -79,6 +83,8 @@ def build_query(query: Query, topology: Topology, environment: Environment) -> B
 
 def build(plan: steps.Plan, topology: Topology, environment: Environment) -> Built:
     """Add the nodes of a plan to a topology. Raises ``SqlError`` for columns that their format cannot hold."""
+    if plan.fails_on_overflow:
+        environment = replace(environment, on_error=FailOnOverflow(environment.on_error))
     builder = _Builder(topology, environment)
     flow = builder.flow(plan.root)
     if isinstance(flow.records, Stream):
@@ -97,43 +103,44 @@ class _Builder:
         self.endings: list[Ending] = []
 
     def flow(self, step: steps.Step) -> _Flow:
+        """Add the nodes of a step and of all its inputs."""
         match step:
             case steps.Scan():
-                return _Flow(*topics.read(step, self._topology, self._environment), len(step.columns))
+                records, chain = topics.read(step, self._topology, self._environment)
+                return _Flow(records, chain, len(step.columns))
             case steps.Filter() | steps.Project() | steps.Explode() | steps.Rekey():
-                flow = self.flow(step.input)
-                width = flow.width + (len(step.calls) if isinstance(step, steps.Explode) else 0)
-                width = len(step.expressions) if isinstance(step, steps.Project) else width
-                flow = _Flow(flow.records, flow.chain.then(step), width)
-                drops_window = isinstance(step, steps.Rekey) and not step.expressions and flow.chain.windowed
-                return _rows(self.stream(flow), width) if drops_window else flow
+                return self._stateless(step)
             case steps.Repartition():
                 flow = self.flow(step.input)
                 stream = self.stream(flow, internal_key(step.key), row_serde(step.topic.row_names))
                 return _rows(stream.repartition(name=step.topic.name), flow.width, step.key)
             case steps.Materialize():
                 flow = self.flow(step.input)
-                stream = toast.restored(
-                    self.stream(flow, internal_key(step.key), row_serde(step.store.row_names)), step
-                )
+                stream = self.stream(flow, internal_key(step.key), row_serde(step.store.row_names))
+                stream = toast.restore_toast_values(stream, step)
                 return _rows(stream.to_table(name=step.store.name, ttl=step.ttl_ms), flow.width, step.key)
             case steps.Aggregate():
                 return self._aggregate(step)
             case steps.Join():
                 return self._join(step)
+            case steps.Union():
+                return self._union(step)
             case _:
                 return self._extension(step)
 
     def changes(self, flow: _Flow, step: steps.Step, *, coalesce: bool) -> Stream[Any, Any]:
         """Return the changes of the rows of a step that yields a table."""
-        table, current = flow.records, row_of(flow.chain, self._on_error)
+        table = flow.records
         assert isinstance(table, Table)
-        previous, node = None, table.node
+        current = row_of(flow.chain, self._on_error)
+        previous = None
+        node = table.node
         windows = [part.window for part in steps.walk(step) if isinstance(part, steps.Aggregate) and part.window]
         is_final = any(window.emit_final for window in windows)
         if is_final:
             node = table.to_stream(emit="final").node
         elif flow.chain.filters or any(window.kind == "SESSION" for window in windows):
+            # Only a row that was in the result gets a tombstone. Its failures were reported when it was current.
             table.view.require_old_values()
             previous = row_of(flow.chain, ignore)
         if coalesce and table.emit == "coalesced" and not is_final:
@@ -148,34 +155,53 @@ class _Builder:
             node = node.then("select", transform(batch_function(flow.chain, self._on_error)))
         return Stream(self._topology, node, key or flow.records.key_serde, value)
 
+    def _stateless(self, step: Link) -> _Flow:
+        flow = self.flow(step.input)
+        width = flow.width
+        if isinstance(step, steps.Project):
+            width = len(step.expressions)
+        elif isinstance(step, steps.Explode):
+            width += len(step.calls)
+        flow = _Flow(flow.records, flow.chain.then(step), width)
+        if isinstance(step, steps.Rekey) and not step.expressions and flow.chain.windowed:
+            # The window goes with the key, so later steps need a chain without one.
+            return _rows(self.stream(flow), width)
+        return flow
+
     def _aggregate(self, step: steps.Aggregate) -> _Flow:
         flow = self.flow(step.input)
-        chain = (
-            flow.chain
-            if step.condition is None
-            else flow.chain.then(steps.Filter(input=step, condition=step.condition))
-        )
-        states = States(step, flow.width, self._on_error)
+        chain = flow.chain
+        if step.condition is not None:
+            chain = chain.then(steps.Filter(input=step, condition=step.condition))
+        states = States(step, flow.width, self._environment)
+        width = len(step.group) + len(step.calls)
         if step.bounded:
             rows = self.stream(_Flow(flow.records, chain, flow.width))
-            summary = bounded.summarized(rows, step, states, self._on_error, self.endings)
-            return _Flow(summary, Chain(head=states.head), len(step.group) + len(step.calls))
-        flow = _Flow(flow.records, replace(chain, group=step.group), flow.width)
-        table = (self._aggregate_table if isinstance(flow.records, Table) else self._aggregate_stream)(
-            step, flow, states
-        )
-        width = len(step.group) + len(step.calls) + 2 * (step.window is not None)
+            groups = bounded.aggregate_bounded(rows, step, states, self._on_error, self.endings)
+            return _Flow(groups, Chain(head=states.head), width)
+
+        grouped = _Flow(flow.records, replace(chain, group=step.group), flow.width)
+        if isinstance(flow.records, Table):
+            table = self._aggregate_table(step, grouped, states)
+        else:
+            table = self._aggregate_stream(step, grouped, states)
+        if step.window is not None:
+            width += 2  # WINDOWSTART and WINDOWEND
         return _Flow(table, Chain(head=states.head, windowed=step.window is not None), width)
 
     def _aggregate_stream(self, step: steps.Aggregate, flow: _Flow, states: States) -> Table[Any, Any]:
-        key, topic, name = internal_key(step.key), step.repartition, step.store.name
+        key = internal_key(step.key)
+        topic = step.repartition
+        name = step.store.name
         stream = self.stream(flow, key, row_serde(None if topic is None else topic.row_names))
         windows = None if step.window is None else windows_of(step.window)
+        # After a partial aggregation, the records have states in place of rows.
         add = states.merge if step.partial else states.add
         is_commutative = step.partial and not depends_on_order(step)
         if step.partial and topic is not None and not is_commutative:
             # The rows of several partitions must be merged by time. The topic still has the format of states.
-            stream = Stream(self._topology, stream.node.then("aggregate", transform(states.of_each)), key, INTERNAL)
+            node = stream.node.then("aggregate", transform(states.single_row_states))
+            stream = Stream(self._topology, node, key, INTERNAL)
         elif step.partial:
             assert not isinstance(windows, Session)
             # With windows, partitions whose times differ would displace each other's panes.
@@ -183,7 +209,10 @@ class _Builder:
             node = stream.node.then("aggregate", partial(PartialAggregate, states, windows, shared=shared))
             node.has_windows = windows is not None
             stream = Stream(self._topology, node, key, INTERNAL)
-        grouped = (stream if topic is None else stream.repartition(name=topic.name)).group_by_key()
+        if topic is not None:
+            stream = stream.repartition(name=topic.name)
+
+        grouped = stream.group_by_key()
         if windows is None:
             table = grouped.aggregate(states.initial, add, name=name, value=INTERNAL, ttl=step.ttl_ms)
             table.node.is_commutative = is_commutative
@@ -211,70 +240,115 @@ class _Builder:
         return grouped.aggregate(states.initial, states.add, states.subtraction(), name=step.store.name, value=INTERNAL)
 
     def _join(self, step: steps.Join) -> _Flow:
-        left, right, key = self.flow(step.left), self.flow(step.right), internal_key(step.key)
-        no_left, no_right = (None,) * step.widths[0], (None,) * step.widths[1]
+        """A RIGHT join runs as a LEFT join whose sides are swapped."""
+        first = self.flow(step.left)
+        second = self.flow(step.right)
+        if step.kind == "RIGHT":
+            first, second = second, first
+        joined: Stream[Any, Any] | Table[Any, Any]
+        if isinstance(second.records, Stream):
+            joined = self._join_streams(step, first, second)
+        elif isinstance(first.records, Table):
+            joined = self._join_tables(step, first.records, second.records)
+        else:
+            stream = self.stream(first, internal_key(step.key))
+            join = stream.join if step.kind == "INNER" else stream.left_join
+            joined = join(second.records, _joiner(step), value=INTERNAL)
+        return _rows(joined, sum(step.widths), step.key)
 
-        def joined(first: Sequence[Any] | None, second: Sequence[Any] | None) -> Sequence[Any]:
-            first, second = (second, first) if step.kind == "RIGHT" else (first, second)
-            return (*(no_left if first is None else first), *(no_right if second is None else second))
+    def _join_streams(self, step: steps.Join, first: _Flow, second: _Flow) -> Stream[Any, Any]:
+        within = step.within
+        assert within is not None
+        reach = (within.before_ms, within.after_ms)
+        late = step.late
+        if step.kind == "RIGHT":
+            reach = (within.after_ms, within.before_ms)
+            late = late[::-1]
+        key = internal_key(step.key)
+        sides = (self.stream(first, key), self.stream(second, key))
+        window = JoinWindow(within=reach, name=step.name, grace=within.grace_ms, idle=within.idle_ms)
+        node = add_stream_join(_JOIN_KINDS[step.kind], sides, _joiner(step), window, eager=within.eager)
+        for side, late_of_side in zip(sides, late, strict=False):
+            late_rows.divert(side.node, late_of_side)
+        return Stream(self._topology, node, key, INTERNAL)
 
-        kind, width = _JOIN_KINDS[step.kind], sum(step.widths)
-        left, right = (right, left) if step.kind == "RIGHT" else (left, right)
-        if (within := step.within) is not None:
-            reach = (within.after_ms, within.before_ms) if step.kind == "RIGHT" else (within.before_ms, within.after_ms)
-            window = JoinWindow(within=reach, name=step.name, grace=within.grace_ms, idle=within.idle_ms)
-            sides = self.stream(left, key), self.stream(right, key)
-            node = add_stream_join(kind, sides, joined, window, eager=within.eager)
-            for side, late in zip(sides, step.late[::-1] if step.kind == "RIGHT" else step.late, strict=False):
-                late_rows.divert(side.node, late)
-            return _rows(Stream(self._topology, node, key, INTERNAL), width, step.key)
-        arguments: dict[str, Any] = {"value": INTERNAL}
-        if isinstance(left.records, Table):
-            arguments["name"] = step.store and step.store.name
+    def _join_tables(self, step: steps.Join, first: Table[Any, Any], second: Table[Any, Any]) -> Table[Any, Any]:
+        name = None if step.store is None else step.store.name
+        if step.kind == "FULL":
+            return first.outer_join(second, _joiner(step), name=name, value=INTERNAL)
+        foreign_key = None
         if step.foreign_key is not None:
-            select = row_function([step.foreign_key], self._on_error)
-            arguments["foreign_key"] = lambda row: None if (value := select(row))[0] is None else value
-            if kind is JoinKind.INNER:
-                foreign_key = row_function([step.foreign_key], ignore)
-                left.records.node.then("count null keys", transform(_count_null_keys, foreign_key))
-        records = left.records if isinstance(left.records, Table) else self.stream(left, key)
-        return _rows(getattr(records, kind.value)(right.records, joined, **arguments), width, step.key)
+            foreign_key = _foreign_key_function(step.foreign_key, self._on_error)
+            if step.kind == "INNER":
+                unreported = _foreign_key_function(step.foreign_key, ignore)
+                first.node.then("count null keys", transform(_count_null_keys, unreported))
+        join = first.join if step.kind == "INNER" else first.left_join
+        return join(second, _joiner(step), foreign_key=foreign_key, name=name, value=INTERNAL)
 
-    def _extension(self, step: steps.Extension) -> _Flow:
-        if isinstance(step, steps.Union):
-            first, *others = map(self.flow, step.inputs)
-            merged = self.stream(first).merge(*map(self.stream, others))
-            return _Flow(merged, Chain(head=unpacking(first.width), windowed=step.windowed), first.width, is_plain=True)
-        flow, on_error = self.flow(step.input), self._on_error
-        match step, flow.records:
-            case steps.Changes(), _:
+    def _union(self, step: steps.Union) -> _Flow:
+        first, *others = map(self.flow, step.inputs)
+        merged = self.stream(first).merge(*map(self.stream, others))
+        return _Flow(merged, Chain(head=unpacking(first.width), windowed=step.windowed), first.width, is_plain=True)
+
+    def _extension(self, step: steps.Changes | steps.Snapshot | steps.Sort | steps.Analytic | steps.Rank) -> _Flow:
+        flow = self.flow(step.input)
+        on_error = self._on_error
+        match step:
+            case steps.Changes():
                 changes = self.changes(flow, step.input, coalesce=False)
-                return _Flow(
-                    changes, replace(flow.chain, head=unpacking(flow.width), links=()), flow.width, is_plain=True
-                )
-            case steps.Snapshot(), Table() as table:
-                return replace(flow, records=bounded.snapshot(table, self.endings))
-            case steps.Sort(), _:
-                return _rows(bounded.sorted_rows(self.stream(flow), step, on_error, self.endings), flow.width)
-            case steps.Analytic(), _:
-                return _rows(analytics.appended(self.stream(flow), step, on_error), flow.width + 1 + len(step.lags))
-            case steps.Rank(), Table() as table:
-                return _rows(
-                    analytics.ranked_table(table, row_of(flow.chain, on_error), step, on_error), flow.width + 1
-                )
-            case _:
-                assert isinstance(step, steps.Rank)
-                return _rows(analytics.ranked_stream(self.stream(flow), step, on_error), flow.width + 1)
+                chain = replace(flow.chain, head=unpacking(flow.width), links=())
+                return _Flow(changes, chain, flow.width, is_plain=True)
+            case steps.Snapshot():
+                assert isinstance(flow.records, Table)
+                return replace(flow, records=bounded.snapshot(flow.records, self.endings))
+            case steps.Sort():
+                return _rows(bounded.sort_rows(self.stream(flow), step, on_error, self.endings), flow.width)
+            case steps.Analytic():
+                rows = analytics.append_analytic_columns(self.stream(flow), step, on_error)
+                return _rows(rows, flow.width + 1 + len(step.lags))  # With the row's number and its lags.
+            case steps.Rank():
+                if isinstance(flow.records, Table):
+                    rows = analytics.rank_table(flow.records, row_of(flow.chain, on_error), step, on_error)
+                else:
+                    rows = analytics.rank_stream(self.stream(flow), step, on_error)
+                return _rows(rows, flow.width + 1)  # With the rank.
 
 
 def _rows(records: Stream[Any, Any] | Table[Any, Any], width: int, key: steps.KeyLayout | None = None) -> _Flow:
+    """Return the flow of records whose values are rows already."""
     windowed = key is not None and key.window is not None
     return _Flow(records, Chain(head=unpacking(width), windowed=windowed), width, is_plain=True)
 
 
-def _count_null_keys(foreign_key: Callable[[Any], Sequence[Any]], context: Context, batch: Batch) -> Batch:
+def _joiner(step: steps.Join) -> Callable[[Any, Any], Sequence[Any]]:
+    """Return the function that makes a row of the two sides of a join. A side without a match has only NULLs."""
+    left_width, right_width = step.widths
+    no_left = (None,) * left_width
+    no_right = (None,) * right_width
+
+    def join(left: Sequence[Any] | None, right: Sequence[Any] | None) -> Sequence[Any]:
+        return (*(no_left if left is None else left), *(no_right if right is None else right))
+
+    def join_swapped(right: Sequence[Any] | None, left: Sequence[Any] | None) -> Sequence[Any]:
+        return (*(no_left if left is None else left), *(no_right if right is None else right))
+
+    return join_swapped if step.kind == "RIGHT" else join
+
+
+def _foreign_key_function(expression: ir.Expression, on_error: OnError) -> Callable[[Any], Any]:
+    """Return the function that gives the key of the right table for a left row, or None if that is NULL."""
+    compute = row_function([expression], on_error)
+
+    def foreign_key(row: Sequence[Any]) -> Sequence[Any] | None:
+        key = compute(row)
+        return None if key[0] is None else key
+
+    return foreign_key
+
+
+def _count_null_keys(foreign_key: Callable[[Any], Any], context: Context, batch: Batch) -> Batch:
     """Report the rows that an inner join leaves out because their foreign key is NULL."""
-    keyless = [index for index, row in enumerate(batch.values) if row is not None and foreign_key(row)[0] is None]
+    keyless = [index for index, row in enumerate(batch.values) if row is not None and foreign_key(row) is None]
     if keyless:
         context.drop("null key", batch, keyless)
     return batch
@@ -283,13 +357,16 @@ def _count_null_keys(foreign_key: Callable[[Any], Sequence[Any]], context: Conte
 def _table_changes(current: RowOf, previous: RowOf | None, deletes: bool, context: Context, batch: Batch) -> Batch:
     """Return the changes of the selected rows. With ``previous``, a row that was not selected before is not deleted."""
 
-    def change(key: Any, value: Any, old: Any) -> tuple[Any] | None:
+    def change(key: Any, value: Any, old: Any) -> Any:
+        """Return the new row, None for a tombstone, or ``_UNCHANGED``."""
         row = None if value is None else current(key, value)
-        was_selected = (
-            deletes and row is None and (previous is None or (old is not None and previous(key, old) is not None))
-        )
-        return (row,) if row is not None or was_selected else None
+        if row is not None:
+            return row
+        if not deletes:
+            return _UNCHANGED
+        was_selected = previous is None or (old is not None and previous(key, old) is not None)
+        return None if was_selected else _UNCHANGED
 
-    batch, changes = context.apply(change, batch, batch.keys, batch.values, batch.old_values or [None] * len(batch))
-    rows = [None if change is None else change[0] for change in changes]
-    return batch.with_values(rows).without([index for index, change in enumerate(changes) if change is None])
+    batch, rows = context.apply(change, batch, batch.keys, batch.values, batch.old_values or [None] * len(batch))
+    unchanged = [index for index, row in enumerate(rows) if row is _UNCHANGED]
+    return batch.with_values(rows).without(unchanged)

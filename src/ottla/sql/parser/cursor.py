@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from ottla.formats.types.model import DataType
 from ottla.sql.errors import Position, SqlError
-from ottla.sql.parser.lexer import Token
+from ottla.sql.parser.lexer import Token, with_numbers_apart
 from ottla.sql.types import UNIT_MS, Dialect
 
 T = TypeVar("T")
@@ -54,7 +54,7 @@ class Cursor:
         self.subqueries = 0
         self.copied_tokens = 0
         """Those of the common table expressions, once for each use."""
-        self._tokens = tokens
+        self._tokens = list(tokens)
 
     @property
     def next(self) -> Token:
@@ -148,7 +148,10 @@ class Cursor:
 
     def duration_ms(self) -> int:
         """Take a number and a unit, such as ``30 SECONDS``."""
-        at, count = self.at, self.integer()
+        at = self.at
+        # Without a space, the number and the unit look like a name.
+        self._tokens[self.index : self.index + 1] = with_numbers_apart([self.next])
+        count = self.integer()
         unit_ms = UNIT_MS.get(self.next.keyword.removesuffix("S"))
         if unit_ms is None:
             self.fail(f"expected a unit ({', '.join(f'{unit}S' for unit in UNIT_MS)})")

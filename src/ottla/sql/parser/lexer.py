@@ -10,14 +10,16 @@ from ottla.sql.errors import SqlError, suggestion
 
 _NUMBER: Final = r"(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?"
 _WORD: Final = r"[A-Za-z_][A-Za-z0-9_@]*"
+_DIGIT_WORD: Final = rf"[0-9]++(?![eE][+-][0-9]|[eE][0-9]++(?![A-Za-z_@])){_WORD}"
+"""A name such as ``7up``, but not a number with an exponent."""
 _VARIABLE: Final = re.compile(r"\$?\$\{([^{}\s]+)\}")
 TOKEN: Final = re.compile(
     rf"""(?P<space>\s+|--[^\n]*|/\*.*?\*/)
     |(?P<variable>[A-Za-z0-9_@]*+(?:\$\{{[^{{}}\s]+\}}[A-Za-z0-9_@]*+)+)
-    |(?P<number>{_NUMBER})
+    |(?P<word>{_WORD}|{_DIGIT_WORD})
+    |(?P<number>(?!\.{_DIGIT_WORD}){_NUMBER})
     |(?P<string>'(?:[^']|'')*')
     |(?P<quoted>"(?:[^"]|"")*"|`(?:[^`]|``)*`)
-    |(?P<word>{_WORD})
     |(?P<sign>->|:=|=>|<>|!=|<=|>=|\|\||[-+*/%=<>(),.;\[\]])""",
     re.VERBOSE | re.DOTALL,
 )
@@ -102,6 +104,21 @@ def substituted(text: str, tokens: list[Token], variables: Mapping[str, str]) ->
         return _token(match, token.start, token.end)
 
     return [replace(token) if "${" in token.text else token for token in tokens]
+
+
+def with_numbers_apart(tokens: list[Token]) -> list[Token]:
+    """Return the tokens with each word that starts with a digit as a number and a word, as in ``10SECONDS``."""
+    result = []
+    for token in tokens:
+        if token.kind != "word" or not token.text[0].isdigit():
+            result.append(token)
+            continue
+        word = token.text.lstrip("0123456789")
+        digits = token.text.removesuffix(word)
+        middle = min(token.start + len(digits), token.end)
+        result.append(Token("number", digits, token.start, middle))
+        result.append(Token("word", word, middle, token.end, word.upper()))
+    return result
 
 
 def split(text: str) -> tuple[list[str], str]:

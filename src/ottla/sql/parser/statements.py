@@ -14,7 +14,7 @@ from ottla.sql.parser.ast import Select
 from ottla.sql.parser.cursor import Cursor, Request, line_ends
 from ottla.sql.parser.data_types import data_type
 from ottla.sql.parser.expressions import expression, literal
-from ottla.sql.parser.lexer import Token, substituted, tokenize
+from ottla.sql.parser.lexer import Token, substituted, tokenize, with_numbers_apart
 from ottla.sql.parser.queries import select
 from ottla.sql.parser.statement_ast import Parsed, Statement
 from ottla.sql.plan.relation import Column, RelationKind
@@ -50,7 +50,8 @@ def parse_each(
     request = Request(line_ends=line_ends(text), types=known_types, dialect=dialect, accepted=accepted)
     for written in tokenize(text, limited=not accepted):
         tokens = substituted(text, written, values)
-        cursor = Cursor(request, tokens)
+        # Dialect V1 had no names that start with a digit.
+        cursor = Cursor(request, with_numbers_apart(tokens) if dialect is Dialect.V1 else tokens)
         if cursor.next.kind == "end" or cursor.accept(";"):
             yield None
             continue

@@ -63,6 +63,8 @@ class AggregateCall(_Node, frozen=True):
     function: str
     arguments: tuple["Expression", ...] = ()
     constants: tuple[Constant, ...] = ()
+    exact: bool = False
+    """It is a sum in a pull query, which neither wraps nor becomes NULL (``functions.aggregates.exact_sums``)."""
 
 
 class TableCall(_Node, frozen=True):

@@ -259,6 +259,15 @@ class Plan(_Stored, frozen=True, kw_only=True):
     """Whether a table's updates of one key may be merged while there is a backlog."""
 
     @property
+    def fails_on_overflow(self) -> bool:
+        """True for a pull query with aggregates, in which no number may wrap."""
+        for step in walk(self.root):
+            aggregation = step.input if isinstance(step, Snapshot) else step
+            if isinstance(aggregation, Aggregate) and (aggregation.bounded or isinstance(step, Snapshot)):
+                return True
+        return False
+
+    @property
     def sources(self) -> list[Relation]:
         """The relations that it reads, from left to right."""
         return [step.relation for step in walk(self.root) if isinstance(step, Scan)]

@@ -67,7 +67,7 @@ class Analysis:
         self.names = Names(self.scope, options.dialect)
 
     def expression(self, node: ast.Expression) -> ir.Expression:
-        expression = analyze(node, self.scope.resolve, self.options.dialect)
+        expression = analyze(node, self.scope.resolve, self.options.dialect, exact_sums=self.options.bounded)
         return ir.rewritten(expression, self._with_limit) if self.options.limits else expression
 
     def _with_limit(self, call: ir.Expression) -> ir.Expression | None:

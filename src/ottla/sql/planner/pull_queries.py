@@ -1,7 +1,7 @@
 """Plans a pull query on a materialized table: the keys and windows to read, the filter, and the projection."""
 
 from collections.abc import Iterator, Sequence
-from itertools import product
+from itertools import groupby, product
 from typing import Any, Final
 
 from msgspec import Struct
@@ -14,8 +14,8 @@ from ottla.sql.parser import ast
 from ottla.sql.plan import ir
 from ottla.sql.plan.relation import ROWOFFSET, ROWPARTITION, ROWTIME, WINDOWSTART, Column, Relation
 from ottla.sql.planner.clauses import Analysis, KeyColumn, Options, reject_calls
-from ottla.sql.planner.scope import WINDOW_BOUNDS, columns_in, placed
-from ottla.sql.planner.select_list import key_outputs, outputs_of
+from ottla.sql.planner.scope import WINDOW_BOUNDS, Source, columns_in, placed
+from ottla.sql.planner.select_list import Output, key_outputs, outputs_of
 from ottla.sql.types import BIGINT, Dialect
 from ottla.streams.durations import TIMESTAMP_MAX
 
@@ -24,6 +24,8 @@ KEYS_MAX: Final = 20_000
 
 _Key = dict[ir.Column, ir.Expression]
 """Constant expressions for some of the key columns."""
+_Headers = dict[ir.Expression, Column]
+"""The header columns of a table, by the expressions that read them."""
 
 
 class PullPlan(Struct, frozen=True, kw_only=True):
@@ -37,6 +39,8 @@ class PullPlan(Struct, frozen=True, kw_only=True):
     starts: tuple[int, int]
     """The same for the starts of windows, as an inclusive range."""
     limit: int | None
+    is_range_scan: bool = False
+    """The condition bounds the table's only key column. To ksqlDB's settings, that is not a table scan."""
 
     @property
     def selects_columns(self) -> bool:
@@ -62,7 +66,8 @@ def plan_pull_query(query: ast.Select, table: Relation) -> PullPlan:
     analysis = Analysis(query, lambda _: table, Options(persistent=False))
     (source,) = analysis.scope.sources
     key = [KeyColumn((column,)) for column in source.key]
-    outputs = outputs_of(query, analysis, key)
+    headers: _Headers = {source.columns[column.name]: column for column in table.columns if column.role == "headers"}
+    outputs = _headers_before_values(outputs_of(query, analysis, key), source, headers)
     for output in outputs:
         reject_calls(output.value, (ir.AggregateCall, ir.TableCall), "in a pull query", output.item)
     condition = analysis.condition(query.where, "WHERE")
@@ -78,13 +83,48 @@ def plan_pull_query(query: ast.Select, table: Relation) -> PullPlan:
         *(out for out in outputs if out.value in row[len(row) - 2 * bool(table.window) :]),
     ]
     return PullPlan(
-        columns=tuple(Column(out.name, out.value.type, "key" if out in in_key else "value") for out in outputs),
+        columns=tuple(_result_column(output, in_key, headers) for output in outputs),
         expressions=placed([output.value for output in outputs], row),
         condition=condition and placed([condition], row)[0],
         keys=tuple(tuple(key[column] for column in source.key) for key in keys) if has_keys else None,
         starts=_starts(condition, source.columns[WINDOWSTART] if table.window else None),
         limit=query.limit,
+        is_range_scan=len(source.key) == 1 and _bounds(condition, source.key[0]),
     )
+
+
+def _headers_before_values(outputs: list[Output], source: Source, headers: _Headers) -> list[Output]:
+    """Return the outputs with the columns of ``*`` in ksqlDB's order: key, window, headers, values."""
+    if not headers:
+        return outputs
+    values = {source.columns[column.name] for column in source.relation.value_columns}
+    ordered: list[Output] = []
+    for _, of_item in groupby(outputs, key=lambda output: id(output.item)):
+        ordered += sorted(of_item, key=lambda output: output.value in values)
+    return ordered
+
+
+def _result_column(output: Output, in_key: Sequence[Output | None], headers: _Headers) -> Column:
+    if isinstance(output.item.value, ast.Star) and output.value in headers:
+        return headers[output.value]
+    return Column(output.name, output.value.type, "key" if output in in_key else "value")
+
+
+def _bounds(condition: ir.Expression | None, key: ir.Column) -> bool:
+    """Return True if each row that meets a condition has its key within ranges that the condition gives."""
+    if not isinstance(condition, ir.Call):
+        return False
+    operands = condition.arguments
+    match condition.function:
+        case "AND":
+            return any(_bounds(operand, key) for operand in operands)
+        case "OR":
+            return all(_bounds(operand, key) for operand in operands)
+        case "=" | "<" | "<=" | ">" | ">=":
+            return key in operands and columns_in(operands) == [key]
+        case "BETWEEN" | "IN":
+            return operands[0] == key and not columns_in(operands[1:])
+    return False
 
 
 def _keys(condition: ast.Expression, columns: Sequence[ir.Column], analysis: Analysis) -> list[_Key]:

@@ -152,10 +152,20 @@ def _unaggregated(
     rows = analytics.appended(_filtered(sources.rows(values, is_result=True), where))
     if query.partition_by:
         old_key = [column.values[0] for column in sources.key]
-        from_key = placed(new_key, old_key) if old_key and set(columns_in(new_key)) <= set(old_key) else None
-        step = steps.Rekey(input=rows.step, expressions=placed(new_key, rows.row), from_key=from_key)
+        step = steps.Rekey(input=rows.step, expressions=placed(new_key, rows.row), from_key=_from_key(new_key, old_key))
         rows = replace(rows, step=step, window=rows.window if key else None)
     return _exploded(rows, results)
+
+
+def _from_key(new_key: Sequence[ir.Expression], old_key: Sequence[ir.Expression]) -> tuple[ir.Expression, ...] | None:
+    """Return the new key of a record without a value, over its old key. A part that needs another column is NULL."""
+    parts = []
+    for part in new_key:
+        is_known = set(columns_in([part])) <= set(old_key)
+        if not is_known and len(new_key) == 1:
+            return None  # A single NULL is no key.
+        parts.append(part if is_known else ir.constant(part.type, None))
+    return placed(parts, old_key)
 
 
 def _filtered(rows: Rows, condition: ir.Expression | None) -> Rows:

@@ -41,7 +41,8 @@ def outputs_of(query: ast.Select, analysis: Analysis, key: Sequence[KeyColumn]) 
             # Each query of a chain could add levels.
             if _depth(value.type) > TYPE_DEPTH_MAX and analysis.options.dialect is Dialect.KSQL:
                 raise SqlError(f"the type of column {name!r} is nested deeper than {TYPE_DEPTH_MAX} levels", item.at)
-            if analysis.options.writes_topic and _is_reserved(name, value, analysis):
+            is_key_of_star = isinstance(item.value, ast.Star) and any(value in column.values for column in key)
+            if analysis.options.writes_topic and not is_key_of_star and _is_reserved(name, value, analysis):
                 raise SqlError(
                     f"{name} is reserved for a pseudo column: give this column another name with AS", item.at
                 )
@@ -90,17 +91,26 @@ def _all_columns(
     sources = scope.sources if star.source is None else [scope.source(star.source, star)]
     with_bounds = is_join or not analysis.options.writes_topic
     keys_last = bool(query.partition_by) and not is_join
-    columns: list[tuple[str, ir.Expression]] = [
-        (f"{source.alias}_{name}" if is_join else name, source.columns[name])
-        for source in sources
-        for name in _star_names(source, analysis.options.dialect, with_bounds=with_bounds, keys_last=keys_last)
-    ]
+    columns: list[tuple[str, ir.Expression]] = []
+    for source in sources:
+        names = _star_names(source, analysis.options.dialect, with_bounds=with_bounds, keys_last=keys_last)
+        names += [name for name in _pseudo_keys(source, query, analysis, key) if name not in names]
+        columns += [(f"{source.alias}_{name}" if is_join else name, source.columns[name]) for name in names]
     if query.partition_by:
         new_key = [column.values[0] for column in key]
         columns.sort(key=lambda column: new_key.index(column[1]) if column[1] in new_key else len(new_key))
     if star.source is None or not is_join:
         columns[:0] = [(column.name, column.values[0]) for column in key if column.name is not None]
     return columns
+
+
+def _pseudo_keys(source: Source, query: ast.Select, analysis: Analysis, key: Sequence[KeyColumn]) -> list[str]:
+    """Return the pseudo columns of a source that PARTITION BY makes a key, unless the query selects them by name."""
+    if not query.partition_by:
+        return []
+    selected = [analysis.expression(item.value) for item in query.items if isinstance(item.value, ast.ColumnRef)]
+    unselected = [column.values[0] for column in key if column.values[0] not in selected]
+    return [name for name in PSEUDO_COLUMNS if source.columns.get(name) in unselected]
 
 
 def _star_names(source: Source, dialect: Dialect, *, with_bounds: bool, keys_last: bool) -> list[str]:
@@ -126,6 +136,5 @@ def _is_reserved(name: str, value: ir.Expression, analysis: Analysis) -> bool:
     if name not in PSEUDO_COLUMNS and name not in WINDOW_BOUNDS:
         return False
     declared = (column.name for source in analysis.scope.sources for column in source.relation.columns)
-    return name == ROWTIME or (
-        isinstance(value, ir.Column) and analysis.scope.name_of(value) == name and name not in declared
-    )
+    is_own_name = isinstance(value, ir.Column) and analysis.scope.name_of(value) == name
+    return name not in declared if is_own_name else name == ROWTIME

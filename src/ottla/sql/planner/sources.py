@@ -66,6 +66,8 @@ class FromClause:
         """What a key of one column equals in every row, also in the unmatched ones of outer joins."""
         self._padded: set[ir.Expression] = set()
         """The right sides of LEFT JOINs: they name the key, but are NULL in unmatched rows."""
+        self._key_expressions: set[ir.Expression] = set()
+        """The computed sides of inner joins that equal the key. They cannot name it, but a later join may use them."""
         self._joins = [self._analyze(node, source) for node, source in zip(query.joins, others, strict=True)]
         for index, column in enumerate(self.key):
             if column.name is not None:
@@ -116,7 +118,7 @@ class FromClause:
         if len(pairs) > 1:
             return self._analyze_composite(node, source, pairs)
         ((left, right),) = pairs
-        left_is_key = len(self.key) == 1 and left in self.key[0].values
+        left_is_key = len(self.key) == 1 and (left in self.key[0].values or left in self._key_expressions)
         is_padded = left_is_key and left in self._padded and self._first.relation.window is None
         join = Join(
             node=node,
@@ -149,7 +151,9 @@ class FromClause:
             return join
         keys = [joined_key(pair, node.kind) for pair in pairs]
         self.key = [KeyColumn(key, None if isinstance(key[0], ir.Column) else SYNTHETIC_KEY) for key in keys]
-        self._key_value, self._padded = None, set()
+        self._key_value = None
+        self._padded = set()
+        self._key_expressions = set()
         return replace(join, composite_key=tuple(key[0] for key in keys))
 
     def _sides(self, condition: ast.Expression, source: Source) -> Equality:
@@ -209,6 +213,10 @@ class FromClause:
         self.key = [KeyColumn(columns) if columns else KeyColumn((synthetic,), SYNTHETIC_KEY)]
         self._key_value = synthetic if kind == "FULL" else values[0]
         self._padded = (self._padded if join.left_is_key else set()) | ({join.right} if kind == "LEFT" else set())
+        if not join.left_is_key or kind in ("RIGHT", "FULL"):
+            self._key_expressions = set()
+        if kind == "INNER" and columns and self._analysis.options.dialect is Dialect.KSQL:
+            self._key_expressions |= {side for side in (join.left, join.right) if not isinstance(side, ir.Column)}
 
     # Steps
 

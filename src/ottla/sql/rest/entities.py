@@ -79,9 +79,13 @@ def quoted(name: str) -> str:
 
 def schema_text(columns: Sequence[Column], *, keys: bool) -> str:
     """Return columns as in the header of `/query`: `ID` INTEGER KEY, `N` BIGINT."""
-    return ", ".join(
-        f"{quoted(column.name)} {column.type}{' KEY' if column.role == 'key' and keys else ''}" for column in columns
-    )
+    return ", ".join(f"{quoted(column.name)} {column.type}{_role_text(column) if keys else ''}" for column in columns)
+
+
+def _role_text(column: Column) -> str:
+    if column.role == "headers":
+        return " HEADERS" if column.header is None else f" HEADER('{column.header}')"
+    return " KEY" if column.role == "key" else ""
 
 
 def fields(columns: Sequence[Column]) -> list[Entity]:

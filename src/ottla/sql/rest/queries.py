@@ -162,7 +162,8 @@ class QueryRoutes:
         query = await self._engine.query(select, query_id, properties, text, caller)
         if isinstance(query, RemotePullQuery):
             return await _pulled(query, query_id, form, caller)
-        header = form.header(query_id, query.columns, select.emit is not None)
+        reads_table = any(source.kind == "TABLE" for source in query.plan.sources)
+        header = form.header(query_id, query.columns, select.emit is None and reads_table)
         close = await self._open(TransientQuery(query_id, text, query.plan, properties, caller.key), query)
         return Result(
             self._pushed(query, header, form, select.limit, is_push=select.emit is not None), form.media_type, close
@@ -207,8 +208,7 @@ class QueryRoutes:
                     if encode_row is not None and sent != limit:
                         rows.append(encode_row(header.present(row)))
                         sent += 1
-                # An empty line keeps the connection alive.
-                yield b"".join([form.before + row + form.behind for row in rows]) or b"\n"
+                yield b"".join([form.before + row + form.behind for row in rows]) or form.keep_alive
                 if is_push and (due := form.warnings(warnings.due(query.losses))):
                     yield due
                 if sent == limit:
@@ -248,15 +248,23 @@ def transient_id(name: str) -> str:
 
 
 def _as_asked(form: Form, connection: HTTPConnection) -> Form:
-    """Apply the parameter ``warnings``. It is in the URL because ksqlDB ignores it there."""
-    wanted = connection.query_params.get("warnings", "false")
-    if wanted not in ("true", "false"):
-        raise HttpError(400, f"the parameter warnings must be true or false, not {wanted!r}", BAD_REQUEST)
-    return replace(form, has_warnings=True) if wanted == "true" else form
+    """Apply the parameters ``warnings`` and ``keepalive``. They are in the URL because ksqlDB ignores them there."""
+    if _is_set("warnings", connection):
+        form = replace(form, has_warnings=True)
+    if _is_set("keepalive", connection):
+        form = replace(form, keep_alive=b"\n")
+    return form
+
+
+def _is_set(parameter: str, connection: HTTPConnection) -> bool:
+    value = connection.query_params.get(parameter, "false")
+    if value not in ("true", "false"):
+        raise HttpError(400, f"the parameter {parameter} must be true or false, not {value!r}", BAD_REQUEST)
+    return value == "true"
 
 
 async def _pulled(query: RemotePullQuery, query_id: str, form: Form, caller: Caller) -> Result:
-    header = form.header(query_id, query.columns, False)
+    header = form.header(query_id, query.columns, True)
     present = header.present
     rows = [form.before + form.row(present(row)) + form.behind async for row in time_sliced(await query.rows())]
     if form.has_warnings:  # Only then: it takes longer than a lookup.

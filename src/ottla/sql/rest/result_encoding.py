@@ -41,21 +41,26 @@ class Header(Struct, frozen=True):
 
     query_id: str
     columns: tuple[Column, ...]
-    push: bool
+    marks_keys: bool
+    """Only the header of a pull query on a table says which columns are keys and headers."""
     present: Callable[[Sequence[Any]], Any]
     """Converts a row to the value that its form encodes."""
     proto_schema: str | None = None
 
 
-def json_header(query_id: str, columns: tuple[Column, ...], push: bool) -> Header:
+def json_header(query_id: str, columns: tuple[Column, ...], marks_keys: bool) -> Header:
     forms = [nullable(_json_form(column.type)) for column in columns]
-    return Header(query_id, columns, push, lambda row: [form(value) for form, value in zip(forms, row, strict=True)])
+
+    def present(row: Sequence[Any]) -> list[Any]:
+        return [form(value) for form, value in zip(forms, row, strict=True)]
+
+    return Header(query_id, columns, marks_keys, present)
 
 
-def protobuf_header(query_id: str, columns: tuple[Column, ...], push: bool) -> Header:
+def protobuf_header(query_id: str, columns: tuple[Column, ...], marks_keys: bool) -> Header:
     """Raises ``SqlError`` for columns that a message cannot hold."""
     layout = Layout("value", columns, Format("PROTOBUF_NOSR"))
-    return Header(query_id, columns, push, unregistered_protobuf(layout, columns)[0], declaration(layout).text)
+    return Header(query_id, columns, marks_keys, unregistered_protobuf(layout, columns)[0], declaration(layout).text)
 
 
 class Form(Struct, frozen=True):
@@ -71,6 +76,8 @@ class Form(Struct, frozen=True):
     final: Callable[[str, list[Entity]], bytes]
     """Ends the response, with a message and warnings where the form has a place for them."""
     header: Callable[[str, tuple[Column, ...], bool], Header] = json_header
+    keep_alive: bytes = b"\n"
+    """What an idle query sends."""
     has_warnings: bool = False
     """Whether the client has asked for warnings among the rows. Others would take them for rows, or for errors."""
 
@@ -108,11 +115,10 @@ class RowsResponse(StreamingResponse):
 
 
 async def _lines(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """Give each row a frame of its own, and send no empty line: ksqlDB's Python clients decode each as JSON."""
+    """Give each row a frame of its own, and send no empty frame: ksqlDB's Python clients decode each as JSON."""
     async for chunk in chunks:
         async for line in time_sliced(chunk.splitlines(keepends=True)):
-            if line != b"\n":
-                yield line
+            yield line
 
 
 def _json_form(data_type: DataType) -> Convert:
@@ -144,7 +150,7 @@ def _columns(header: Header) -> bytes:
 
 
 def _streamed_head(header: Header) -> bytes:
-    schema = schema_text(header.columns, keys=not header.push)
+    schema = schema_text(header.columns, keys=header.marks_keys)
     proto = {} if header.proto_schema is None else {"protoSchema": header.proto_schema}
     return b"[" + encode({"header": {"queryId": header.query_id, "schema": schema, **proto}})
 
@@ -168,7 +174,8 @@ _LINES: Final = Form(
     DELIMITED, lambda header: _columns(header) + b"\n", encode, None, encode, b"", b"\n", lambda *_: b""
 )
 FORMS: Final = {
-    DELIMITED: _LINES,
+    # ksqlDB's clients decode each line as JSON, also an empty one.
+    DELIMITED: replace(_LINES, keep_alive=b""),
     CHANGES: replace(_LINES, media_type=CHANGES, tombstone=lambda values: encode({"tombstone": values})),
     JSON: Form(JSON, lambda header: b"[" + _columns(header), encode, None, encode, b",\n", b"", lambda *_: b"]\n"),
     STREAMED: _STREAMED_ROWS,

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.harness.sql_expressions import compiled, typed, value_of
+from tests.harness.sql_expressions import compiled, nested, typed, value_of
 
 INT_MIN, INT_MAX = -(2**31), 2**31 - 1
 ARITHMETIC = [
@@ -315,3 +315,48 @@ def test_like_matches_as_a_regular_expression_does(pattern: str, text: str) -> N
     # A long pattern is searched in another way.
     found = compiled(f"s LIKE '{pattern}'", f"s LIKE '{pattern.replace('%', '%' * 65)}'")(S=text)
     assert found == [re.fullmatch(regex, text) is not None] * 2
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("COALESCE(PARSE_DATE(s, 'yyyy'), PARSE_DATE('1971', 'yyyy'))", 365),
+        ("COALESCE(PARSE_DATE('1971', 'yyyy'), PARSE_DATE(s, 'yyyy'))", 365),
+        ("IFNULL(PARSE_DATE(s, 'yyyy'), t)", 0),
+        ("COALESCE(ABS(i / 0), l)", 1 << 40),
+        ("CONCAT(s, FORMAT_DATE(dt, 'b'), '!')", "Tea!"),
+        ("UNIX_DATE(PARSE_DATE(s, 'yyyy')) IS NULL", True),
+        ("TRANSFORM(ARRAY[s], x => COALESCE(PARSE_DATE(x, 'yyyy'), dt))", [1]),
+        ("COALESCE(i / 0, 1)", None),
+        ("COALESCE(CAST(s AS INT), 1)", None),
+    ],
+)
+def test_a_call_that_fails_is_a_null_argument_but_an_operator_fails_the_function(text: str, expected: Any) -> None:
+    errors: list[str] = []
+    assert compiled(text, errors=errors)() == [expected]
+    assert len(errors) == 1
+
+
+@pytest.mark.parametrize("depth", [9, 10, 11, 12, 45])
+def test_a_call_that_fails_is_a_null_argument_at_any_depth(depth: int) -> None:
+    assert value_of(nested("CONCAT({}, '.')", "FORMAT_DATE(dt, 'b')", depth)) == "." * depth
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("a IN (ARRAY[7, 8], ARRAY['1', '2', '3'], ARRAY['9', NULL])", True),
+        ("ARRAY[9, NULL] IN (ARRAY[7, 8], ARRAY['9', NULL])", True),
+        ("a IN (ARRAY['9.5', NULL])", False),
+        ("m IN (MAP('k' := '5'), MAP('k' := '6', 'l' := NULL))", True),
+        ("STRUCT(W := i) IN (STRUCT(`w` := i))", False),
+        ("STRUCT(W := i) = STRUCT(`w` := i)", False),
+        ("STRUCT(w := i) IN (STRUCT(`W` := i))", True),
+        ("ROWTIME = '1970-01-01T24'", True),
+        ("ROWTIME = '1970-01-01T24:00:00.000'", True),
+        ("ROWTIME - 3600000 = UNIX_TIMESTAMP('1970-01-01T24:00+01:00')", True),
+        ("CAST('1970-01-01T24:01' AS TIMESTAMP)", None),
+    ],
+)
+def test_literals_are_converted_for_a_comparison(text: str, expected: Any) -> None:
+    assert value_of(text) is expected

@@ -19,6 +19,7 @@ from ottla.sql.operators.topology import build_query
 from ottla.sql.parser.ast import Select
 from ottla.sql.parser.statements import parse
 from ottla.sql.planner.pull_queries import PullPlan, is_lookup, plan_pull_query
+from ottla.sql.rest.entities import schema_text
 from ottla.streams.local import LocalRun
 from ottla.streams.queries.in_memory import LocalPartitions
 from ottla.streams.queries.router import Router
@@ -152,3 +153,32 @@ async def test_the_error_starts_with_the_cause(state: str, message: str, monkeyp
     )
     with pytest.raises(StateMissing, match=message):
         await pull_query.pull(planned("SELECT * FROM sums;"), running, stale=False)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("source WHERE id > 2", True),
+        ("source WHERE 2 >= id AND user = 'ann'", True),
+        ("source WHERE id < 2 OR id = 7 OR id BETWEEN 4 AND 5", True),
+        ("sums WHERE user <= 'b'", True),
+        ("source WHERE id > 2 OR user = 'ann'", False),
+        ("source WHERE id <> 2", False),
+        ("source WHERE id + 1 > 2", False),
+        ("source WHERE id > LEN(user)", False),
+        ("pairs WHERE user > 'a'", False),
+        ("source", False),
+    ],
+)
+def test_bounds_on_the_only_key_column_make_a_range_scan(text: str, expected: bool) -> None:
+    assert planned(f"SELECT * FROM {text};").is_range_scan is expected
+
+
+def test_star_has_header_columns_before_the_values_and_marks_them() -> None:
+    log = CommandLog("""CREATE SOURCE TABLE t (note STRING, trace BYTES HEADER('t'), id INT PRIMARY KEY)
+        WITH (KAFKA_TOPIC='t', FORMAT='JSON');""")
+    select = parse("SELECT note AS first, *, trace AS last FROM t;")[0].statement
+    assert isinstance(select, Select)
+    assert schema_text(plan_pull_query(select, log.catalog.find("T")).columns, keys=True) == (
+        "`FIRST` STRING, `ID` INTEGER KEY, `TRACE` BYTES HEADER('t'), `NOTE` STRING, `LAST` BYTES"
+    )

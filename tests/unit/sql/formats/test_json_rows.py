@@ -95,7 +95,7 @@ def test_a_nested_double_that_is_not_finite_is_not_null() -> None:
 
 @pytest.mark.parametrize("number", [b"2.5", b"9223372036854775808"])
 def test_an_exact_reader_truncates_no_nested_number(number: bytes) -> None:
-    reader = ObjectReader(columns_of("s STRUCT<a ARRAY<MAP<STRING, BIGINT>>>"), exact=True)
+    reader = ObjectReader(columns_of("s STRUCT<a ARRAY<MAP<STRING, BIGINT>>>"))
     assert list(reader.read(b'{"s": {"a": [{"k": 2.0}]}}') or ()) == [{"A": [{"k": 2}]}]
     with pytest.raises(ValueError, match=f"column S: field A: .*{number.decode()} is not a BIGINT"):
         reader.read(b'{"s": {"a": [{"k": %s}]}}' % number)

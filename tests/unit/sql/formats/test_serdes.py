@@ -96,9 +96,7 @@ def test_map_keys_keep_their_type(name: str) -> None:
     ("data_type", "text", "value"),
     [
         ("INT", '"12"', 12),
-        ("INT", "-1.9", -1),
-        ("INT", "2147483648", -(2**31)),
-        ("BIGINT", "9007199254740993.5", 9007199254740993),
+        ("BIGINT", "9007199254740993.0", 9007199254740993),
         ("DOUBLE", '"1e3"', 1000.0),
         ("DOUBLE", '"NaN"', float("nan")),
         ("DOUBLE", "1", 1.0),
@@ -126,6 +124,7 @@ def test_json_is_read_leniently(data_type: str, text: str, value: Any) -> None:
     [
         ("INT", '"1.5"', "'1.5' is not an integer"),
         ("INT", '"2147483648"', "not an integer of 32 bits"),
+        ("INT", "2147483648", "it is out of range"),
         ("INT", '"1_0"', "not an integer"),
         ("INT", "true", "not an integer"),
         ("INT", "1e999999999", "more than 4,000 digits"),

@@ -165,7 +165,7 @@ def test_a_query_keeps_the_properties_that_affect_it(log: CommandLog, prefix: st
 
 def test_a_name_in_lower_case_is_found_or_pointed_out(log: CommandLog) -> None:
     log.run('CREATE STREAM "myCopy" AS SELECT id, user AS "theUser" FROM s;')
-    with pytest.raises(SqlError, match=r'myCopy. Only names in double quotes .*: write "myCopy"'):
+    with pytest.raises(SqlError, match=r'myCopy. Names in double quotes .*: write "myCopy"'):
         log.run("DROP STREAM myCopy;")
     with pytest.raises(SqlError, match=r"unknown column 'THEUSER'.*: write .theUser."):
         log.run('CREATE STREAM x AS SELECT id, theUser FROM "myCopy";')

@@ -64,7 +64,7 @@ class Engine(OfflineEngine):
                 yield [(ROWS[1], False)]
 
         return SimpleNamespace(
-            plan=Mock(),
+            plan=Mock(sources=[]),
             losses=Losses(),
             columns=COLUMNS,
             open=AsyncMock(),
@@ -267,7 +267,7 @@ def test_every_type_has_a_json_form() -> None:
         map_type(INTEGER, array_type(DATE)): ({1: [0, None]}, '{"1":["1970-01-01",null]}'),
         struct_type([("T", TIME)]): ({"T": 60_000}, '{"T":"00:01"}'),
     }
-    present = json_header("q", tuple(Column("C", data_type) for data_type in values), push=False).present
+    present = json_header("q", tuple(Column("C", data_type) for data_type in values), marks_keys=True).present
     row, texts = zip(*values.values(), strict=True)
     assert encode(present(row)).decode() == f"[{','.join(texts)}]"
 

@@ -36,9 +36,12 @@ def parse_timestamp(text: str, pattern: str, zone_id: str = "UTC") -> int:
     return instant
 
 
-def parse_date(text: str, pattern: str, *, complete: bool = False) -> int:
-    """Return epoch days. Unless the date must be ``complete``, it gets defaults and must not have a time of day."""
-    parsed, days, _ = _parse(text, pattern)
+def parse_date(text: str, pattern: str, *, complete: bool = False, ignores_rest: bool = False) -> int:
+    """Return epoch days. Unless the date must be ``complete``, it gets defaults and must not have a time of day.
+
+    With ``ignores_rest``, the pattern has to match only the start of the text.
+    """
+    parsed, days, _ = _parse(text, pattern, ignores_rest=ignores_rest)
     if complete and days is None:
         raise ValueError(f"the pattern {pattern!r} does not have a complete date")
     if not complete and default_time(parsed):
@@ -74,11 +77,12 @@ def checked_days(days: int) -> int:
     return days
 
 
-def _parse(text: str, pattern: str) -> tuple[Parsed, int | None, int | None]:
+def _parse(text: str, pattern: str, *, ignores_rest: bool = False) -> tuple[Parsed, int | None, int | None]:
     section = compiled(pattern)
     parsed: Parsed = {}
     try:
-        if (end := section.parse(text, 0, parsed)) < len(text):
+        end = section.parse(text, 0, parsed)
+        if end < len(text) and not ignores_rest:
             raise Mismatch(end)
         return parsed, *resolve(parsed)
     except ValueError as error:

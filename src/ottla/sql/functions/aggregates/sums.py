@@ -1,4 +1,4 @@
-"""COUNT, SUM, SUM_LIST and AVG. All of them skip NULL. Integer sums overflow as Java's do."""
+"""COUNT, SUM, SUM_LIST and AVG. All of them skip NULL. Integer sums overflow as Java's do, except in ``exact_sums``."""
 
 import operator
 from collections.abc import Callable, Sequence
@@ -15,7 +15,7 @@ from ottla.sql.functions.operators.arithmetic import EXACT, decimal_rounding, na
 from ottla.sql.types import BIGINT, DOUBLE, INTEGER
 
 
-def _sum(
+def sum_of(
     zero: Any, add: Callable[[Any, Any], Any], result: Callable[[Any], Any], negate: Callable[[Any], Any] = operator.neg
 ) -> Accumulator:
     return Accumulator(
@@ -37,19 +37,19 @@ def _integer_sum(bits: int) -> Accumulator:
         return total if low <= total < high else narrow(total, bits)
 
     # The state of a query of dialect V1 can be outside the range.
-    return _sum(0, add, lambda total: add(total, 0))
+    return sum_of(0, add, lambda total: add(total, 0))
 
 
-def _decimal_sum(types: Sequence[DataType]) -> Accumulator:
+def decimal_sum(types: Sequence[DataType]) -> Accumulator:
     """The state is exact, so a sum that has exceeded its type has a result again once it fits."""
 
     def add(total: Decimal, value: Decimal | None) -> Decimal:
         return total if value is None else EXACT.add(total, value)
 
-    return replace(_sum(Decimal(0), add, decimal_rounding(types[0]), EXACT.minus), may_fail=True)
+    return replace(sum_of(Decimal(0), add, decimal_rounding(types[0]), EXACT.minus), may_fail=True)
 
 
-def _list_sum(of_elements: Accumulator) -> Accumulator:
+def list_sum(of_elements: Accumulator) -> Accumulator:
     def summing(step: Callable[..., Any] | None) -> Callable[[Any, Any], Any]:
         assert step is not None
         return lambda total, array: step(total, reduce(of_elements.add, array or (), of_elements.initial()))
@@ -57,7 +57,7 @@ def _list_sum(of_elements: Accumulator) -> Accumulator:
     return replace(of_elements, add=summing(of_elements.add), subtract=summing(of_elements.subtract))
 
 
-def _average(total: Accumulator) -> Accumulator:
+def average(total: Accumulator) -> Accumulator:
     """The state is ``[sum, count]``."""
     plus = total.add
 
@@ -84,25 +84,26 @@ _COUNT_VALUES: Final = replace(
 _SUMS: Final = {
     INTEGER: _integer_sum(32),
     BIGINT: _integer_sum(64),
-    DOUBLE: _sum(0.0, lambda total, value: total if value is None else total + value, float),
+    DOUBLE: sum_of(0.0, lambda total, value: total if value is None else total + value, float),
 }
+_UNLESS_PULL: Final = "on overflow, except in a pull query."
 
 FUNCTIONS: Final = [
     aggregate("COUNT", {}, BIGINT, _COUNT_ROWS, "The number of rows. Also written `COUNT(*)`."),
     aggregate("COUNT", {"value": T}, BIGINT, _COUNT_VALUES, "The number of values that are not NULL."),
     *(
-        aggregate("SUM", {"value": number}, number, total, "The sum of the values, or 0. Integers wrap on overflow.")
+        aggregate("SUM", {"value": number}, number, total, f"The sum of the values, or 0. Integers wrap {_UNLESS_PULL}")
         for number, total in _SUMS.items()
     ),
     aggregate(
         "SUM",
         {"value": ANY_DECIMAL},
         ANY_DECIMAL,
-        _decimal_sum,
-        "The sum of the values, or 0. NULL while it exceeds the precision of the argument's type.",
+        decimal_sum,
+        f"The sum of the values, or 0. NULL {_UNLESS_PULL}",
     ),
     *(
-        aggregate("SUM_LIST", {"values": ArrayOf(number)}, number, _list_sum(total), "The sum of the arrays' elements.")
+        aggregate("SUM_LIST", {"values": ArrayOf(number)}, number, list_sum(total), "The sum of the arrays' elements.")
         for number, total in _SUMS.items()
     ),
     *(
@@ -110,8 +111,8 @@ FUNCTIONS: Final = [
             "AVG",
             {"value": number},
             DOUBLE,
-            _average(_SUMS[DOUBLE if number == DOUBLE else BIGINT]),
-            "The arithmetic mean of the values, or 0.0. Integers are summed as a BIGINT, which wraps on overflow.",
+            average(_SUMS[DOUBLE if number == DOUBLE else BIGINT]),
+            f"The arithmetic mean of the values, or 0.0. Integers are summed as a BIGINT, which wraps {_UNLESS_PULL}",
         )
         for number in _SUMS
     ),

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, Final
 
 from ottla.formats.types.conversion import Convert, each_item, nullable, unchanged
-from ottla.formats.types.model import INTEGER_BITS, DataType, Kind
+from ottla.formats.types.model import INTEGER_BITS, DataType, Field, Kind
 from ottla.sql.errors import SqlError
 from ottla.sql.functions.java_text import text_of
 from ottla.sql.functions.operators.arithmetic import decimal_rounding, narrow
@@ -50,6 +50,22 @@ def caster(source: DataType, target: DataType, *, exact: bool = False) -> Conver
     if convert is None:
         raise SqlError(f"CAST from {source} to {target} is not supported")
     return convert
+
+
+def field_origins(source: DataType, target: DataType) -> dict[Field, Field]:
+    """Return the field of a source STRUCT from which each field of a target gets its value, if there is one.
+
+    Names match in their own case. Only a source field without such a match goes to one of another case.
+    """
+    by_name = {field.name: field for field in source.fields}
+    target_names = {field.name for field in target.fields}
+    unmatched = {field.name.upper(): field for field in source.fields if field.name not in target_names}
+    origins = {}
+    for field in target.fields:
+        origin = by_name.get(field.name) or unmatched.get(field.name.upper())
+        if origin is not None:
+            origins[field] = origin
+    return origins
 
 
 def _from_text(target: DataType) -> Convert | None:
@@ -99,14 +115,17 @@ def _between_containers(
             values = {field.name: nullable(inner(source.item, field.type)) for field in target.fields}
             return partial(_struct_of_entries, values)
         case "struct", "struct":
-            types = {field.name: field.type for field in source.fields}
-            found = _struct_of_entries({field.name: unchanged for field in target.fields}, {n: n for n in types})
-            plan = [
-                (field.name, name, unchanged if name is None else nullable(inner(types[name], field.type)))
-                for field, name in zip(target.fields, found.values(), strict=True)
-            ]
-            return lambda fields: {name: convert(fields.get(origin)) for name, origin, convert in plan}
+            return _between_structs(source, target, inner)
     return None
+
+
+def _between_structs(source: DataType, target: DataType, inner: Callable[[DataType, DataType], Convert]) -> Convert:
+    nulls = dict.fromkeys(field.name for field in target.fields)
+    plan = [
+        (field.name, origin.name, nullable(inner(origin.type, field.type)))
+        for field, origin in field_origins(source, target).items()
+    ]
+    return lambda fields: nulls | {name: convert(fields.get(origin)) for name, origin, convert in plan}
 
 
 def _struct_of_entries(fields: Mapping[str, Convert], entries: Mapping[Any, Any]) -> dict[str, Any]:

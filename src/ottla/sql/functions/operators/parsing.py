@@ -17,6 +17,8 @@ from ottla.sql.types import UNIT_MS
 _INTEGER: Final = re.compile(r"([-+]?)0*([1-9]\d{0,18}|0)")
 _NUMBER: Final = re.compile(r"[-+]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][-+]?[0-9]{1,9})?")
 _PARTIAL_DATE: Final = re.compile(r"([0-9]{4})(-[0-9]{2})?(-[0-9]{2})?(?:T(.*))?")
+_END_OF_DAY: Final = re.compile(r"(?P<date>[-0-9]{10})[T ]24(?::00(?::00(?:\.0+)?)?)?(?P<offset>Z|[-+][0-9:]+|)")
+"""Hour 24 is midnight of the next day."""
 _COMPACT_DATE_LENGTH: Final = len("20260131")
 
 
@@ -66,6 +68,9 @@ def parse_timestamp(text: str) -> int:
             complete = f"{match[1]}{match[2] or '-01'}{match[3] or '-01'}T{match[4] or '00'}"
         elif _INTEGER.fullmatch(complete) and not (len(complete) == _COMPACT_DATE_LENGTH and complete.isdigit()):
             return parse_integer(64, complete)
+        if match := _END_OF_DAY.fullmatch(complete):
+            start_of_day = datetime.fromisoformat(f"{match['date']}T00:00{match['offset']}")
+            return epoch_milliseconds(start_of_day) + UNIT_MS["DAY"]
         return epoch_milliseconds(datetime.fromisoformat(complete))
     except (ValueError, OverflowError):
         raise _invalid(text, "timestamp", "2026-01-31T12:00:00") from None

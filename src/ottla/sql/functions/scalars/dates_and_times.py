@@ -100,8 +100,9 @@ FUNCTIONS: Final = [
         "PARSE_DATE",
         _TEXT | _PATTERN,
         DATE,
-        patterns.parse_date,
-        "Parses a date. Fields that the pattern lacks are those of 1970-01-01. NULL for a time other than midnight.",
+        partial(patterns.parse_date, ignores_rest=True),
+        "Parses a date, and ignores any text after it. Fields that the pattern lacks are those of 1970-01-01. NULL if "
+        "the pattern reads a time other than midnight.",
     ),
     *_overloads(
         "PARSE_TIME", _TEXT | _PATTERN, TIME, patterns.parse_time, "Parses a time. The pattern must not have a date."

@@ -108,6 +108,11 @@ def _extract(text: str, path: str) -> str | None:
             node = node[int(step)]
         else:
             return None
+    return _unquoted(node)
+
+
+def _unquoted(node: Any) -> str:
+    """Return a string as it is, and any other value as JSON."""
     return from_units(node) if isinstance(node, str) else _written(node)
 
 
@@ -203,8 +208,9 @@ FUNCTIONS: Final[list[ScalarFunction]] = [
         "JSON_RECORDS",
         {"json": STRING},
         map_type(STRING, STRING),
-        _if_parsed_as(dict, lambda members: {from_units(key): _written(item) for key, item in members.items()}),
-        "Returns the members of a JSON object with each value as JSON, or NULL for any other text.",
+        _if_parsed_as(dict, lambda members: {from_units(key): _unquoted(item) for key, item in members.items()}),
+        "Returns the members of a JSON object, or NULL for any other text. A string is returned without quotes, and "
+        "any other value as JSON.",
     ),
     *_define(
         "TO_JSON_STRING",
