@@ -14,7 +14,7 @@ from ottla.streams.dsl.global_table import GlobalTable
 from ottla.streams.dsl.processing import add_grace_buffer
 from ottla.streams.durations import TIMESTAMP_MAX, Duration, duration_ms
 from ottla.streams.errors import TopologyError
-from ottla.streams.joins.kind import LEFT, RIGHT, JoinKind
+from ottla.streams.joins.kind import LEFT, RIGHT, JoinKind, other_side
 from ottla.streams.joins.unmatched import UnmatchedLayout
 from ottla.streams.joins.windowed import StreamJoin, StreamJoinSide
 from ottla.streams.operators.table_lookup import StreamTableJoin
@@ -116,7 +116,10 @@ def add_stream_join(
     )
     sides = [
         stream.node.then(
-            kind.value, partial(StreamJoinSide, side, join), writes=[stores[side], *shared], reads=[stores[1 - side]]
+            kind.value,
+            partial(StreamJoinSide, side, join),
+            writes=[stores[side], *shared],
+            reads=[stores[other_side(side)]],
         )
         for side, stream in enumerate(streams)
     ]
@@ -129,7 +132,7 @@ def _record_store(
     kind: JoinKind, side: int, stream: Flow[Any, Any], name: str, *, reach_ms: tuple[int, int], grace_ms: int
 ) -> StoreSpec:
     """Describe the window store of one side, with the name that Kafka Streams gives it."""
-    outer = "-outer" if kind.keeps_unmatched(1 - side) else ""
+    outer = "-outer" if kind.keeps_unmatched(other_side(side)) else ""
     size_ms = sum(reach_ms)
     # Kafka Streams retains ``size_ms``, which is 1 ms too short if the window extends to one side only.
     retention_ms = min(max(size_ms, reach_ms[side] + 1) + grace_ms, TIMESTAMP_MAX)

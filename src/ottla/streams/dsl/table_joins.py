@@ -12,7 +12,7 @@ from ottla.streams.dsl.table import Table, materialize
 from ottla.streams.errors import TopologyError
 from ottla.streams.joins import foreign_key as steps
 from ottla.streams.joins.foreign_key import ForeignKeyJoin, ResponseWriter
-from ottla.streams.joins.kind import LEFT, RIGHT, JoinKind
+from ottla.streams.joins.kind import LEFT, RIGHT, JoinKind, other_side
 from ottla.streams.joins.primary_key import Hold, JoinSide, Release, TableJoin
 from ottla.streams.joins.subscriptions import SUBSCRIPTION, response_serde
 from ottla.streams.operators.sinks import TopicWriter
@@ -47,7 +47,7 @@ class TableJoinBuilder:
         join = TableJoin(kind=kind, joiner=self._joiner, key=left.key_serde, sides=(left.view, right.view))
         view = View(stores=(*left.view.stores, *right.view.stores), lookup=join.lookup, parents=join.sides)
         result = merged(
-            table.node.then(kind.value, partial(JoinSide, side, join, view), reads=join.sides[1 - side].stores)
+            table.node.then(kind.value, partial(JoinSide, side, join, view), reads=join.sides[other_side(side)].stores)
             for side, table in ((LEFT, left), (RIGHT, right))
         )
         forks = self._forks(result)

@@ -30,7 +30,8 @@ from ottla.streams.operators.stateless import flattened
 from ottla.streams.operators.tables import View, of_old_value
 from ottla.streams.stores import StoreSpec
 
-_UNCHANGED: Final = object()
+_NO_RESULT: Final = object()
+"""The value of a record that is not forwarded. None would be a deletion."""
 
 
 class ForeignKeyJoin(Struct, frozen=True, kw_only=True):
@@ -49,12 +50,15 @@ class ForeignKeyJoin(Struct, frozen=True, kw_only=True):
 
 def subscribe(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
     """Turn the changes of the left table into subscriptions, keyed by foreign key."""
-    encode, serialize_key = context.stores[join.left.name].encode, join.right_key.serialize
+    encode = context.stores[join.left.name].encode
+    serialize_key = join.right_key.serialize
 
     def foreign_key(value: Any) -> tuple[Any, bytes | None]:
         key = None if value is None else join.foreign_key(value)
+        if key is None:
+            return None, None
         reject_coroutine(key)
-        return key, None if key is None else serialize_key(key)
+        return key, serialize_key(key)
 
     def subscriptions(primary_key: bytes, new: Any, old: Any) -> list[tuple[Any, Subscription]]:
         if new is None and old is None:
@@ -64,39 +68,46 @@ def subscribe(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
         if old_key is None or old_bytes == new_bytes:
             requests = [(new_key, Instruction.SUBSCRIBE)]
         elif new_key is None and join.kind is JoinKind.INNER:
+            # The response deletes the result.
             requests = [(old_key, Instruction.UNSUBSCRIBE_AND_RESPOND)]
         else:
             requests = [(old_key, Instruction.UNSUBSCRIBE), (new_key, Instruction.SUBSCRIBE)]
-        row = value_hash(encode(new)), primary_key, context.partition
-        return [(key, Subscription(instruction, *row)) for key, instruction in requests]
+        row_hash = value_hash(encode(new))
+        partition = context.partition
+        return [(key, Subscription(instruction, row_hash, primary_key, partition)) for key, instruction in requests]
 
     batch, keys = context.keyed(join.left.key, batch, tombstones=True)
     assert batch.old_values is not None
-    return flattened(*context.apply(subscriptions, batch, keys, batch.values, batch.old_values))
+    batch, groups = context.apply(subscriptions, batch, keys, batch.values, batch.old_values)
+    return flattened(batch, groups)
 
 
 def register(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
     """Store subscriptions, and turn them into ``(subscription, right value)``."""
-    store, find = context.stores[join.subscriptions.name], join.right.lookup(context)
+    store = context.stores[join.subscriptions.name]
+    find = join.right.lookup(context)
 
     def respond(foreign_key: Any, subscription: Subscription, timestamp: int) -> tuple[Any, int]:
-        instruction, value, right_timestamp = subscription.instruction, None, -1
-        if foreign_key is not None:
+        instruction = subscription.instruction
+        value = None
+        right_timestamp = -1
+        if foreign_key is not None:  # A row without one has no match, but needs its response too.
             key = subscription_prefix(join.right_key.serialize(foreign_key)) + subscription.primary_key
             subscribes = instruction >= Instruction.SUBSCRIBE
             store.write(key, encode_subscription(subscription) if subscribes else None, timestamp)
             if instruction is Instruction.UNSUBSCRIBE:
-                return _UNCHANGED, -1
+                return _NO_RESULT, -1
             value, right_timestamp = find(foreign_key)
         if value is None and instruction is Instruction.SUBSCRIBE_AND_RESPOND_IF_MATCHED:
-            return _UNCHANGED, -1
-        value = None if instruction is Instruction.UNSUBSCRIBE_AND_RESPOND else value
+            return _NO_RESULT, -1
+        if instruction is Instruction.UNSUBSCRIBE_AND_RESPOND:
+            value = None
         return (subscription, value), max(timestamp, right_timestamp)
 
     batch, responses = context.apply(respond, batch, batch.keys, batch.values, batch.timestamps)
     batch = batch.with_values([response for response, _ in responses])
     batch = batch.with_timestamps([timestamp for _, timestamp in responses])
-    return batch.without([index for index, response in enumerate(batch.values) if response is _UNCHANGED])
+    return _with_results(batch)
 
 
 def notify(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
@@ -105,10 +116,13 @@ def notify(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
 
     def responses(foreign_key: bytes, value: Any) -> list[tuple[None, tuple[Subscription, Any]]]:
         prefix = subscription_prefix(foreign_key)
-        return [(None, (decode_subscription(data), value)) for _, data, _ in store.scan(prefix, _successor(prefix))]
+        subscribers = store.scan(prefix, _successor(prefix))
+        # They need no key yet: a response is written with the primary key in its subscription.
+        return [(None, (decode_subscription(data), value)) for _, data, _ in subscribers]
 
     batch, keys = context.keyed(join.right_key, batch, tombstones=True)
-    return flattened(*context.apply(responses, batch, keys, batch.values))
+    batch, groups = context.apply(responses, batch, keys, batch.values)
+    return flattened(batch, groups)
 
 
 class ResponseWriter(Operator):
@@ -120,36 +134,48 @@ class ResponseWriter(Operator):
         self._context = context
 
     def process(self, batch: Batch) -> None:
-        context, description = self._context, f"a value for topic {self._topic!r}"
         responses = [Response(subscription.value_hash, value) for subscription, value in batch.values]
-        batch, values = context.serialize(self._responses, batch, responses, description)
+        description = f"a value for topic {self._topic!r}"
+        batch, values = self._context.serialize(self._responses, batch, responses, description)
         keys: list[bytes | None] = [subscription.primary_key for subscription, _ in batch.values]
         partitions = [subscription.partition for subscription, _ in batch.values]
-        context.outputs.append(Output(self._topic, keys, values, batch.timestamps, batch.headers, None, partitions))
+        output = Output(self._topic, keys, values, batch.timestamps, batch.headers, partitions=partitions)
+        self._context.outputs.append(output)
 
 
 def resolve(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
     """Join the responses that are still current with their left rows, and store the results."""
-    left, result = context.stores[join.left.name], context.stores[join.result.name]
+    left = context.stores[join.left.name]
+    result = context.stores[join.result.name]
     sends_old_values = join.result_view.sends_old_values
 
     def change(key: bytes, response: Response, timestamp: int) -> tuple[Any, Any]:
-        row, old = left.read(key)[0], result.read(key)[0]
+        """Return the new and the old value of the result."""
+        row, _ = left.read(key)
         if value_hash(row) != response.value_hash:
             context.dropped["stale response"] += 1
-            return _UNCHANGED, None
-        is_unmatched = response.value is None and join.kind is JoinKind.INNER
-        new = None if row is None or is_unmatched else join.joiner(left.decode(row), response.value)
-        reject_coroutine(new)
+            return _NO_RESULT, None
+        if row is None or (response.value is None and join.kind is JoinKind.INNER):
+            new = None
+        else:
+            new = join.joiner(left.decode(row), response.value)
+            reject_coroutine(new)
+        old, _ = result.read(key)
         if new is None and old is None:
-            return _UNCHANGED, None
+            return _NO_RESULT, None
         result.write(key, result.encode(new), timestamp)
-        return new, result.decode(old) if sends_old_values and old is not None else None
+        if old is None or not sends_old_values:
+            return new, None
+        return new, result.decode(old)
 
     batch, keys = context.keyed(join.left.key, batch)
     batch, changes = context.apply(change, batch, keys, batch.values, batch.timestamps)
-    batch = batch.with_values([new for new, _ in changes], [old for _, old in changes] if sends_old_values else None)
-    return batch.without([index for index, new in enumerate(batch.values) if new is _UNCHANGED])
+    old_values = [old for _, old in changes] if sends_old_values else None
+    return _with_results(batch.with_values([new for new, _ in changes], old_values))
+
+
+def _with_results(batch: Batch) -> Batch:
+    return batch.without([index for index, value in enumerate(batch.values) if value is _NO_RESULT])
 
 
 def _successor(prefix: bytes) -> bytes:

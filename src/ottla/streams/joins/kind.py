@@ -5,7 +5,7 @@ from typing import Final
 
 LEFT: Final = 0
 RIGHT: Final = 1
-"""The sides of a join, as indexes: the other side is ``1 - side``."""
+"""The sides of a join, as indexes."""
 
 
 class JoinKind(Enum):
@@ -18,3 +18,7 @@ class JoinKind(Enum):
     def keeps_unmatched(self, side: int) -> bool:
         """Return True if a record of this side has a result without a match."""
         return self is JoinKind.OUTER or (self is JoinKind.LEFT and side == LEFT)
+
+
+def other_side(side: int) -> int:
+    return RIGHT if side == LEFT else LEFT

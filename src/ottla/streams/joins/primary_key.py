@@ -12,14 +12,18 @@ from msgspec import Struct
 
 from ottla.formats.serdes import Serde
 from ottla.streams.batch import Batch
-from ottla.streams.joins.kind import LEFT, RIGHT, JoinKind
+from ottla.streams.joins.kind import LEFT, RIGHT, JoinKind, other_side
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.tables import Lookup, View
 
-Row = tuple[Any, Any, int]
-"""The new value of a key, its old value if that is known, and a timestamp."""
-Result = Row | None
-"""A change of the join's result, or None if nothing is emitted."""
+
+class _Change(Struct, gc=False):
+    """The change of one key, in one of the tables or in the result. None is a missing row."""
+
+    new: Any
+    old: Any
+    """Also None if no operator needs old values."""
+    timestamp: int
 
 
 class TableJoin(Struct, frozen=True, kw_only=True, eq=False):
@@ -40,14 +44,26 @@ class TableJoin(Struct, frozen=True, kw_only=True, eq=False):
         return self.joiner(left, right) if self.has_row(left, right) else None
 
     def lookup(self, context: Context) -> Lookup:
-        find_left, find_right = (side.lookup(context) for side in self.sides)
+        find_left = self.sides[LEFT].lookup(context)
+        find_right = self.sides[RIGHT].lookup(context)
 
         def find(key: Any) -> tuple[Any, int]:
-            (left, left_timestamp), (right, right_timestamp) = find_left(key), find_right(key)
+            left, left_timestamp = find_left(key)
+            right, right_timestamp = find_right(key)
             value = self.value(left, right)
-            return value, -1 if value is None else max(left_timestamp, right_timestamp)
+            if value is None:
+                return None, -1
+            return value, max(left_timestamp, right_timestamp)
 
         return find
+
+
+class _HeldKey(Struct):
+    """The changes of one key that are held back."""
+
+    record: Batch
+    """The last record that has changed the key. The result gets its headers and its position."""
+    sides: list[_Change | None]
 
 
 class _Held(Struct):
@@ -55,8 +71,7 @@ class _Held(Struct):
 
     depth: int = 0
     """How many common ancestors of the two tables are forwarding it."""
-    changes: dict[bytes, tuple[Batch, list[Row | None]]] = {}
-    """The last record of each key, and the change of each side."""
+    keys: dict[bytes, _HeldKey] = {}
 
 
 class _JoinOperator(Operator):
@@ -68,19 +83,20 @@ class _JoinOperator(Operator):
         self._context = context
         self._forward = forward
 
-    def _combine(self, left: Row, right: Row) -> Row:
-        value = self._join.value
-        old = value(left[1], right[1]) if self._result.sends_old_values else None
-        return value(left[0], right[0]), old, max(left[2], right[2])
+    def _combine(self, left: _Change, right: _Change) -> _Change:
+        old = self._join.value(left.old, right.old) if self._result.sends_old_values else None
+        new = self._join.value(left.new, right.new)
+        return _Change(new, old, max(left.timestamp, right.timestamp))
 
-    def _emit(self, batch: Batch, results: list[Result]) -> None:
-        rows = [row for row in results if row is not None]
-        if not rows:
+    def _emit(self, batch: Batch, results: list[_Change | None]) -> None:
+        """Forward the change of the result that each record has caused, if any."""
+        changes = [change for change in results if change is not None]
+        if not changes:
             return
-        batch = batch.without([index for index, row in enumerate(results) if row is None])
-        values, old_values, timestamps = map(list, zip(*rows, strict=True))
-        batch = batch.with_values(values, old_values if self._result.sends_old_values else None)
-        self._forward(batch.with_timestamps(timestamps))
+        batch = batch.without([index for index, change in enumerate(results) if change is None])
+        old_values = [change.old for change in changes] if self._result.sends_old_values else None
+        batch = batch.with_values([change.new for change in changes], old_values)
+        self._forward(batch.with_timestamps([change.timestamp for change in changes]))
 
 
 class JoinSide(_JoinOperator):
@@ -89,34 +105,38 @@ class JoinSide(_JoinOperator):
     def __init__(self, side: int, join: TableJoin, result: View, context: Context, forward: Forward) -> None:
         super().__init__(join, result, context, forward)
         self._side = side
+        self._find_match = self._find[other_side(side)]
         self._keeps_unmatched = join.kind.keeps_unmatched(side)
 
     def process(self, batch: Batch) -> None:
         if self._held.depth:
             self._hold(batch)
-        else:
-            old_values = batch.old_values or [None] * len(batch.keys)
-            self._emit(
-                *self._context.apply(self._change, batch, batch.keys, batch.values, old_values, batch.timestamps)
-            )
+            return
+        old_values = batch.old_values or [None] * len(batch.keys)
+        columns = batch.keys, batch.values, old_values, batch.timestamps
+        batch, results = self._context.apply(self._join_change, batch, *columns)
+        self._emit(batch, results)
 
-    def _change(self, key: Any, new: Any, old: Any, timestamp: int) -> Result:
-        match, match_timestamp = self._find[1 - self._side](key)
-        if match is None and not (self._keeps_unmatched and (new is not None or old is not None)):
-            return None
-        changed, unchanged = (new, old, timestamp), (match, match, match_timestamp)
-        return self._combine(changed, unchanged) if self._side == LEFT else self._combine(unchanged, changed)
+    def _join_change(self, key: Any, new: Any, old: Any, timestamp: int) -> _Change | None:
+        match, match_timestamp = self._find_match(key)
+        if match is None and (not self._keeps_unmatched or (new is None and old is None)):
+            return None  # The result has no row for the key, and had none.
+        changed = _Change(new, old, timestamp)
+        unchanged = _Change(match, match, match_timestamp)
+        if self._side == LEFT:
+            return self._combine(changed, unchanged)
+        return self._combine(unchanged, changed)
 
     def _hold(self, batch: Batch) -> None:
-        changes = self._held.changes
         batch, keys = self._context.keyed(self._join.key, batch, tombstones=True)
         for key, record in zip(keys, batch.singles(), strict=True):
             assert record.old_values is not None
-            rows: list[Row | None] = changes[key][1] if key in changes else [None, None]
-            earlier = rows[self._side]
-            old = record.old_values[0] if earlier is None else earlier[1]
-            rows[self._side] = record.values[0], old, record.timestamps[0]
-            changes[key] = record, rows
+            held = self._held.keys.setdefault(key, _HeldKey(record, [None, None]))
+            held.record = record
+            # Several changes of one side become one, from the first old value to the last new one.
+            earlier = held.sides[self._side]
+            old = record.old_values[0] if earlier is None else earlier.old
+            held.sides[self._side] = _Change(record.values[0], old, record.timestamps[0])
 
 
 class Hold(_JoinOperator):
@@ -130,18 +150,22 @@ class Release(_JoinOperator):
     """The last child of a common ancestor of the two tables. The outermost one emits the held changes."""
 
     def process(self, batch: Batch) -> None:
-        held = self._held
-        held.depth -= 1
-        if not held.depth:
-            changes, held.changes = held.changes, {}
-            for record, rows in changes.values():
-                self._emit(*self._context.apply(self._change, record, record.keys, [rows]))
+        self._held.depth -= 1
+        if self._held.depth:
+            return
+        released = self._held.keys
+        self._held.keys = {}
+        for held in released.values():
+            record, results = self._context.apply(self._join_changes, held.record, held.record.keys, [held.sides])
+            self._emit(record, results)
 
-    def _change(self, key: Any, rows: list[Row | None]) -> Result:
-        left, right = (rows[side] or self._unchanged(side, key) for side in (LEFT, RIGHT))
-        has_row = self._join.has_row
-        return self._combine(left, right) if has_row(left[0], right[0]) or has_row(left[1], right[1]) else None
+    def _join_changes(self, key: Any, sides: list[_Change | None]) -> _Change | None:
+        left = sides[LEFT] or self._unchanged(LEFT, key)
+        right = sides[RIGHT] or self._unchanged(RIGHT, key)
+        if self._join.has_row(left.new, right.new) or self._join.has_row(left.old, right.old):
+            return self._combine(left, right)
+        return None
 
-    def _unchanged(self, side: int, key: Any) -> Row:
+    def _unchanged(self, side: int, key: Any) -> _Change:
         value, timestamp = self._find[side](key)
-        return value, value, timestamp
+        return _Change(value, value, timestamp)

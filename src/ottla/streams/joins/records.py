@@ -18,7 +18,8 @@ TRIM_BYTES_MIN: Final = 64 << 10
 RECORD_OVERHEAD_BYTES: Final = 300
 
 Match = tuple[int, bytes, bytes]
-"""The timestamp, the sequence number and the serialized value of a record."""
+"""The timestamp, the sequence number and the serialized value of a record. Tuples are the quickest to sort."""
+_TIMESTAMP: Final = 0
 
 
 class JoinRecords:
@@ -43,28 +44,33 @@ class JoinRecords:
     def between(self, key: bytes, first: int, last: int) -> Sequence[Match]:
         """Return the records of a key in an inclusive range of timestamps, in their order."""
         found = self._by_key.get(key, ())
-        if found and not (first <= found[0][0] and found[-1][0] <= last):
+        # A tuple of only a timestamp sorts before all records with that timestamp. Mostly all are in the range.
+        if found and (found[0][_TIMESTAMP] < first or found[-1][_TIMESTAMP] > last):
             found = found[bisect_left(found, (first,)) : bisect_left(found, (last + 1,))]
         if first >= self._complete_from:
             return found
-        older = self.entries.of_key(key, first, min(last, self._complete_from - 1))
-        return [*(row[1:4] for row in older), *found]
+        rows = self.entries.of_key(key, first, min(last, self._complete_from - 1))
+        older = [(timestamp, sequence, value) for _, timestamp, sequence, value, _ in rows]
+        return [*older, *found]
 
     def _trim(self) -> None:
         """Drop the records that have expired, or all of them if the others take too much memory."""
-        start = self._complete_from = max(self._complete_from, self.entries.retained_from)
+        start = max(self._complete_from, self.entries.retained_from)
+        self._complete_from = start
         self._by_key = {
             key: records[bisect_left(records, (start,)) :]
             for key, records in self._by_key.items()
-            if records[-1][0] >= start
+            if records[-1][_TIMESTAMP] >= start
         }
         self._size_bytes = sum(
             RECORD_OVERHEAD_BYTES + len(key) + len(value)
             for key, records in self._by_key.items()
             for _, _, value in records
         )
+        # The size may double until the next trim, which keeps the cost of trims constant for each record.
         if 2 * self._size_bytes > PROCESS_BYTES_MAX // len(_OF_PROCESS):
-            self._by_key, self._size_bytes = {}, 0
+            self._by_key = {}
+            self._size_bytes = 0
             self._complete_from = self.entries.newest + 1 + PAUSE_RETENTIONS * self.entries.spec.retention_ms
         self._trim_at_bytes = max(2 * self._size_bytes, TRIM_BYTES_MIN)
 

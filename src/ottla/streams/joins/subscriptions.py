@@ -19,6 +19,7 @@ _SUBSCRIPTION_VERSION: Final = 1
 _RESPONSE_VERSION: Final = 0
 _NO_HASH: Final = 0x80
 _HASH_BYTES: Final = 16
+_PARTITION_BYTES: Final = 4
 _HASH_SEED: Final = 104_729
 _HASH: Final = struct.Struct(">QQ")
 
@@ -62,13 +63,18 @@ def subscription_prefix(foreign_key: bytes) -> bytes:
 
 
 def encode_subscription(subscription: Subscription) -> bytes:
-    head = bytes([_SUBSCRIPTION_VERSION | (0 if subscription.value_hash else _NO_HASH), subscription.instruction])
-    return head + subscription.value_hash + subscription.primary_key + subscription.partition.to_bytes(4)
+    version = _version_byte(_SUBSCRIPTION_VERSION, subscription.value_hash)
+    head = bytes([version, subscription.instruction])
+    partition = subscription.partition.to_bytes(_PARTITION_BYTES)
+    return head + subscription.value_hash + subscription.primary_key + partition
 
 
 def decode_subscription(data: bytes) -> Subscription:
-    end = 2 + _hash_size(data, _SUBSCRIPTION_VERSION, other_bytes=6)
-    return Subscription(Instruction(data[1]), data[2:end], data[end:-4], int.from_bytes(data[-4:]))
+    hash_start = 2  # After the version and the instruction.
+    hash_end = hash_start + _hash_size(data, _SUBSCRIPTION_VERSION, other_bytes=hash_start + _PARTITION_BYTES)
+    primary_key = data[hash_end:-_PARTITION_BYTES]
+    partition = int.from_bytes(data[-_PARTITION_BYTES:])
+    return Subscription(Instruction(data[1]), data[hash_start:hash_end], primary_key, partition)
 
 
 SUBSCRIPTION: Final = Serde("subscription", encode_subscription, decode_subscription, immutable=True)
@@ -78,21 +84,30 @@ def response_serde(value: Serde) -> Serde:
     """Return the serde of responses whose values have this serde."""
 
     def serialize(response: Response) -> bytes:
-        head = bytes([_RESPONSE_VERSION | (0 if response.value_hash else _NO_HASH)]) + response.value_hash
+        head = bytes([_version_byte(_RESPONSE_VERSION, response.value_hash)]) + response.value_hash
         return head if response.value is None else head + value.serialize(response.value)
 
     def deserialize(data: bytes) -> Response:
-        end = 1 + _hash_size(data, _RESPONSE_VERSION, other_bytes=1)
-        return Response(data[1:end], value.deserialize(data[end:]) if len(data) > end else None)
+        hash_end = 1 + _hash_size(data, _RESPONSE_VERSION, other_bytes=1)
+        right_value = value.deserialize(data[hash_end:]) if len(data) > hash_end else None
+        return Response(data[1:hash_end], right_value)
 
     return Serde(f"subscription response of {value.name}", serialize, deserialize)
 
 
+def _version_byte(version: int, row_hash: bytes) -> int:
+    return version if row_hash else version | _NO_HASH
+
+
 def _hash_size(data: bytes, version: int, *, other_bytes: int) -> int:
     """Return the size of a message's hash. Raises ``ValueError`` for another version and for a truncated message."""
-    if data and data[0] & ~_NO_HASH != version:
-        raise ValueError(f"version {data[0] & ~_NO_HASH} is not supported, only version {version}")
-    size = 0 if data and data[0] & _NO_HASH else _HASH_BYTES
+    size = _HASH_BYTES
+    if data:
+        found = data[0] & ~_NO_HASH
+        if found != version:
+            raise ValueError(f"version {found} is not supported, only version {version}")
+        if data[0] & _NO_HASH:
+            size = 0
     if len(data) < size + other_bytes:
         raise ValueError(f"it is truncated after {len(data)} bytes")
     return size

@@ -14,21 +14,37 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.streams.joins.kind import LEFT, RIGHT
 from ottla.streams.stores import Store
 
-_SIDES: Final = (b"\x01", b"\x00")
-_LIST_HEAD_BYTES: Final = 5
+_SIDE_BYTES: Final = {LEFT: b"\x01", RIGHT: b"\x00"}
+_TIME_BYTES: Final = 8
+_KEY_START: Final = 1 + _TIME_BYTES
+"""In a changelog key and in a local key alike."""
+_SIZE_BYTES: Final = 4
+_LIST_FORMAT: Final = b"\x01"
+_LIST_HEAD_BYTES: Final = len(_LIST_FORMAT) + _SIZE_BYTES
 
-Unmatched = tuple[int, bytes, bytes]
-"""The timestamp, key and value of a record."""
+
+class Unmatched(Struct, gc=False):
+    """A serialized record without a match."""
+
+    side: int
+    timestamp: int
+    key: bytes
+    value: bytes
 
 
 class UnmatchedLayout(Struct, frozen=True):
     def to_local(self, key: bytes, value: bytes | None, timestamp: int) -> tuple[bytes, bytes | None]:
-        return key[8:9] + key[:8] + key[9:], value
+        time = key[:_TIME_BYTES]
+        side = key[_TIME_BYTES:_KEY_START]
+        return side + time + key[_KEY_START:], value
 
     def to_changelog(self, key: bytes, value: bytes | None, timestamp: int) -> tuple[bytes, bytes | None]:
-        return key[1:9] + key[:1] + key[9:], value
+        side = key[:1]
+        time = key[1:_KEY_START]
+        return time + side + key[_KEY_START:], value
 
 
 class UnmatchedRecords:
@@ -38,38 +54,49 @@ class UnmatchedRecords:
         self.oldest: float = 0
         """No record has a lower timestamp."""
         self._store = store
-        self._side = _SIDES[side]
+        self._side = side
+        self._side_byte = _SIDE_BYTES[side]
 
     def add(self, timestamp: int, key: bytes, value: bytes) -> None:
-        local_key = self._side + timestamp.to_bytes(8) + key
-        stored = self._store.read(local_key)[0] or bytes(_LIST_HEAD_BYTES)
-        head = b"\x01" + (int.from_bytes(stored[1:_LIST_HEAD_BYTES]) + 1).to_bytes(4)
-        element = (len(value) + 1).to_bytes(4) + self._side + value
-        self._store.write(local_key, head + stored[_LIST_HEAD_BYTES:] + element, timestamp)
+        """Append a record to the list of those with its timestamp and key."""
+        local_key = self._side_byte + timestamp.to_bytes(_TIME_BYTES) + key
+        stored, _ = self._store.read(local_key)
+        count = 0
+        elements = b""
+        if stored is not None:
+            count = int.from_bytes(stored[len(_LIST_FORMAT) : _LIST_HEAD_BYTES])
+            elements = stored[_LIST_HEAD_BYTES:]
+        element = self._side_byte + value
+        elements += len(element).to_bytes(_SIZE_BYTES) + element
+        self._store.write(local_key, _LIST_FORMAT + (count + 1).to_bytes(_SIZE_BYTES) + elements, timestamp)
         self.oldest = min(self.oldest, timestamp)
 
     def discard(self, timestamp: int, key: bytes) -> None:
         """Forget all records with this timestamp and key."""
-        self._store.delete(self._side + timestamp.to_bytes(8) + key, timestamp)
+        self._store.delete(self._side_byte + timestamp.to_bytes(_TIME_BYTES) + key, timestamp)
 
     def take_before(self, end: int) -> list[Unmatched]:
         """Remove and return the records whose timestamps are below ``end``, which must exceed ``oldest``."""
-        start, self.oldest = self._side + int(self.oldest).to_bytes(8), inf
+        start = self._side_byte + int(self.oldest).to_bytes(_TIME_BYTES)
+        self.oldest = inf
         due = []
-        for local_key, values, _ in self._store.scan(start, self._side + b"\xff"):
-            timestamp = int.from_bytes(local_key[1:9])
+        for local_key, values, _ in self._store.scan(start, self._side_byte + b"\xff"):
+            timestamp = int.from_bytes(local_key[1:_KEY_START])
             if timestamp >= end:
                 self.oldest = timestamp
                 break
-            due.append((timestamp, local_key[9:], values))
-        for timestamp, key, _ in due:
+            due.append((timestamp, local_key[_KEY_START:], values))
+        records = []
+        for timestamp, key, values in due:
             self.discard(timestamp, key)
-        return [(timestamp, key, value) for timestamp, key, values in due for value in _elements(values)]
+            records += [Unmatched(self._side, timestamp, key, value) for value in _list_values(values)]
+        return records
 
 
-def _elements(values: bytes) -> Iterator[bytes]:
+def _list_values(values: bytes) -> Iterator[bytes]:
     position = _LIST_HEAD_BYTES
     while position < len(values):
-        end = position + 4 + int.from_bytes(values[position : position + 4])
-        yield values[position + 5 : end]
+        start = position + _SIZE_BYTES
+        end = start + int.from_bytes(values[position:start])
+        yield values[start + 1 : end]  # Without the side.
         position = end

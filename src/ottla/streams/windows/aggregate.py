@@ -7,7 +7,7 @@ close time and the new one. The close time is a mark with the store's name, as i
 from collections.abc import Callable
 from itertools import islice
 from math import inf
-from typing import Any, Final
+from typing import Final
 
 from msgspec import Struct
 
@@ -45,7 +45,8 @@ class WindowAggregate(Operator):
     """Aggregates records in windows. A record that fails does not advance the close time."""
 
     def __init__(self, aggregation: WindowedAggregation, context: Context, forward: Forward) -> None:
-        windows, self._name = aggregation.windows, aggregation.store.name
+        windows = aggregation.windows
+        self._name = aggregation.store.name
         self._context = context
         self._forward = forward if aggregation.finals.has_update_consumers() else None
         self._forward_final = aggregation.finals.forward_in(context)
@@ -57,48 +58,24 @@ class WindowAggregate(Operator):
         self._idle = None if windows.idle_ms is None else IdleClock(windows.idle_ms, context.clock)
         self.observes_idleness = self._idle is not None
         self._idle_closings = None if aggregation.idle_store is None else context.stores[aggregation.idle_store.name]
-        self._close_time = context.marks[self._name] = self._resumed_close_time()
+        self._close_time = self._resumed_close_time()
+        context.marks[self._name] = self._close_time
         self._emitted_until = self._close_time
         """The close time up to which final results were emitted."""
+        self._open_past_end_ms = 1 if self._windower.inclusive else 0
+        """A window is closed when the close time is so far past its end."""
         self._first_end = self._find_first_end()
         """No window that is open, or not yet emitted, ends earlier."""
         self._awaits_closing = self._forward_final is not None or self._idle is not None
+        """Whether anything happens at the moment when a window closes."""
         self._expire()
 
     def process(self, batch: Batch) -> None:
         batch, keys = self._context.keyed(self._entries.inner_key, batch)
         if not keys:
             return
-        add, delay_ms, inclusive = self._windower.add, self._delay_ms, self._windower.inclusive
-        close_time, awaits_closing, forwards = self._close_time, self._awaits_closing, self._forward is not None
-        late = self._late
-        updates: list[Update] = []
-        indexes: list[int] = []
-        for index, (key, value, timestamp) in enumerate(zip(keys, batch.values, batch.timestamps, strict=True)):
-            advanced = timestamp - delay_ms if timestamp - delay_ms > close_time else close_time  # noqa: FURB136
-            try:
-                changed = add(key, value, timestamp, advanced)
-            except Exception as error:
-                self._context.fail(batch, index, error)
-                continue
-            close_time = advanced
-            if late.is_pending:
-                late.drop(batch, index)
-            for update in changed:
-                if update[1] < self._first_end:  # noqa: PLR1730 - min() is slower
-                    self._first_end = update[1]
-                if forwards:
-                    updates.append(update)
-                    indexes.append(index)
-            closes = awaits_closing and self._first_end + inclusive <= close_time
-            if closes or len(updates) >= FORWARD_RECORDS_MAX:
-                self._forward_updates(batch, indexes, updates)
-                updates, indexes = [], []
-            if closes:
-                self._close_time = close_time
-                self._close_windows()
-        self._forward_updates(batch, indexes, updates)
-        self._context.marks[self._name] = self._close_time = close_time
+        self._add_records(batch, keys)
+        self._context.marks[self._name] = self._close_time
         self._expire()
         self._late.warn_if_due(self._context.clock())
         if self._idle is not None:
@@ -106,16 +83,57 @@ class WindowAggregate(Operator):
 
     def advance_wall_clock(self, now_ms: int, *, caught_up: bool) -> None:
         self._late.warn_if_due(now_ms)
-        if self._idle is None or self._close_time + self._delay_ms < 0:  # Event time begins with the first record.
+        stream_time = self._close_time + self._delay_ms
+        if self._idle is None or stream_time < 0:  # Event time begins with the first record.
             return
-        self._close_time += self._idle.elapsed_ms(now_ms, caught_up=caught_up)
-        self._close_time = min(self._close_time, TIMESTAMP_MAX)
-        if self._first_end + self._windower.inclusive <= self._close_time:
+        elapsed_ms = self._idle.elapsed_ms(now_ms, caught_up=caught_up)
+        self._close_time = min(self._close_time + elapsed_ms, TIMESTAMP_MAX)
+        if self._first_end + self._open_past_end_ms <= self._close_time:
             self._close_windows()
             # Not at every tick: an idle task would never stop committing.
             self._context.marks[self._name] = self._close_time
             assert self._idle_closings is not None
             self._idle_closings.put(_CLOSE_TIME, self._close_time, now_ms)
+
+    def _add_records(self, batch: Batch, keys: list[bytes]) -> None:
+        """Add records to their windows, and forward the updates and the final results in the order of their causes."""
+        # The loop runs for each record, so it reads local variables, and compares in place of min() and max().
+        add = self._windower.add
+        delay_ms = self._delay_ms
+        close_time = self._close_time
+        awaits_closing = self._awaits_closing
+        forwards_updates = self._forward is not None
+        late = self._late
+        updates: list[Update] = []
+        indexes: list[int] = []  # For each update, the record that has caused it.
+        for index, (key, value, timestamp) in enumerate(zip(keys, batch.values, batch.timestamps, strict=True)):
+            next_close_time = timestamp - delay_ms
+            if next_close_time < close_time:  # noqa: PLR1730
+                next_close_time = close_time
+            try:
+                changed = add(key, value, timestamp, next_close_time)
+            except Exception as error:
+                self._context.fail(batch, index, error)
+                continue
+            close_time = next_close_time
+            if late.is_pending:
+                late.drop(batch, index)
+            for update in changed:
+                if update.end < self._first_end:  # noqa: PLR1730
+                    self._first_end = update.end
+                if forwards_updates:
+                    updates.append(update)
+                    indexes.append(index)
+            closes_a_window = awaits_closing and self._first_end + self._open_past_end_ms <= close_time
+            if closes_a_window or len(updates) >= FORWARD_RECORDS_MAX:
+                self._forward_updates(batch, indexes, updates)
+                updates = []
+                indexes = []
+            if closes_a_window:
+                self._close_time = close_time
+                self._close_windows()
+        self._forward_updates(batch, indexes, updates)
+        self._close_time = close_time
 
     def _resumed_close_time(self) -> int:
         if self._name in self._context.marks:
@@ -123,7 +141,8 @@ class WindowAggregate(Operator):
         # Kafka Streams has committed last, or the offsets were moved, deleted or have expired. Closed windows stay
         # closed: the latest record in the store shows which they are, unless idle input has closed more.
         rows = self._entries.by_time(self._entries.retained_from, self._entries.newest)
-        close_time = max((self._windower.window_of(row)[2] for row in rows), default=-1) - self._delay_ms
+        stream_time = max((self._windower.window_of(row).timestamp for row in rows), default=-1)
+        close_time = stream_time - self._delay_ms
         if self._idle_closings is not None and (closed := self._idle_closings.get(_CLOSE_TIME)) is not None:
             return max(close_time, int(closed))
         return close_time
@@ -132,34 +151,47 @@ class WindowAggregate(Operator):
         """Forward the updates that the records with these indexes have caused."""
         if self._forward is None or not updates:
             return
-        starts, ends, aggregates, previous, timestamps = map(list, zip(*updates, strict=True))
         if indexes != list(range(len(batch))):
             batch = batch.chosen(indexes)
+        windows = [Windowed(key, update.start, update.end) for key, update in zip(batch.keys, updates, strict=True)]
+        aggregates = [update.aggregate for update in updates]
+        timestamps = [update.timestamp for update in updates]
         old_values = None
         if self._view.sends_old_values:
-            old_values = [None if data is None else self._entries.store.decode(data) for data in previous]
-        windows: list[Any] = list(map(Windowed, batch.keys, starts, ends))
+            decode = self._entries.store.decode
+            old_values = [None if update.previous is None else decode(update.previous) for update in updates]
         self._forward(Batch(windows, aggregates, timestamps, batch.headers, batch.offsets, old_values))
 
     def _close_windows(self) -> None:
         """Emit the windows that have closed since the last call, and find the next one to close."""
         if self._forward_final is not None:
-            open_from = self._windower.open_from
-            closed = self._entries.by_time(open_from(self._emitted_until), open_from(self._close_time) - 1)
+            was_open_from = self._windower.open_from(self._emitted_until)
+            open_from = self._windower.open_from(self._close_time)
+            closed = self._entries.by_time(was_open_from, open_from - 1)
             while rows := list(islice(closed, FORWARD_RECORDS_MAX)):
                 self._forward_final(self._final_results(rows))
         self._emitted_until = self._close_time
         self._first_end = self._find_first_end()
 
     def _find_first_end(self) -> float:
-        first = next(self._entries.by_time(self._windower.open_from(self._close_time), self._entries.newest), None)
-        return inf if first is None else self._windower.window_of(first)[1]
+        open_rows = self._entries.by_time(self._windower.open_from(self._close_time), self._entries.newest)
+        first = next(open_rows, None)
+        return inf if first is None else self._windower.window_of(first).end
 
     def _final_results(self, rows: list[Row]) -> Batch:
-        read_key, decode = self._entries.inner_key.deserialize, self._entries.store.decode
-        starts, ends, timestamps = zip(*map(self._windower.window_of, rows), strict=True)
-        windows = list(map(Windowed, [read_key(row[0]) for row in rows], starts, ends))
-        return Batch(windows, [decode(row[3]) for row in rows], list(timestamps))
+        read_key = self._entries.inner_key.deserialize
+        decode = self._entries.store.decode
+        windows = []
+        aggregates = []
+        timestamps = []
+        for row in rows:
+            key, _, _, data, _ = row
+            window = self._windower.window_of(row)
+            windows.append(Windowed(read_key(key), window.start, window.end))
+            aggregates.append(decode(data))
+            timestamps.append(window.timestamp)
+        return Batch(windows, aggregates, timestamps)
 
     def _expire(self) -> None:
+        # Retention alone could drop windows that are still open, or that a new window would copy.
         self._entries.expire(min(self._entries.retained_from, self._windower.needed_from(self._close_time)))

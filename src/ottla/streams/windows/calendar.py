@@ -48,7 +48,8 @@ class Calendar(FixedWindows):
         super().__init__(1000 * (_LONGEST_DAYS[unit] * _DAY_S + _CLOCK_CHANGE_S), grace, idle, retention)
 
     def end_of(self, start: int) -> int:
-        return 1000 * _bounds(self.unit, self.zone, start // 1000)[1]
+        _, end = _bounds(self.unit, self.zone, start // 1000)
+        return 1000 * end
 
     def starts_at(self, timestamp: int) -> tuple[range, range]:
         start, end = _bounds(self.unit, self.zone, timestamp // 1000)

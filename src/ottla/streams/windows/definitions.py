@@ -76,10 +76,14 @@ class Hopping(FixedWindows):
         return start + self.size_ms
 
     def starts_at(self, timestamp: int) -> tuple[range, range]:
-        size, advance = self.size_ms, self.advance_ms
-        first, last = (timestamp - size + advance) // advance * advance, timestamp // advance * advance
-        same = range(max(last, first - advance + size), min(last + advance, first + size))
-        return range(max(first, 0), last + 1, advance), same
+        size = self.size_ms
+        advance = self.advance_ms
+        first = (timestamp - size + advance) // advance * advance
+        last = timestamp // advance * advance
+        # The windows change when one starts, and when one ends.
+        same_from = max(last, first - advance + size)
+        same_until = min(last + advance, first + size)
+        return range(max(first, 0), last + 1, advance), range(same_from, same_until)
 
 
 class Tumbling(Hopping):

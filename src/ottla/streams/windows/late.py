@@ -43,5 +43,6 @@ class LateRecords:
                 grace_ms=self._grace_ms,
                 needed_grace_ms=self._grace_ms + self._shortfall_ms,
             )
-            self._unreported = self._shortfall_ms = 0
+            self._unreported = 0
+            self._shortfall_ms = 0
             self._next_warning_ms = now_ms + WARNING_INTERVAL_MS

@@ -7,7 +7,7 @@ from ottla.streams.durations import TIMESTAMP_MAX
 from ottla.streams.operators.aggregate import Aggregator
 from ottla.streams.stores.segmented import Row, SegmentedStore, pack_time
 from ottla.streams.windows.definitions import Session
-from ottla.streams.windows.windower import Late, Update, Windower
+from ottla.streams.windows.windower import Late, StoredWindow, Update, Windower
 
 
 class SessionWindower(Windower):
@@ -33,31 +33,45 @@ class SessionWindower(Windower):
         self._late = late
 
     def add(self, key: bytes, value: Any, timestamp: int, close_time: int) -> list[Update]:
-        entries, store = self._entries, self._entries.store
-        nearby: list[Update] = []
-        for _, end, tail, data, _ in entries.of_key(key, max(timestamp - self._gap, close_time), TIMESTAMP_MAX):
-            if (start := int.from_bytes(tail)) > timestamp + self._gap:
-                break
-            nearby.append((start, end, None, data, end))
-        if not nearby and timestamp < close_time:
+        entries = self._entries
+        store = entries.store
+        deletions = self._deletions_near(key, timestamp, close_time)
+        if not deletions and timestamp < close_time:
             self._late(close_time - timestamp)
             return []
-        first = last = timestamp
+        start = timestamp
+        end = timestamp
         aggregate = self._aggregator.initial()
-        for start, end, _, previous, _ in nearby:
-            assert previous is not None
-            first, last, aggregate = min(first, start), max(last, end), self._merge(aggregate, store.decode(previous))
+        for session in deletions:
+            assert session.previous is not None
+            start = min(start, session.start)
+            end = max(end, session.end)
+            aggregate = self._merge(aggregate, store.decode(session.previous))
         aggregate = self._aggregator.add(aggregate, value)
-        encoded = store.encode(aggregate)
-        old = nearby.pop()[3] if nearby and first == last else None
-        for start, end, *_ in nearby:
-            entries.write(key, end, pack_time(start), None, timestamp)
-        entries.write(key, last, pack_time(first), encoded, timestamp)
-        return [*nearby, (first, last, aggregate, old, last)]
+        data = store.encode(aggregate)  # It may raise, so it precedes all writes.
+        previous = None
+        if deletions and start == end:
+            # Kafka Streams updates a session of one instant in place. It deletes any other, even if its bounds stay.
+            previous = deletions.pop().previous
+        for session in deletions:
+            entries.write(key, session.end, pack_time(session.start), None, timestamp)
+        entries.write(key, end, pack_time(start), data, timestamp)
+        return [*deletions, Update(start, end, aggregate, previous, end)]
 
     def open_from(self, close_time: int) -> int:
-        return close_time
+        return close_time  # A session is stored under its end.
 
-    def window_of(self, row: Row) -> tuple[int, int, int]:
-        _, end, tail, _, _ = row
-        return int.from_bytes(tail), end, end
+    def window_of(self, row: Row) -> StoredWindow:
+        _, end, packed_start, _, _ = row
+        return StoredWindow(int.from_bytes(packed_start), end, end)
+
+    def _deletions_near(self, key: bytes, timestamp: int, close_time: int) -> list[Update]:
+        """Return a deletion for each open session of a key that is within the gap of a timestamp, oldest first."""
+        deletions = []
+        earliest_end = max(timestamp - self._gap, close_time)
+        for _, end, packed_start, data, _ in self._entries.of_key(key, earliest_end, TIMESTAMP_MAX):
+            start = int.from_bytes(packed_start)
+            if start > timestamp + self._gap:
+                break  # Sessions do not overlap, so all others start later still.
+            deletions.append(Update(start, end, None, data, end))
+        return deletions

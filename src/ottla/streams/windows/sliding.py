@@ -5,6 +5,9 @@ ends at it, and a right window, which starts just after it and is stored once it
 a copy of the neighbour that has the same records. The timestamp of a stored window is that of its latest record.
 
 No window starts before the epoch: records in the first ``size`` milliseconds share the left window that starts at 0.
+
+With a size of 10, records at 20 and 25 make the windows [10, 20], [15, 25] and [21, 31]. The right window of the second
+record, [26, 36], is still empty.
 """
 
 from typing import Any
@@ -15,7 +18,7 @@ from ottla.streams.operators.aggregate import Aggregator
 from ottla.streams.stores.segmented import Row, SegmentedStore
 from ottla.streams.stores.window import NO_SEQUENCE
 from ottla.streams.windows.definitions import Sliding
-from ottla.streams.windows.windower import Late, Update, Windower
+from ottla.streams.windows.windower import Late, StoredWindow, Update, Windower
 
 
 class _Window(Struct):
@@ -39,23 +42,33 @@ class SlidingWindower(Windower):
         self._late = late
 
     def add(self, key: bytes, value: Any, timestamp: int, close_time: int) -> list[Update]:
-        size, store, initial, add = self._size, self._entries.store, self._aggregator.initial, self._aggregator.add
-        changed = []
-        if timestamp + size >= close_time:
-            changed = self._early_windows(key, timestamp) if timestamp < size else self._windows(key, timestamp)
+        size = self._size
+        store = self._entries.store
+        add = self._aggregator.add
+        if timestamp + size < close_time:
+            changed = []  # Even the last window that could contain the record is closed.
+        elif timestamp < size:
+            changed = self._early_windows(key, timestamp)
+        else:
+            changed = self._windows(key, timestamp)
         updates: list[Update] = []
         writes = []
         for window in changed:
-            if window.start + size >= close_time:
-                aggregate = initial() if window.data is None else store.decode(window.data)
-                if window.start <= timestamp:  # Any but the record's own right window.
-                    aggregate = add(aggregate, value)
-                latest, old = max(window.latest, timestamp), window.data if window.stored else None
-                writes.append((window.start, store.encode(aggregate), latest))
-                updates.append((window.start, window.start + size, aggregate, old, latest))
+            end = window.start + size
+            if end < close_time:
+                continue
+            aggregate = self._aggregator.initial() if window.data is None else store.decode(window.data)
+            if window.start <= timestamp:  # Any but the record's own right window.
+                aggregate = add(aggregate, value)
+            latest = max(window.latest, timestamp)
+            previous = window.data if window.stored else None
+            writes.append((window.start, store.encode(aggregate), latest))
+            updates.append(Update(window.start, end, aggregate, previous, latest))
+        # Only now: a record that fails in one window must change none.
         for start, data, latest in writes:
             self._entries.write(key, start, NO_SEQUENCE, data, latest)
-        if (left_end := max(timestamp, size)) < close_time:
+        left_end = max(timestamp, size)
+        if left_end < close_time:
             self._late(close_time - left_end)
         return updates
 
@@ -63,11 +76,12 @@ class SlidingWindower(Windower):
         return close_time - self._size
 
     def needed_from(self, close_time: int) -> int:
+        # A record is added up to one size before the close time, and ``_windows`` looks back two more.
         return close_time - 3 * self._size
 
-    def window_of(self, row: Row) -> tuple[int, int, int]:
+    def window_of(self, row: Row) -> StoredWindow:
         _, start, _, _, timestamp = row
-        return start, start + self._size, timestamp
+        return StoredWindow(start, start + self._size, timestamp)
 
     def _windows(self, key: bytes, timestamp: int) -> list[_Window]:
         """Return the windows that a record changes: the stored ones that contain it, newest first, then new ones."""
@@ -87,13 +101,20 @@ class SlidingWindower(Windower):
             if start < left_start:
                 break
         created = []
+        # The right window of the previous record, if this record is the first in it.
         if previous is not None and previous.latest + 1 >= left_start and previous.latest + 1 not in starts:
             created.append(_Window(previous.latest + 1))
+        # The left window. Without this record it has those of the previous record's window, or none.
         if left_start not in starts:
-            has_records = previous is not None and previous.latest >= left_start
-            created.append(_Window(left_start, previous.data if previous and has_records else None))
-        if timestamp + 1 not in starts and containing and containing[0].latest > timestamp:
-            created.append(_Window(timestamp + 1, containing[0].data, containing[0].latest))
+            if previous is not None and previous.latest >= left_start:
+                created.append(_Window(left_start, previous.data))
+            else:
+                created.append(_Window(left_start))
+        # The right window, if the record is out of order. It has the records of the newest window around this one.
+        if timestamp + 1 not in starts and containing:
+            newest = containing[0]
+            if newest.latest > timestamp:
+                created.append(_Window(timestamp + 1, newest.data, newest.latest))
         return containing + created
 
     def _early_windows(self, key: bytes, timestamp: int) -> list[_Window]:
@@ -104,9 +125,11 @@ class SlidingWindower(Windower):
         }
         first = stored.get(0, _Window(0))
         changed = [window for start, window in stored.items() if 0 < start <= timestamp]
-        nearest = changed[-1] if changed else first
-        if timestamp + 1 not in stored and nearest.latest > timestamp:
-            changed.append(_Window(timestamp + 1, nearest.data, nearest.latest))
+        # The right window, if the record is out of order.
+        newest = changed[-1] if changed else first
+        if timestamp + 1 not in stored and newest.latest > timestamp:
+            changed.append(_Window(timestamp + 1, newest.data, newest.latest))
+        # The right window of the previous record, if this record is the first in it.
         if first.stored and first.latest < timestamp and first.latest + 1 not in stored:
             changed.append(_Window(first.latest + 1))
         return [*changed, first]

@@ -34,13 +34,15 @@ def suppressed_view(parent: View, store: StoreSpec, value: Serde) -> View:
     """Return the view in which a key with a pending change still has the value that was last emitted."""
 
     def lookup(context: Context) -> Lookup:
-        buffer, find = SuppressionBuffer(context.stores[store.name]), parent.lookup(context)
+        buffer = SuppressionBuffer(context.stores[store.name])
+        find = parent.lookup(context)
 
         def find_emitted(key: Any) -> tuple[Any, int]:
             pending = buffer.get(store.key.serialize(key))
             if pending is None:
                 return find(key)
-            return None if pending.prior is None else value.deserialize(pending.prior), -1
+            emitted = None if pending.prior is None else value.deserialize(pending.prior)
+            return emitted, -1  # The buffer does not keep its timestamp.
 
         return find_emitted
 
@@ -60,6 +62,7 @@ class Suppress(Operator):
         self._idle = None if suppression.idle_ms is None else IdleClock(suppression.idle_ms, context.clock)
         self.observes_idleness = self._idle is not None
         self._first_since = self._buffer.first_since(0)
+        """When the oldest timer has started, or None if the buffer is empty."""
         # Kafka Streams leaves a buffer, but no mark.
         self._stream_time = context.marks.get(suppression.store.name, self._first_since or 0)
 
@@ -75,7 +78,8 @@ class Suppress(Operator):
             self._buffer.put(key, pending)
             if self._first_since is None or pending.since < self._first_since:
                 self._first_since = pending.since
-            self._stream_time = context.marks[self._store.spec.name] = max(self._stream_time, pending.timestamp)
+            self._stream_time = max(self._stream_time, pending.timestamp)
+            context.marks[self._store.spec.name] = self._stream_time
             self._emit_due()
         if self._idle is not None:
             self._idle.reset()
@@ -88,7 +92,8 @@ class Suppress(Operator):
 
     def _pending(self, key: bytes, batch: Batch, index: int) -> Pending:
         assert batch.old_values is not None
-        earlier, old = self._buffer.get(key), self._store.encode(batch.old_values[index])
+        earlier = self._buffer.get(key)
+        old = self._store.encode(batch.old_values[index])
         return Pending(
             timestamp=batch.timestamps[index],
             offset=-1 if batch.offsets is None else batch.offsets[index],
@@ -102,14 +107,14 @@ class Suppress(Operator):
         )
 
     def _emit_due(self) -> None:
-        last = self._stream_time - self._suppression.limit_ms
-        if self._first_since is None or self._first_since > last:
+        due_until = self._stream_time - self._suppression.limit_ms
+        if self._first_since is None or self._first_since > due_until:
             return
         self._context.marks[self._store.spec.name] = self._stream_time
-        due = self._buffer.evict(self._first_since, last)
+        due = self._buffer.evict(self._first_since, due_until)
         while evicted := list(islice(due, FORWARD_RECORDS_MAX)):
             self._forward(self._changes(evicted))
-        self._first_since = self._buffer.first_since(last + 1)
+        self._first_since = self._buffer.first_since(due_until + 1)
 
     def _changes(self, evicted: list[tuple[bytes, Pending]]) -> Batch:
         def decoded(data: bytes | None) -> Any:

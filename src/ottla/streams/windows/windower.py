@@ -3,13 +3,32 @@
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from ottla.streams.stores.segmented import Row
+from msgspec import Struct
 
-Update = tuple[int, int, Any, bytes | None, int]
-"""A window's start and end, its new aggregate, its serialized previous one, and the timestamp of the change."""
+from ottla.streams.stores.segmented import Row
 
 Late = Callable[[int], None]
 """Reports a record that has missed a window, with the milliseconds of additional grace that it needed."""
+
+
+class Update(Struct, gc=False):
+    """The change of one window. One is made for each record and window, so its fields are passed by position."""
+
+    start: int
+    end: int
+    aggregate: Any
+    """None if the window is deleted."""
+    previous: bytes | None
+    """The serialized aggregate before the change."""
+    timestamp: int
+
+
+class StoredWindow(Struct, gc=False):
+    """The bounds of a window in the store, and the timestamp of its result."""
+
+    start: int
+    end: int
+    timestamp: int
 
 
 class Windower(Protocol):
@@ -30,6 +49,6 @@ class Windower(Protocol):
         """Return the lowest time in the store that ``add`` can still read."""
         return self.open_from(close_time)
 
-    def window_of(self, row: Row) -> tuple[int, int, int]:
-        """Return the start and the end of an entry's window, and the timestamp of its result."""
+    def window_of(self, row: Row) -> StoredWindow:
+        """Return the window of an entry of the store."""
         ...
