@@ -147,6 +147,27 @@ def test_all_column_types_are_equal_from_the_snapshot_and_from_the_stream(
     assert all(table["rows"] for table in report["tables"])
 
 
+@pytest.mark.parametrize(
+    ("via_root", "expected"),
+    [("true", {"public.t": 3}), ("false", {"public.t_high": 1, "public.t_low": 2})],
+)
+def test_a_partitioned_table_is_compared_under_the_names_that_have_topics(
+    verifier: Verifier, database: CdcDatabase, via_root: str, expected: dict[str, int]
+) -> None:
+    database.sql(
+        "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id); "
+        "CREATE TABLE t_low PARTITION OF t FOR VALUES FROM (0) TO (10); "
+        "CREATE TABLE t_high PARTITION OF t FOR VALUES FROM (10) TO (20); "
+        "INSERT INTO t VALUES (1), (2), (11)"
+    )
+    prefix = unique("shop")
+    with verifier.connector(database.config(settings(prefix) | {"publish.via.partition.root": via_root})) as name:
+        verifier.records(f"__debezium-heartbeat.{prefix}", 1)
+        report = verifier.report(name)
+    assert report["verdict"] == "equal", report
+    assert {table["table"]: table["rows"] for table in report["tables"]} == expected
+
+
 def test_transforms_are_followed_and_what_cannot_be_compared_is_named(
     verifier: Verifier, database: CdcDatabase
 ) -> None:

@@ -18,6 +18,7 @@ from ottla.connect.connectors.postgres.position import parse_lsn
 from ottla.connect.connectors.postgres.replication.setup import plan_setup
 from ottla.connect.connectors.postgres.slot import wal_end
 from ottla.connect.connectors.postgres.snapshot import Scan
+from ottla.connect.connectors.postgres.tracking.inspection import inspect
 from ottla.connect.verify.control import CannotTell
 from ottla.connect.verify.source.database import (
     LOCK_SECONDS,
@@ -53,7 +54,10 @@ class PostgresDatabase:
             raise
 
     def tables(self) -> list[TableId]:
-        return list(self._database.captured())
+        """The rows of a partition are in the topics either under its own name or under its root's, not both."""
+        with self._connection.transaction():
+            inspection = inspect(self._database, horizon=0)
+        return [table for table, inspected in inspection.tables.items() if not inspected.is_shadowed]
 
     def read(self, table: TableId, after: Locator | None, limit: int) -> KeyRange:
         try:
