@@ -6,11 +6,13 @@ lists, dataclasses, ``msgspec.Struct``, pydantic's models) are JSON.
 
 import struct
 from collections.abc import Callable
+from numbers import Number
 from typing import TYPE_CHECKING, Any, Final, Generic
 from uuid import UUID
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.formats.python_values import is_model, read_model
 from ottla.formats.values.decimals import decimal_text
@@ -40,14 +42,21 @@ class Serde(Struct, Generic[T], frozen=True):
     immutable: bool = False
 
 
+class JsonSerde(Serde, frozen=True, kw_only=True):
+    """JSON that is read as the type ``kind``."""
+
+    kind: Any
+
+
 def serde_of(kind: Any) -> Serde:
     """Return the serde of a type; a ``Serde`` is returned as is."""
     if isinstance(kind, Serde):
         return kind
     if kind in _JAVA:
         return _JAVA[kind]
-    decode = json_decoder(Any if kind is None else kind, dec_hook=read_model)
-    return Serde(getattr(kind, "__name__", str(kind)), _encode_json, decode)
+    name = getattr(kind, "__name__", str(kind))
+    kind = Any if kind is None else kind
+    return JsonSerde(name, _encode_json, json_decoder(kind, dec_hook=read_model), kind=kind)
 
 
 def _fixed(name: str, form: str) -> Serde:
@@ -55,30 +64,54 @@ def _fixed(name: str, form: str) -> Serde:
 
     def deserialize(data: bytes) -> Any:
         if len(data) != layout.size:
-            raise ValueError(f"{name} is {layout.size} bytes, not {len(data)}")
+            is_text = bytes(data).lstrip(b"-").replace(b".", b"").isdigit()
+            hint = ": read a number that is written as text with ottla.formats.JSON" if is_text else ""
+            raise ValueError(f"{name} is {layout.size} bytes, not {len(data)}{hint}")
         return layout.unpack(data)[0]
 
     return Serde(name, layout.pack, deserialize, immutable=True)
 
 
+def _write_bytes(value: Any) -> bytes:
+    if type(value) is bytes:
+        return value
+    # ``bytes(3)`` is three zeros, and the buffer of a numpy scalar depends on the machine.
+    if isinstance(value, Number | str):
+        raise TypeError(f"{type(value).__name__} is not bytes: pass its type as key= or value=")
+    return bytes(value)
+
+
+def _write_boolean(value: Any) -> bytes:
+    if value not in (False, True):
+        raise TypeError(f"{type(value).__name__} is not a boolean")
+    return b"\1" if value else b"\0"
+
+
+def _write_uuid(value: Any) -> bytes:
+    text = str(value)
+    if not isinstance(value, UUID):
+        UUID(text)  # Raises for a text that could not be read.
+    return text.encode()
+
+
 def _json_object(value: Any) -> Any:
-    return value.model_dump(mode="json", by_alias=True) if is_model(type(value)) else write_exact_float(value)
+    if is_model(type(value)):
+        return value.model_dump(mode="json", by_alias=True)
+    return value.tolist() if hasattr(value, "tolist") else write_exact_float(value)
 
 
 _encode_json: Final = msgspec.json.Encoder(enc_hook=_json_object, decimal_format=decimal_text).encode
 
-BYTES: Final = Serde("bytes", bytes, bytes, immutable=True)
+BYTES: Final = Serde("bytes", _write_bytes, bytes, immutable=True)
 STRING: Final = Serde("string", str.encode, lambda data: str(data, "utf-8"), immutable=True)
 LONG: Final = _fixed("long", ">q")
 INTEGER: Final = _fixed("integer", ">i")
 SHORT: Final = _fixed("short", ">h")
 FLOAT: Final = _fixed("float", ">f")
 DOUBLE: Final = _fixed("double", ">d")
-BOOLEAN: Final = _fixed("boolean", ">?")
-UUID_TEXT: Final = Serde(
-    "uuid", lambda value: str(value).encode(), lambda data: UUID(str(data, "utf-8")), immutable=True
-)
-JSON: Final = Serde("json", _encode_json, decode_json)
+BOOLEAN: Final = replace(_fixed("boolean", ">?"), serialize=_write_boolean)
+UUID_TEXT: Final = Serde("uuid", _write_uuid, lambda data: UUID(str(data, "utf-8")), immutable=True)
+JSON: Final[Serde] = JsonSerde("json", _encode_json, decode_json, kind=Any)
 
 _JAVA: Final[dict[Any, Serde]] = {
     bytes: BYTES,

@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 class RegistrySerde(HeaderSerde, frozen=True, kw_only=True):
     """A serde whose subject depends on the topic."""
 
+    kind: Any
+    """The class of its values; ``Any`` if they are plain data."""
     for_input: Callable[[str, Part], Serde[Any]]
     for_output: Callable[[str, Part], Serde[Any]]
 
@@ -122,6 +124,7 @@ def _registry_serde(
             deserialize,
             deserialize_record=deserialize.read_record,
             consumes_header=True,
+            kind=Any if kind is None else kind,
             for_input=for_input,
             for_output=for_output,
         )

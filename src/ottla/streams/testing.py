@@ -23,6 +23,7 @@ from ottla.streams.queries.views import Stores
 from ottla.streams.stores import ChangelogRecord, MemoryBackend, Store
 from ottla.streams.task import Task, refuse
 from ottla.streams.topology import DynamicSink, Source, walk
+from ottla.streams.values.stored import stored
 
 if TYPE_CHECKING:
     from ottla.streams.app import App
@@ -56,7 +57,9 @@ class TestDriver:
         self._topics = {sink.topic for sink in topology.sinks()} | {
             *filter(None, [app.dead_letter_topic, app.late_topic])
         }
-        self._topics |= {topology.changelog(store.name) for part in topology.split() for store in part.stores}
+        changelogs = {topology.changelog(store.name) for part in topology.split() for store in part.stores}
+        self._internal_topics = changelogs | topology.repartition_topics()
+        self._topics |= changelogs
         self._global_topics = {part.topics[0] for part in topology.global_parts}
         self._writes_any_topic = any(isinstance(node, DynamicSink) for node in walk(topology.sources))
         self._loop = _EventLoop()
@@ -158,7 +161,7 @@ class TestDriver:
             topics = ", ".join(sorted(self._topics))
             raise ValueError(f"the application does not write {topic!r}; it writes {topics}")
         key_serde = serde_of(key)
-        value_serde = serde_of(value)
+        value_serde = stored(serde_of(value)) if topic in self._internal_topics else serde_of(value)
         return [
             Record(
                 _read(key_serde, "key", record.key, record.headers),

@@ -148,7 +148,7 @@ def test_a_function_that_fails_names_the_record(bad: int) -> None:
 def test_a_record_that_cannot_be_decoded_is_named() -> None:
     errors: list[RecordError] = []
     task = task_of(dividing(), failed=errors.append)
-    task.add(Input("in", [b"a", b"\xff"], [b"12", b"\0" * 8], [1, 2], [5, 6], 7))
+    task.add(Input("in", [b"a", b"\xff"], [b"ab", b"\0" * 8], [1, 2], [5, 6], 7))
     task.process()
     value, key = map(str, errors)
     assert value == "in-0, offset 5: the value cannot be deserialized as long: long is 8 bytes, not 2"

@@ -7,7 +7,7 @@ from dataclasses import is_dataclass
 from decimal import Decimal
 from functools import partial
 from inspect import iscoroutinefunction, isfunction, signature
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, TypeVar
 
 from msgspec import Struct
 
@@ -21,9 +21,13 @@ from ottla.streams.operators.stateless import transform
 from ottla.streams.registry_formats import input_serde
 from ottla.streams.stores import StoreSpec
 from ottla.streams.topology import Node, Sink, Source, Topology
+from ottla.streams.values.stored import repartition_key, stored, stored_as_read
 
 K = TypeVar("K")
 V = TypeVar("V")
+
+_KEEPING_VALUES: Final = ("filter", "select_key", "drop null keys")
+"""The labels of the steps that pass values on as they are."""
 
 
 class Flow(Generic[K, V]):
@@ -119,18 +123,31 @@ def add_source(topology: Topology, source: Source) -> Source:
     return source
 
 
+def internal_value_serde(flow: Flow[Any, Any]) -> Serde:
+    """Return the serde that writes a flow's values to a store or a repartition topic."""
+    sources = [source for source in flow.topology.sources if source.value is flow.value_serde]
+    is_as_read = any(_passes_values_to(source, flow.node) for source in sources)
+    return stored_as_read(flow.value_serde) if is_as_read else stored(flow.value_serde)
+
+
 def repartitioned(flow: Flow[Any, Any], name: str, partitions: int | None = None) -> Source:
     """Write records to the topic ``APP-NAME-repartition``. Return the source that reads them back."""
     if partitions is not None and (type(partitions) is not int or partitions < 1):
         raise TopologyError(f"partitions={partitions!r} must be a positive integer")
-    topology, key, value = flow.topology, flow.key_serde, flow.value_serde
+    topology, key, value = flow.topology, flow.key_serde, internal_value_serde(flow)
     topology.claim(name, "repartition")
     topic = topology.repartition(name)
-    build = partial(TopicWriter, topic, key, value)
+    build = partial(TopicWriter, topic, repartition_key(key), value)
     flow.node.children.append(Sink(label="sink", build=build, topic=topic, repartition=True, partitions=partitions))
     source = add_source(topology, Source(label="source", topics=(topic,), key=key, value=value))
     source.key, source.value = key, value  # The subjects of an internal topic are those of its writer.
     return source
+
+
+def _passes_values_to(node: Node, target: Node) -> bool:
+    """Return True if the results of ``target`` are values of ``node`` that no function has replaced."""
+    children = (child for child in node.children if child.label in _KEEPING_VALUES)
+    return node is target or any(_passes_values_to(child, target) for child in children)
 
 
 def _traced() -> Callable[..., Operator]:

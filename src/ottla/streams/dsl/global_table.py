@@ -8,6 +8,7 @@ from ottla.streams.dsl.flow import key_value_store
 from ottla.streams.operators.tables import Materialize, View, store_view
 from ottla.streams.registry_formats import input_serde
 from ottla.streams.topology import Source, SubTopology, Topology, check_name
+from ottla.streams.values.stored import stored_as_read
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -24,6 +25,7 @@ class GlobalTable(Generic[K, V]):
         self.view = View(stores=(), lookup=lambda context: context.global_stores[name].find)
         """It declares no store: no task owns this one, and reading it requires no co-partitioning."""
         source = Source(label="source", topics=(topic,), key=key, value=value, is_table=True)
-        source.then("materialize", partial(Materialize, store, store_view(store)), writes=[store])
+        build = partial(Materialize, store, store_view(store), value=stored_as_read(value))
+        source.then("materialize", build, writes=[store])
         number = -1 - len(topology.global_parts)
         topology.global_parts.append(SubTopology(number=number, sources=(source,), stores=(store,)))

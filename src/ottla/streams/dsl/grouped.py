@@ -22,7 +22,7 @@ from ottla.streams.durations import Duration
 from ottla.streams.operators.aggregate import COUNT, Aggregate, Aggregator, reducer
 from ottla.streams.operators.counting import add_increments
 from ottla.streams.operators.hints import checked_aggregator
-from ottla.streams.operators.regroup import change_aggregator
+from ottla.streams.operators.regroup import GroupAggregate, Subtractor
 from ottla.streams.operators.tables import store_view
 from ottla.streams.processors.ttl import Ttl
 from ottla.streams.topology import merged
@@ -125,7 +125,9 @@ class GroupedTable(Flow[K, V]):
 
     def reduce(self, add: Callable[[V, V], V], subtract: Callable[[V, V], V], *, name: str) -> Table[K, V]:
         """Combine the rows of each group, two at a time."""
-        return self._aggregate(reducer(synchronous(add, "total", "value")), subtract, self.value_serde, name)
+        return self._aggregate(
+            reducer(synchronous(add, "total", "value")), subtract, self.value_serde, name, reduces=True
+        )
 
     def aggregate(
         self,
@@ -141,23 +143,34 @@ class GroupedTable(Flow[K, V]):
         return self._aggregate(aggregator, subtract, aggregate_serde(value, initial), name)
 
     def _aggregate(
-        self, aggregator: Aggregator, subtract: Callable[[Any, Any], Any], value: Serde, name: str
+        self,
+        aggregator: Aggregator,
+        subtract: Callable[[Any, Any], Any],
+        value: Serde,
+        name: str,
+        *,
+        reduces: bool = False,
     ) -> Table[K, Any]:
-        changes = change_aggregator(
-            checked_aggregator(aggregator, value, name), synchronous(subtract, "total", "value")
-        )
-        return aggregated([(self, changes)], value, name, is_commutative=True)
+        build = partial(GroupAggregate, subtractor=Subtractor(synchronous(subtract, "total", "value"), reduces))
+        inputs = [(self, checked_aggregator(aggregator, value, name))]
+        return aggregated(inputs, value, name, is_commutative=True, build=build)
 
 
 def aggregated(
-    inputs: Inputs, value: Serde, name: str, ttl: Duration | Ttl | None = None, *, is_commutative: bool = False
+    inputs: Inputs,
+    value: Serde,
+    name: str,
+    ttl: Duration | Ttl | None = None,
+    *,
+    is_commutative: bool = False,
+    build: Callable[..., Aggregate] = Aggregate,
 ) -> Table[Any, Any]:
     """Return the table of aggregates in the store ``name``. ``is_commutative``: the order of records is irrelevant."""
     first = inputs[0][0]
     store = key_value_store(first.topology, name, first.key_serde, value)
     view = store_view(store)
     nodes = [
-        flow.node.then("aggregate", partial(Aggregate, aggregator, store, view), writes=[store])
+        flow.node.then("aggregate", partial(build, aggregator, store, view), writes=[store])
         for flow, aggregator in inputs
     ]
     for node in nodes:

@@ -19,6 +19,7 @@ from ottla.streams.processors.ttl import ExpireRows, Ttl
 from ottla.streams.processors.versioned_tables import GraceBuffer
 from ottla.streams.stores.versioned import VersionedLayout
 from ottla.streams.topology import BatchSink, Node, Topology
+from ottla.streams.values.stored import stored
 
 
 def add_processor(
@@ -100,7 +101,7 @@ def add_grace_buffer(stream: Flow[Any, Any], table: View, grace: Duration, name:
     if name is None:
         raise TopologyError("a stream-table join with grace= needs name=: the store of its buffer is named after it")
     store = key_value_store(stream.topology, f"{name}-Buffer", BYTES, BYTES)
-    build = partial(GraceBuffer, grace_ms, store, (stream.key_serde, stream.value_serde))
+    build = partial(GraceBuffer, grace_ms, store, (stream.key_serde, stored(stream.value_serde)))
     return stream.node.then("buffer", build, writes=[store])
 
 

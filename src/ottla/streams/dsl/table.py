@@ -8,7 +8,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from ottla.formats.serdes import Serde, serde_of
-from ottla.streams.dsl.flow import Flow, add_source, key_value_store, repartitioned, serde_or, synchronous
+from ottla.streams.dsl.flow import (
+    Flow,
+    add_source,
+    internal_value_serde,
+    key_value_store,
+    repartitioned,
+    serde_or,
+    synchronous,
+)
 from ottla.streams.dsl.processing import add_expiry
 from ottla.streams.dsl.stream import Stream
 from ottla.streams.durations import Duration, duration_ms
@@ -24,6 +32,7 @@ from ottla.streams.stores.session import SessionStoreSpec
 from ottla.streams.stores.suppression import suppression_spec
 from ottla.streams.stores.versioned import versioned_spec
 from ottla.streams.topology import Node, Source, Topology, check_name
+from ottla.streams.values.stored import repartition_key, stored
 from ottla.streams.windows.finals import FinalResults
 from ottla.streams.windows.suppress import Suppress, Suppression, suppressed_view
 
@@ -118,10 +127,11 @@ class Table(Flow[K, V]):
         limit_ms = duration_ms(limit, "limit")
         idle_ms = None if idle is None else duration_ms(idle, "idle", minimum_ms=1)
         check_name(name, "a suppression")
-        store = suppression_spec(f"{name}-store", self.key_serde, self.value_serde)
+        value = stored(self.value_serde)
+        store = suppression_spec(f"{name}-store", self.key_serde, value)
         self.topology.claim(store.name, "store")
-        view = suppressed_view(self.view, store, self.value_serde)
-        suppression = Suppression(limit_ms=limit_ms, idle_ms=idle_ms, store=store, value=self.value_serde, view=view)
+        view = suppressed_view(self.view, store, value)
+        suppression = Suppression(limit_ms=limit_ms, idle_ms=idle_ms, store=store, value=value, view=view)
         node = self.node.then("suppress", partial(Suppress, suppression), writes=[store])
         return Table(self.topology, node, None, view=view, serdes=(self.key_serde, self.value_serde))
 
@@ -139,8 +149,9 @@ class Table(Flow[K, V]):
 
         self.view.require_old_values()
         key, value = serde_or(key), serde_or(value)
-        node = self._in_order()._step("group_by", regroup.regroup, synchronous(function, "key", "value"), key)
-        source = repartitioned(Flow(self.topology, node, key, regroup.change_serde(value)), name)
+        select = synchronous(function, "key", "value")
+        node = self._in_order()._step("group_by", regroup.regroup, select, repartition_key(key), stored(value))
+        source = repartitioned(Flow(self.topology, node, key, regroup.change_serde(stored(value))), name)
         return GroupedTable(self.topology, source, key, value)
 
     def join(
@@ -234,7 +245,8 @@ def materialize(
         return _versioned(changes, name, duration_ms(history, "history"))
     store = key_value_store(changes.topology, name, changes.key_serde, changes.value_serde)
     view = tables.store_view(store)
-    node = changes.node.then("materialize", partial(tables.Materialize, store, view), writes=[store])
+    build = partial(tables.Materialize, store, view, value=internal_value_serde(changes))
+    node = changes.node.then("materialize", build, writes=[store])
     return Table(changes.topology, add_expiry(changes.topology, node, view, ttl), store, view=view, emit=emit)
 
 

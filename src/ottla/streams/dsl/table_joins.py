@@ -19,6 +19,7 @@ from ottla.streams.operators.sinks import TopicWriter
 from ottla.streams.operators.stateless import transform
 from ottla.streams.operators.tables import View, store_view
 from ottla.streams.topology import Node, Sink, Source, check_name, merged, walk
+from ottla.streams.values.stored import stored
 
 
 class TableJoinBuilder:
@@ -86,7 +87,7 @@ class TableJoinBuilder:
 
     def _exchange(self, join: ForeignKeyJoin, left: Node, name: str) -> Node:
         """Send subscriptions from the left table to the right one, and responses back. Return the results' node."""
-        right, serde = self._right, response_serde(self._right.value_serde)
+        right, serde = self._right, response_serde(stored(self._right.value_serde))
         prefix = f"{self._topology.name}-{name}-subscription"
         topic = f"{prefix}-registration-topic"
         sink = Sink(

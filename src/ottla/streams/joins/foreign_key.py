@@ -27,7 +27,7 @@ from ottla.streams.joins.subscriptions import (
 )
 from ottla.streams.operators.context import Context, Forward, Operator, reject_coroutine
 from ottla.streams.operators.stateless import flattened
-from ottla.streams.operators.tables import View, of_old_value
+from ottla.streams.operators.tables import Skipped, View, as_deletions, of_old_value
 from ottla.streams.stores import StoreSpec
 
 _NO_RESULT: Final = object()
@@ -60,10 +60,16 @@ def subscribe(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
         reject_coroutine(key)
         return key, serialize_key(key)
 
-    def subscriptions(primary_key: bytes, new: Any, old: Any) -> list[tuple[Any, Subscription]]:
+    def new_foreign_key(value: Any) -> tuple[Any, bytes | None] | Skipped:
+        try:
+            return foreign_key(value)
+        except Exception as error:
+            return Skipped(error, context)
+
+    def subscriptions(primary_key: bytes, new: Any, old: Any, target: Any) -> list[tuple[Any, Subscription]]:
         if new is None and old is None:
             return []
-        new_key, new_bytes = foreign_key(new)
+        new_key, new_bytes = target or (None, None)  # A row that was skipped has no match.
         old_key, old_bytes = of_old_value(foreign_key, old, if_skipped=(None, None))
         if old_key is None or old_bytes == new_bytes:
             requests = [(new_key, Instruction.SUBSCRIBE)]
@@ -77,8 +83,10 @@ def subscribe(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
         return [(key, Subscription(instruction, row_hash, primary_key, partition)) for key, instruction in requests]
 
     batch, keys = context.keyed(join.left.key, batch, tombstones=True)
+    batch, targets = context.apply(new_foreign_key, batch, batch.values)
+    targets = as_deletions(context, batch, targets)
     assert batch.old_values is not None
-    batch, groups = context.apply(subscriptions, batch, keys, batch.values, batch.old_values)
+    batch, groups = context.apply(subscriptions, batch, keys, batch.values, batch.old_values, targets)
     return flattened(batch, groups)
 
 
@@ -155,15 +163,19 @@ def resolve(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
         if value_hash(row) != response.value_hash:
             context.dropped["stale response"] += 1
             return _NO_RESULT, None
-        if row is None or (response.value is None and join.kind is JoinKind.INNER):
-            new = None
-        else:
-            new = join.joiner(left.decode(row), response.value)
-            reject_coroutine(new)
+        new: Any = None
+        data = None
+        if row is not None and (response.value is not None or join.kind is not JoinKind.INNER):
+            try:
+                new = join.joiner(left.decode(row), response.value)
+                reject_coroutine(new)
+                data = result.encode(new)
+            except Exception as error:
+                new = Skipped(error, context)
         old, _ = result.read(key)
         if new is None and old is None:
             return _NO_RESULT, None
-        result.write(key, result.encode(new), timestamp)
+        result.write(key, data, timestamp)
         if old is None or not sends_old_values:
             return new, None
         return new, result.decode(old)
@@ -171,7 +183,8 @@ def resolve(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
     batch, keys = context.keyed(join.left.key, batch)
     batch, changes = context.apply(change, batch, keys, batch.values, batch.timestamps)
     old_values = [old for _, old in changes] if sends_old_values else None
-    return _with_results(batch.with_values([new for new, _ in changes], old_values))
+    values = as_deletions(context, batch, [new for new, _ in changes])
+    return _with_results(batch.with_values(values, old_values))
 
 
 def _with_results(batch: Batch) -> Batch:

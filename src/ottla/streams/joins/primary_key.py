@@ -14,7 +14,7 @@ from ottla.formats.serdes import Serde
 from ottla.streams.batch import Batch
 from ottla.streams.joins.kind import LEFT, RIGHT, JoinKind, other_side
 from ottla.streams.operators.context import Context, Forward, Operator
-from ottla.streams.operators.tables import Lookup, View
+from ottla.streams.operators.tables import Lookup, Skipped, View, as_deletions, called_again
 
 
 class _Change(Struct, gc=False):
@@ -46,11 +46,12 @@ class TableJoin(Struct, frozen=True, kw_only=True, eq=False):
     def lookup(self, context: Context) -> Lookup:
         find_left = self.sides[LEFT].lookup(context)
         find_right = self.sides[RIGHT].lookup(context)
+        value_of = called_again(self.value, context)
 
         def find(key: Any) -> tuple[Any, int]:
             left, left_timestamp = find_left(key)
             right, right_timestamp = find_right(key)
-            value = self.value(left, right)
+            value = value_of(left, right)
             if value is None:
                 return None, -1
             return value, max(left_timestamp, right_timestamp)
@@ -77,6 +78,7 @@ class _Held(Struct):
 class _JoinOperator(Operator):
     def __init__(self, join: TableJoin, result: View, context: Context, forward: Forward) -> None:
         self._join = join
+        self._old_value = called_again(join.value, context)
         self._result = result
         self._find = [side.lookup(context) for side in join.sides]
         self._held: _Held = context.shared.setdefault(join, _Held())
@@ -84,8 +86,11 @@ class _JoinOperator(Operator):
         self._forward = forward
 
     def _combine(self, left: _Change, right: _Change) -> _Change:
-        old = self._join.value(left.old, right.old) if self._result.sends_old_values else None
-        new = self._join.value(left.new, right.new)
+        old = self._old_value(left.old, right.old) if self._result.sends_old_values else None
+        try:
+            new = self._join.value(left.new, right.new)
+        except Exception as error:
+            new = Skipped(error, self._context)
         return _Change(new, old, max(left.timestamp, right.timestamp))
 
     def _emit(self, batch: Batch, results: list[_Change | None]) -> None:
@@ -95,7 +100,8 @@ class _JoinOperator(Operator):
             return
         batch = batch.without([index for index, change in enumerate(results) if change is None])
         old_values = [change.old for change in changes] if self._result.sends_old_values else None
-        batch = batch.with_values([change.new for change in changes], old_values)
+        values = as_deletions(self._context, batch, [change.new for change in changes])
+        batch = batch.with_values(values, old_values)
         self._forward(batch.with_timestamps([change.timestamp for change in changes]))
 
 

@@ -1,7 +1,7 @@
 """Aggregation by key, without windows.
 
-The aggregate is deserialized and serialized again for each record. So a function may change it in place, and sees the
-same value whether or not there was a commit or a restart since the previous record.
+The aggregate is serialized and read back for each record. So a function may change it in place, and sees the same value
+whether or not there was a commit or a restart since the previous record.
 """
 
 from collections.abc import Callable
@@ -13,6 +13,7 @@ from ottla.streams.batch import Batch
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.tables import View
 from ottla.streams.stores import Changes, StoreSpec
+from ottla.streams.values.stored import ReadBackSerde
 
 
 class Aggregator(Struct, frozen=True):
@@ -20,6 +21,8 @@ class Aggregator(Struct, frozen=True):
 
     initial: Callable[[], Any]
     add: Callable[[Any, Any], Any]
+    faster_add: Callable[[], Callable[[Any, Any], Any] | None] = lambda: None
+    """Returns a replacement for ``add``, once that has done the checks of its first results."""
 
 
 COUNT: Final = Aggregator(int, lambda count, _: count + 1)
@@ -42,31 +45,61 @@ class Aggregate(Operator):
         self._context = context
         self._forward = forward
 
-    def process(self, batch: Batch) -> None:
-        store, initial, add = self._store, self._aggregator.initial, self._aggregator.add
-        decode, encode = store.decode, store.encode
+    def process(self, batch: Batch) -> None:  # noqa: C901 - the hot loop of every aggregation
+        store = self._store
+        initial = self._aggregator.initial
+        add = self._aggregator.faster_add() or self._aggregator.add
+        deserialize = store.value_serde.deserialize
+        serialize = store.value_serde.serialize
+        round_trip = store.value_serde.round_trip if isinstance(store.value_serde, ReadBackSerde) else None
         batch, keys = self._context.keyed(store.spec.key, batch)
         changes: Changes = {}  # The store is read and written once for each key of the batch.
+        copies: dict[bytes, Any] = {}  # Of these changes, as the serde has read them back to check them.
         aggregates: list[Any] = []
-        timestamps, previous = [], []
+        timestamps: list[int] = []
+        previous: list[bytes | None] = []
         failed: list[int] = []
         for key, value, timestamp in zip(keys, batch.values, batch.timestamps, strict=True):
             data, newest = changes.get(key) or store.read(key)
             if timestamp > newest or data is None:
                 newest = timestamp
             try:
-                aggregate = add(initial() if data is None else decode(data), value)
-                changes[key] = encode(aggregate), newest
+                # ``Store.decode`` and ``Store.encode`` are spelled out, to save two calls for each record.
+                if data is None:
+                    aggregate = initial()
+                elif not copies or (aggregate := copies.pop(key, None)) is None:
+                    try:
+                        aggregate = deserialize(data)
+                    except Exception as error:
+                        store.raise_decoding_error(error)
+                aggregate = add(aggregate, value)
+                try:
+                    if aggregate is None:
+                        encoded = None
+                    elif round_trip is None:
+                        encoded = serialize(aggregate)
+                    else:
+                        encoded, copies[key] = round_trip(aggregate)
+                except Exception as error:
+                    raise store.encoding_error(error) from error
             except Exception as error:
-                failed.append(len(aggregates) + len(failed))
-                self._context.fail(batch, failed[-1], error)
-            else:
-                aggregates.append(aggregate)
-                timestamps.append(newest)
-                previous.append(data)
+                index = len(aggregates) + len(failed)
+                if (rest := self._skip(batch, index, data, error)) is None:
+                    failed.append(index)
+                    continue
+                aggregate, encoded = rest
+            changes[key] = encoded, newest
+            aggregates.append(aggregate)
+            timestamps.append(newest)
+            previous.append(data)
         for key, (data, timestamp) in changes.items():
             store.write(key, data, timestamp)
         old_values = None
         if self._view.sends_old_values:
-            old_values = [None if data is None else decode(data) for data in previous]
+            old_values = [None if data is None else store.decode(data) for data in previous]
         self._forward(batch.without(failed).with_values(aggregates, old_values).with_timestamps(timestamps))
+
+    def _skip(self, batch: Batch, index: int, data: bytes | None, error: Exception) -> tuple[Any, bytes | None] | None:
+        """Apply the error policy to a record. Return the aggregate and its bytes if it changes nevertheless."""
+        self._context.fail(batch, index, error)
+        return None

@@ -46,10 +46,10 @@ def checked_aggregator(aggregator: Aggregator, serde: Serde, store: str) -> Aggr
     if serde.immutable:
         return aggregator
     add = aggregator.add
-    has_had_total = has_had_result = False
+    has_had_total = False
 
     def checked_add(total: Any, value: Any) -> Any:
-        nonlocal has_had_total, has_had_result
+        nonlocal has_had_total
         result = add(total, value)
         if not has_had_total and total is not None:
             has_had_total = True
@@ -59,12 +59,9 @@ def checked_aggregator(aggregator: Aggregator, serde: Serde, store: str) -> Aggr
                     "list.append does, it must also return the total",
                     store=store,
                 )
-        if not has_had_result and result is not None:
-            has_had_result = True
-            _check_round_trip(result, serde, store)
         return result
 
-    return Aggregator(_unshared(aggregator.initial), checked_add)
+    return Aggregator(_unshared(aggregator.initial), checked_add, lambda: add if has_had_total else None)
 
 
 class OutputTypeCheck:
@@ -109,34 +106,5 @@ def _unshared(initial: Callable[[], Any]) -> Callable[[], Any]:
     return initial if isinstance(initial, type) else unshared
 
 
-def _check_round_trip(total: Any, serde: Serde, store: str) -> None:
-    if not _is_json(serde):
-        return
-    try:
-        restored = serde.deserialize(serde.serialize(total))
-        is_container = isinstance(total, dict | list | tuple | set)
-        is_equal = type(restored) is type(total) and (not is_container or restored == total)
-    except Exception:  # The store reports it, with the record.
-        return
-    if not is_equal:
-        log.warning(
-            "an aggregate changes when it is stored as JSON and read back for the next record; pass its type as "
-            "value=, such as value=Order, value=tuple[int, int] or value=dict[int, str]",
-            store=store,
-            returned=_shape(total),
-            read_back=_shape(restored),
-        )
-
-
 def _is_json(serde: Serde) -> bool:
     return serde.serialize is JSON.serialize
-
-
-def _shape(value: Any) -> str:
-    """Return the type of a value and of its first item. Its contents may be confidential."""
-    name = type(value).__name__
-    if isinstance(value, dict) and value:
-        return f"{name}[{', '.join(map(_shape, next(iter(value.items()))))}]"
-    if isinstance(value, list | tuple | set) and value:
-        return f"{name}[{_shape(next(iter(value)))}]"
-    return name

@@ -3,6 +3,9 @@
 A table flows between operators as its changes: a key with its new value, None for a deletion. An operator that needs
 the old values too, or the current value of any key, asks the table's ``View``. A view without a store of its own
 computes both from its parent, as in Kafka Streams, which calls the user's function again.
+
+If the error policy skips a row for which such a function fails, the derived table has no row for that key: the change
+becomes a deletion, and later calls with that row find nothing. So each old value is one that was forwarded before.
 """
 
 from collections.abc import Callable
@@ -10,6 +13,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from ottla.formats.serdes import Serde
 from ottla.services.errors import is_bad_record
 from ottla.streams.batch import Batch
 from ottla.streams.operators.context import Context, Forward, Operator, reject_coroutine
@@ -52,10 +56,11 @@ def derived_view(parent: View, function: Callable[[Any], Any]) -> View:
 
     def lookup(context: Context) -> Lookup:
         find = parent.lookup(context)
+        derive = called_again(function, context)
 
         def find_derived(key: Any, *as_of: int) -> tuple[Any, int]:
             value, timestamp = find(key, *as_of)
-            value = None if value is None else function(value)
+            value = None if value is None else derive(value)
             return value, -1 if value is None else timestamp
 
         return find_derived
@@ -64,9 +69,10 @@ def derived_view(parent: View, function: Callable[[Any], Any]) -> View:
 
 
 class Materialize(Operator):
-    """Keeps the latest value of each key in a store. Records without a key are dropped."""
+    """Keeps the latest value of each key in a store. Records without a key are dropped. ``value`` writes the values."""
 
-    def __init__(self, store: StoreSpec, view: View, context: Context, forward: Forward) -> None:
+    def __init__(self, store: StoreSpec, view: View, context: Context, forward: Forward, *, value: Serde) -> None:
+        self._serialize = value.serialize
         self._store = context.stores[store.name]
         self._view = view
         self._context = context
@@ -74,10 +80,15 @@ class Materialize(Operator):
 
     def process(self, batch: Batch) -> None:
         store, sends_old_values = self._store, self._view.sends_old_values
+        serialize = self._serialize
 
         def put(key: bytes, value: Any, timestamp: int) -> Any:
             old = store.read(key)[0] if sends_old_values else None
-            store.write(key, store.encode(value), timestamp)
+            try:
+                data = None if value is None else serialize(value)
+            except Exception as error:
+                raise store.encoding_error(error) from error
+            store.write(key, data, timestamp)
             return None if old is None else store.decode(old)
 
         batch, keys = self._context.keyed(store.spec.key, batch, tombstones=True)
@@ -101,32 +112,74 @@ def of_old_value(function: Callable[[Any], Any], old: Any, *, if_skipped: Any) -
         return if_skipped
 
 
+class Skipped:
+    """Stands for the new value of a row whose function has failed. Raises that error unless the policy skips it."""
+
+    def __init__(self, error: Exception, context: Context) -> None:
+        if not context.skips_errors or not is_bad_record(error):
+            raise error
+        self.error = error
+
+
+def as_deletions(context: Context, batch: Batch, values: list[Any]) -> list[Any]:
+    """Report the ``Skipped`` values of a batch to the error policy, and return the values with None in their place."""
+    if not context.skips_errors or Skipped not in map(type, values):
+        return values
+    for index, value in enumerate(values):
+        if isinstance(value, Skipped):
+            context.fail(batch, index, value.error)
+    return [None if isinstance(value, Skipped) else value for value in values]
+
+
+def called_again(function: Callable[..., Any], context: Context) -> Callable[..., Any]:
+    """Return the function for rows that it has seen before. It returns None for those that were skipped then."""
+
+    def call(*arguments: Any) -> Any:
+        try:
+            return function(*arguments)
+        except Exception as error:
+            if not is_bad_record(error):
+                raise
+            return None
+
+    return call if context.skips_errors else function
+
+
 def map_changes(function: Callable[[Any], Any], view: View, context: Context, batch: Batch) -> Batch:
     """Apply a function to the new values of a table, and to the old ones if they are needed."""
-
-    def apply(value: Any) -> Any:
-        return None if value is None else function(value)
-
+    batch, values = _new_values(function, context, batch)
     if not view.sends_old_values:
-        batch, values = context.apply(apply, batch, batch.values)
         return batch.with_values(values)
     assert batch.old_values is not None
-    batch, changes = context.apply(lambda new, old: (apply(new), apply(old)), batch, batch.values, batch.old_values)
-    return batch.with_values([new for new, _ in changes], [old for _, old in changes])
+    derive = called_again(function, context)
+    batch, old_values = context.apply(lambda old: None if old is None else derive(old), batch, batch.old_values)
+    return batch.with_values(values, old_values)
 
 
 def filter_changes(function: Callable[[Any], Any], view: View, context: Context, batch: Batch) -> Batch:
     """As ``map_changes``, but without the changes that delete a row that was not there. It needs old values."""
+    derive = called_again(function, context)
 
-    def select(new: Any, old: Any) -> tuple[Any, Any]:
-        new = None if new is None else function(new)
+    def old_value(new: Any, old: Any) -> Any:
         if old is None or (new is not None and not view.sends_old_values):
-            return new, None
+            return None
         # If it is unknown whether the row was there, a tombstone is safe.
-        return new, function(old) if view.sends_old_values else of_old_value(function, old, if_skipped=old)
+        return derive(old) if view.sends_old_values else of_old_value(function, old, if_skipped=old)
 
+    batch, values = _new_values(function, context, batch)
     assert batch.old_values is not None
-    batch, changes = context.apply(select, batch, batch.values, batch.old_values)
-    old_values = [old for _, old in changes] if view.sends_old_values else None
-    batch = batch.with_values([new for new, _ in changes], old_values)
-    return batch.without([index for index, (new, old) in enumerate(changes) if new is None and old is None])
+    batch, old_values = context.apply(old_value, batch, values, batch.old_values)
+    changes = enumerate(zip(values, old_values, strict=True))
+    absent = [index for index, (new, old) in changes if new is None and old is None]
+    return batch.with_values(values, old_values if view.sends_old_values else None).without(absent)
+
+
+def _new_values(function: Callable[[Any], Any], context: Context, batch: Batch) -> tuple[Batch, list[Any]]:
+    def apply(value: Any) -> Any:
+        try:
+            return None if value is None else function(value)
+        except Exception as error:
+            return Skipped(error, context)
+
+    batch, values = context.apply(apply, batch, batch.values)
+    return batch, as_deletions(context, batch, values)

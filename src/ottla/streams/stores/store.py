@@ -6,13 +6,14 @@ only cache: reads take no memory, and the worker commits early when its buffers 
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from ottla.services.errors import is_retriable
 from ottla.streams.errors import StateError, serialization_error
 from ottla.streams.stores.backend import NO_CHANGE, Backend, Change, Changes, Entry
 from ottla.streams.stores.ordered import OrderedMap
 from ottla.streams.stores.spec import IndexedLayout, StoreSpec
+from ottla.streams.values.stored import stored
 
 ENTRY_OVERHEAD_BYTES: Final = 200
 """What Python needs for a buffered change besides its key and value."""
@@ -27,6 +28,7 @@ class Store:
     def __init__(self, spec: StoreSpec, backend: Backend) -> None:
         self.spec = spec
         self.backend = backend
+        self.value_serde = stored(spec.value)
         self.indexes_values = isinstance(spec.layout, IndexedLayout) and spec.layout.indexes_values
         """Replaying the changelog cannot repair such an index after a write was applied in part."""
         self.buffered_bytes = 0
@@ -111,22 +113,29 @@ class Store:
     def encode(self, value: Any) -> bytes | None:
         """Serialize a value for this store. Raises ``TypeError``."""
         try:
-            return None if value is None else self.spec.value.serialize(value)
+            return None if value is None else self.value_serde.serialize(value)
         except Exception as error:
-            raise serialization_error(f"a value for the store {self.spec.name!r}", self.spec.value, error) from error
+            raise self.encoding_error(error) from error
+
+    def encoding_error(self, cause: Exception) -> TypeError:
+        """Return the error for a value that ``value_serde`` has rejected."""
+        return serialization_error(f"a value for the store {self.spec.name!r}", self.spec.value, cause)
 
     def decode(self, data: bytes) -> Any:
         """Deserialize a stored value. Raises ``StateError``."""
         try:
-            return self.spec.value.deserialize(data)
+            return self.value_serde.deserialize(data)
         except Exception as error:
-            if is_retriable(error):
-                raise  # The schema registry does not answer.
-            name, kind = self.spec.name, self.spec.value.name
-            raise StateError(
-                f"the store {name!r} has a value that cannot be deserialized as {kind}: {error}. If its value type "
-                "has changed, rename the store"
-            ) from error
+            self.raise_decoding_error(error)
+
+    def raise_decoding_error(self, cause: Exception) -> NoReturn:
+        """Raise the error for a stored value that ``value_serde`` cannot read."""
+        if is_retriable(cause):
+            raise cause  # The schema registry does not answer.
+        raise StateError(
+            f"the store {self.spec.name!r} has a value that cannot be deserialized as {self.spec.value.name}: {cause}. "
+            "If its value type has changed, restore the type, or rebuild the state with `ottla streams reset`"
+        ) from cause
 
     # The changelog
 

@@ -157,4 +157,5 @@ def test_a_filter_deletes_a_row_whose_last_value_it_has_skipped() -> None:
     driver = TestDriver(app)
     for value in (7, 8, 1, 0, None):
         driver.send("a", value, key="k")
-    assert driver.read("out", key=str, value=int) == [("k", 1), ("k", None)]
+    # The skipped value deletes the row. The second tombstone is for a value that an earlier release has skipped.
+    assert driver.read("out", key=str, value=int) == [("k", 1), ("k", None), ("k", None)]

@@ -98,22 +98,21 @@ def test_an_aggregator_that_deletes_a_key_on_purpose(caplog: pytest.LogCaptureFi
 
 
 @pytest.mark.parametrize(
-    ("total", "value", "shapes"),
+    ("total", "value"),
     [
-        (Order(), Order, "returned=Order read_back=dict[str, int]"),
-        (Decimal("1.5"), Decimal, "returned=Decimal read_back=str"),
-        ((1, 2), tuple[int, int], "returned=tuple[int] read_back=list[int]"),
-        (Counter([7]), Counter[int], "returned=Counter[int, int] read_back=dict[str, int]"),
-        ({7: "tea"}, dict[int, str], "returned=dict[int, str] read_back=dict[str, str]"),
+        (Order(), Order),
+        (Decimal("1.5"), Decimal),
+        ((1, 2), tuple[int, int]),
+        (Counter([7]), Counter[int]),
+        ({7: "tea"}, dict[int, str]),
     ],
 )
-def test_an_aggregate_that_json_changes(total: Any, value: Any, shapes: str, caplog: pytest.LogCaptureFixture) -> None:
-    assert list(map(repr, totals(lambda: total, lambda same, _: same, value))) == [repr(total)] * 2
+def test_an_aggregate_keeps_its_type_also_if_it_is_not_declared(
+    total: Any, value: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    for declared in (value, None):
+        assert list(map(repr, totals(lambda: total, lambda same, _: same, declared))) == [repr(total)] * 2
     assert caplog.messages == []
-    totals(lambda: total, lambda same, _: same)
-    (message,) = caplog.messages
-    assert "pass its type as value=" in message
-    assert message.endswith(shapes)
 
 
 def test_counter_and_decimal_are_their_own_default_types() -> None:
