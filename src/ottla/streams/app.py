@@ -9,6 +9,8 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, overload
 
+from msgspec.structs import replace
+
 from ottla.formats.serdes import Serde, serde_of
 from ottla.settings.values import parse_boolean
 from ottla.streams.dsl import GlobalTable, Stream, Table, source_stream, source_table
@@ -210,7 +212,7 @@ class App:
             retention_ms=duration_ms(retention, "retention", minimum_ms=size_ms),
             duplicates=duplicates,
         )
-        return StoreDefinition(self.topology, spec, WindowStore)
+        return StoreDefinition(self.topology, replace(spec, windows=f"windows of {size_ms} ms"), WindowStore)
 
     def session_store(
         self, name: str, *, key: type[K] | Serde[K], value: type[V] | Serde[V], retention: Duration
@@ -218,7 +220,7 @@ class App:
         """Declare a store for ``Stream.process`` with a value per key and session."""
         retention_ms = duration_ms(retention, "retention", minimum_ms=1)
         spec = session_store_spec(name, serde_of(key), serde_of(value), retention_ms=retention_ms)
-        return StoreDefinition(self.topology, spec, SessionStore)
+        return StoreDefinition(self.topology, replace(spec, windows="sessions"), SessionStore)
 
     def versioned_store(
         self, name: str, *, key: type[K] | Serde[K], value: type[V] | Serde[V], history: Duration

@@ -257,6 +257,7 @@ class Worker(RebalanceListener):
             # This is not interrupted: a topic could be created after the application has ended.
             side_outputs = app.dead_letter_topic, app.late_topic
             partition_counts = await create_topics(app.topology, admin, self._settings, side_outputs)
+        self._tasks.cluster_topics = partition_counts.keys()
         for warning in self._tasks.ordering.warnings():
             log.warning(warning, app=app.name)
         self._partitioners = PartitionerCheck(app.topology, partition_counts, self._health.mismatches.append)

@@ -7,6 +7,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Generic, TypeVar
 
+from msgspec.structs import replace
+
 from ottla.formats.serdes import LONG, STRING, Serde
 from ottla.streams.batch import Batch
 from ottla.streams.dsl.flow import Flow, aggregate_serde, key_value_store, synchronous
@@ -153,6 +155,7 @@ def _aggregated(
         else:
             assert isinstance(windows, Sliding)
             store, windower = spec(), partial(SlidingWindower, windows, aggregator)
+    store = replace(store, windows=windows.describe())
 
     def lookup(context: Context) -> Lookup:
         typed = SessionStore if isinstance(windows, Session) else WindowStore

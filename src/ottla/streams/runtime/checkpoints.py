@@ -106,6 +106,15 @@ def decode(metadata: str, topic: str) -> Checkpoint | None:
     return None
 
 
+def has_checkpoints(metadata: str) -> bool:
+    return bool(_parse(metadata).entries)
+
+
+def is_full(metadata: str) -> bool:
+    """Return True if the metadata had no room for another checkpoint, so that some may be missing."""
+    return len(metadata) // 4 * 3 + _ENTRY.size > _PAYLOAD_BYTES_MAX
+
+
 def decode_subtopology(metadata: str) -> int | None:
     """Return the sub-topology of the task that has committed an offset, if its metadata tells."""
     return _parse(metadata).subtopology

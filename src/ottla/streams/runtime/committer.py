@@ -22,6 +22,7 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.streams.event_time.replay_guard import ReplayGuard
 from ottla.streams.runtime import checkpoints
 from ottla.streams.runtime.checkpoints import ChangelogLostError, Checkpoint
+from ottla.streams.runtime.compatibility.shapes import shape_marks
 from ottla.streams.runtime.intake import Intake
 from ottla.streams.runtime.settings import Program, Settings
 from ottla.streams.runtime.writer import Writer
@@ -63,6 +64,7 @@ class Committer:
         self._consumer = consumer
         self._restored = restored
         self._repartitions = app.topology.repartition_topics()
+        self._shapes = {part.number: shape_marks(part) for part in app.topology.split()}
         self._replay_guard = ReplayGuard(settings.topic_config)
         self._committed: dict[TopicPartition, int] = {}
         self._marks: WeakKeyDictionary[Task, dict[str, int]] = WeakKeyDictionary()
@@ -97,7 +99,8 @@ class Committer:
             task = intake.task
             extents = self._checkpoints(task, ends)
             for place, offset in moved.items():
-                metadata = checkpoints.encode(extents, task.marks_for(place.topic, offset), task.topology.number)
+                marks = task.marks_for(place.topic, offset) | self._shapes[task.topology.number]
+                metadata = checkpoints.encode(extents, marks, task.topology.number)
                 offsets[place] = OffsetAndMetadata(offset, metadata)
         try:
             await self._writer.commit(offsets, self._consumer)

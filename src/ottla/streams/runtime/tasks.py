@@ -12,6 +12,8 @@ from ottla.streams.errors import RecordError
 from ottla.streams.event_time.ordering import Ordering
 from ottla.streams.runtime import checkpoints
 from ottla.streams.runtime.assignor import TaskId
+from ottla.streams.runtime.compatibility.check import StateCheck
+from ottla.streams.runtime.compatibility.shapes import without_shapes
 from ottla.streams.runtime.intake import Intake
 from ottla.streams.runtime.processing import Processing
 from ottla.streams.runtime.restorer import Restorer
@@ -45,6 +47,8 @@ class AssignedTasks:
         self.running: dict[TaskId, Intake] = {}
         """The tasks whose state is restored."""
         self.global_stores: dict[str, Store] = {}
+        self.cluster_topics: Collection[str] = ()
+        """The topics that existed when the worker started."""
         self._app = app
         self._settings = settings
         self._consumer = consumer
@@ -130,6 +134,7 @@ class AssignedTasks:
     async def _start(self, task_id: TaskId, committed: Mapping[TopicPartition, OffsetAndMetadata | None]) -> None:
         offsets = {partition.topic: committed.get(partition) for partition in self.inputs([task_id])}
         metadata = {topic: offset.metadata for topic, offset in offsets.items() if offset is not None}
+        self._check_state(task_id, {topic: offset for topic, offset in offsets.items() if offset is not None})
         make_task = partial(
             Task,
             self._parts[task_id[0]],
@@ -140,7 +145,7 @@ class AssignedTasks:
             dead_letter_topic=self._app.dead_letter_topic,
             on_dropped=self._app.on_dropped,
             late_topic=self._app.late_topic,
-            marks=checkpoints.decode_task_marks(metadata),
+            marks=without_shapes(checkpoints.decode_task_marks(metadata)),
             wait=self._processing.wait,
             future=FutureTimestamps(
                 self._settings.timestamp_ahead_ms_max, wall_clock_ms, self.ordering.windowed_topics
@@ -155,6 +160,10 @@ class AssignedTasks:
                 if partition.topic in self._repartitions and committed.get(partition) is None:
                     self._consumer.seek_to_start(partition)
         self.running[task_id] = Intake(task, inputs, self._consumer, self._settings.max_task_idle_ms)
+
+    def _check_state(self, task_id: TaskId, offsets: Mapping[str, OffsetAndMetadata]) -> None:
+        empty = {name for name, store in self.stores[task_id].items() if store.backend.offset == 0}
+        StateCheck(self._app.topology, self._parts[task_id[0]], offsets, empty).run(self.cluster_topics)
 
     def _stop(self, task_id: TaskId) -> None:
         if (intake := self.running.pop(task_id, None)) is not None:

@@ -50,6 +50,9 @@ class StoreSpec(Struct, frozen=True, kw_only=True):
     """None for a key-value store, whose entries are those of its changelog."""
     topic_config: Mapping[str, str] = {}
     """Settings of the changelog topic, in addition to the defaults."""
+    windows: str = ""
+    """The windows that its entries belong to, such as ``"windows of 60000 ms"``. State with others is refused, so a
+    text must never be reworded."""
 
     def expired_below(self, highest: bytes) -> bytes:
         """Return the local key below which nothing is needed once ``highest`` is written, for restores and standbys."""

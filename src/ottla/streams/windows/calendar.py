@@ -47,6 +47,9 @@ class Calendar(FixedWindows):
         self.unit = unit
         super().__init__(1000 * (_LONGEST_DAYS[unit] * _DAY_S + _CLOCK_CHANGE_S), grace, idle, retention)
 
+    def describe(self) -> str:
+        return f"windows of one {self.unit} in {self.zone.key}"
+
     def end_of(self, start: int) -> int:
         _, end = _bounds(self.unit, self.zone, start // 1000)
         return 1000 * end

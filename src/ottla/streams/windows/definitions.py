@@ -25,6 +25,10 @@ class Windows:
         if retention is not None:
             self.retention_ms = duration_ms(retention, "retention", minimum_ms=self.retention_ms)
 
+    def describe(self) -> str:
+        """Return what decides the windows of a record. It is committed with the state: never reword it."""
+        raise NotImplementedError
+
 
 class TimeWindows(Windows):
     """Windows whose end follows from their start."""
@@ -72,6 +76,9 @@ class Hopping(FixedWindows):
             )
         super().__init__(self.size_ms, grace, idle, retention)
 
+    def describe(self) -> str:
+        return f"windows of {self.size_ms} ms that start every {self.advance_ms} ms"
+
     def end_of(self, start: int) -> int:
         return start + self.size_ms
 
@@ -107,6 +114,9 @@ class Sliding(TimeWindows):
         self.size_ms = duration_ms(size, "size", minimum_ms=1)
         super().__init__(2 * self.size_ms, grace, idle, retention)
 
+    def describe(self) -> str:
+        return f"sliding windows of {self.size_ms} ms"
+
     def end_of(self, start: int) -> int:
         return start + self.size_ms
 
@@ -123,6 +133,9 @@ class Session(Windows):
         self.gap_ms = duration_ms(gap, "gap", minimum_ms=1)
         super().__init__(self.gap_ms, grace, idle, retention)
         self.delay_ms += self.gap_ms
+
+    def describe(self) -> str:
+        return f"sessions with a gap of {self.gap_ms} ms"
 
     def serde(self, key: Any = bytes) -> Serde:
         """Return the serde of ``Windowed`` keys of a type, to read a topic with results of sessions."""
