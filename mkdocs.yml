@@ -47,6 +47,7 @@ nav:
       - streams/joins.md
       - streams/windows.md
       - streams/state.md
+      - streams/values.md
       - streams/queries.md
       - streams/processors.md
       - streams/operations.md
