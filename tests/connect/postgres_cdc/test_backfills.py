@@ -146,7 +146,53 @@ def test_the_old_keys_are_deleted_and_the_rows_come_last_after_a_change_of_the_k
     assert "a sink may apply an older record last" in status(source), "partitions have no order"
 
 
-def test_a_key_of_a_wider_type_is_the_same_key(database: CdcDatabase) -> None:
+@pytest.mark.parametrize(
+    ("column", "ddl", "small", "large"),
+    [
+        ("int", "ALTER TABLE t ALTER id TYPE bigint", "n", "5000000000"),
+        ("bigint", "ALTER TABLE t ALTER id TYPE smallint", "n", "7"),
+        ("int", "ALTER TABLE t ALTER id SET DEFAULT 0", "n", "7"),
+        ("text", "ALTER TABLE t ALTER id SET DEFAULT 'x'", "n::text", "'x'"),
+        ("numeric(3, 2) DEFAULT 1", "ALTER TABLE t ALTER id TYPE numeric(9, 2)", "n", "10"),
+        ("digit", "ALTER TYPE digit ADD VALUE '7'", "n::text::digit", "'7'"),
+    ],
+)
+def test_a_key_keeps_its_bytes_and_its_partition_when_its_schema_changes(
+    database: CdcDatabase, column: str, ddl: str, small: str, large: str
+) -> None:
+    database.sql("CREATE TYPE digit AS ENUM ('1', '2', '3', '4', '5', '6')")
+    database.sql(f"CREATE TABLE t (id {column} PRIMARY KEY, n int)")
+    database.sql(f"INSERT INTO t SELECT {small}, n FROM generate_series(1, 6) n")
+    source = start(database)
+    source.close()
+    database.sql(ddl)
+    database.sql(f"INSERT INTO t VALUES ({large}, 7); DELETE FROM t WHERE n = 3")
+    for _ in range(2):
+        database.sql("UPDATE t SET n = n + 10")
+        source.restart()
+        database.drain(source)
+    assert sorted(n for _, n in copy_of(source.topics)) == [21, 22, 24, 25, 26, 27]
+    assert len({record.key for record in source.topics.records(TOPIC)}) == 7
+    assert status(source) == ""
+
+
+def test_only_a_key_that_needs_the_wider_type_has_it(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE t (id smallint PRIMARY KEY); INSERT INTO t VALUES (1)")
+    source = start(database)
+    database.sql("ALTER TABLE t ALTER id TYPE int; INSERT INTO t VALUES (-32768), (32768)")
+    database.sql("ALTER TABLE t ALTER id TYPE bigint; INSERT INTO t VALUES (32767), (-32769), (2147483648)")
+    kinds = {(record.key["id"], record.key_schema.fields[0].type.kind) for record in database.drain(source)}
+    assert sorted(kinds) == [
+        (-32769, "int32"),
+        (-32768, "int16"),
+        (1, "int16"),
+        (32767, "int16"),
+        (32768, "int32"),
+        (2147483648, "int64"),
+    ]
+
+
+def test_a_key_of_a_wider_type_is_the_same_key_after_an_offset_reset(database: CdcDatabase) -> None:
     database.sql(TABLE)
     source, records = reset(database, start(database), "ALTER TABLE t ALTER id TYPE bigint; DELETE FROM t WHERE id = 3")
     assert [row["id"] for operation, row in changes(records) if operation == "d"] == [3]

@@ -44,6 +44,8 @@ KINDS: dict[str, Callable[[Script], None]] = {
     "stop": operations.stop_connector,
 }
 """The kinds of steps besides DML, which every history has."""
+RARE = frozenset({*EXCUSES, "widen_key"})
+"""A history has at most one of these kinds. After each, a task or the registry may stop the rest from being judged."""
 BEFORE_THE_CONNECTOR = ("partitions", "keyless_table", "generated", "replica_identity", "row_security", "foreign_key")
 """These may also happen before the connector is created."""
 CAPTURED = r"t\d+|log\d+|marker"
@@ -78,9 +80,9 @@ def generate(release: Release, seed: int, kinds: Collection[str] | None = None) 
 
 def _choose_kinds(rng: Random) -> list[str]:
     """Return a few kinds, so that each occurs several times and next to the others. Most histories are ordinary."""
-    kinds = rng.sample([kind for kind in KINDS if kind not in EXCUSES], rng.randint(3, 8))
+    kinds = rng.sample([kind for kind in KINDS if kind not in RARE], rng.randint(3, 8))
     if rng.random() < 0.35:
-        kinds.append(rng.choice([kind for kind in KINDS if kind in EXCUSES]))
+        kinds.append(rng.choice([kind for kind in KINDS if kind in RARE]))
     return kinds
 
 
@@ -94,7 +96,7 @@ def _choose_setup(rng: Random, release: Release, kinds: Collection[str]) -> Setu
         settings["table.include.list"] = rf"\w+\.({CAPTURED})"
     if "promotion" in kinds and release == "postgresql-18":
         settings["slot.failover"] = "true"
-    if any(kind in EXCUSES for kind in kinds) and rng.random() < 0.4:
+    if any(kind in RARE for kind in kinds) and rng.random() < 0.4:
         settings["snapshot.mode"] = "when_needed"
     roles = ["owner", "reader"] if is_postgres(release) else ["reader"]
     if "privilege" not in kinds and "row_security" not in kinds:

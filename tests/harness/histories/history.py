@@ -26,7 +26,6 @@ Role = Literal["superuser", "owner", "reader"]
 EXCUSES = {
     "retype": ".",
     "change_key": "key|replica identity",
-    "widen_key": "other partitions",  # A key is hashed with its schema.
     "publication": "publication",
     "privilege": "permission denied|command denied|SELECT",
     "row_security": "row.level security",

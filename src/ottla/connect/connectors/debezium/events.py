@@ -1,7 +1,7 @@
 """Builds the records of a poll: change events, tombstones, transaction boundaries, heartbeats and notifications."""
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 from uuid import uuid4
 
@@ -11,6 +11,7 @@ from ottla.connect.api import DataType, Default, Field, Header, SourceContext, S
 from ottla.connect.api.records import StoredKey
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incidents import Incidents
+from ottla.connect.connectors.debezium.key_schemas import EarlierSchema, schema_of
 from ottla.connect.connectors.debezium.names import Names
 from ottla.connect.connectors.debezium.options import capture_options
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
@@ -91,6 +92,8 @@ class Events:
         self.is_change_skipped = False
         """Whether the settings have left out the event of the latest create, update or delete."""
         self.headers = _context_headers(names.prefix, connector) if options.has_context_headers else ()
+        self.earlier_key_schemas: Callable[[TableSchema], Sequence[EarlierSchema]] = lambda _: ()
+        """The task's loop sets it to ``KeySchemas.earlier``."""
         self._context = context
         self._skipped = options.skipped_operations
         self._next_heartbeat = 0.0
@@ -105,18 +108,20 @@ class Events:
 
     def read(self, table: TableSchema, rows: Sequence[tuple[Row | None, Row]], source: Row) -> None:
         """Add the events for the keys and rows of a snapshot."""
-        if rows:
-            self.snapshotted[table.id] = table, source
+        if not rows:
+            return
+        self.snapshotted[table.id] = table, source
         envelope = _envelope(None, None, source, "r")
         headers = self.headers
         topic = table.topic
         key_schema = table.key_schema
+        earlier = self.earlier_key_schemas(table)
         schema = table.envelope_schema
         self.records += [
             SourceRecord(
                 topic=topic,
                 key=key,
-                key_schema=key_schema,
+                key_schema=schema_of(key, table, earlier) if earlier else key_schema,
                 value={**envelope, "after": row},
                 value_schema=schema,
                 headers=headers,
@@ -252,7 +257,10 @@ class Events:
             return
         if self.transaction_id is not None:
             envelope["transaction"] = self.transaction_block(str(table.id))
-        self.records.append(self._record(table, key, envelope, headers))
+        record = self._record(table, key, envelope, headers)
+        if earlier := self.earlier_key_schemas(table):
+            record = replace(record, key_schema=schema_of(key, table, earlier))
+        self.records.append(record)
 
     def _record(self, table: TableSchema, key: Row | None, envelope: Row, headers: tuple[Header, ...]) -> SourceRecord:
         return SourceRecord(

@@ -91,6 +91,8 @@ class SnapshotQueue:
         """Call ``save`` after changing one."""
         self.stale: dict[TableId, dict[str, str]] = {}
         """Why the topic of a table may differ from it, by cause."""
+        self.key_schemas: dict[TableId, str] = {}
+        """The text of each table's last ``set_key_schemas``."""
         self.refusal: Callable[[TableId], str | None] = lambda _: None
         """Returns the setting by which the user has chosen no snapshots of a table. The task's loop sets it."""
         self._context = context
@@ -197,6 +199,12 @@ class SnapshotQueue:
         if table in self.known:
             self.save(table)
 
+    def set_key_schemas(self, table: TableId, schemas: str) -> None:
+        """Record the schemas that the keys in a table's topic have."""
+        self.key_schemas[table] = schemas
+        if table in self.known:
+            self.save(table)
+
     def forget(self, tables: Iterable[TableId]) -> None:
         """Record that tables are not captured any more."""
         for table in list(tables):
@@ -205,6 +213,7 @@ class SnapshotQueue:
             self.backfills.pop(table, None)
             self.stale.pop(table, None)
             self._identities.pop(table, None)
+            self.key_schemas.pop(table, None)
             self._context.advance(self._partition(table), None)
 
     def save(self, table: TableId) -> None:
@@ -218,6 +227,7 @@ class SnapshotQueue:
             offset["last_key"] = _json(request.last_key)
             offset["end_key"] = _json(request.end_key)
         offset["identity"] = self._identities.get(table)
+        offset["key_schemas"] = self.key_schemas.get(table)
         offset["backfill"] = _json(self.backfills.get(table))
         offset["stale"] = _json(self.stale.get(table))
         self._context.advance(self._partition(table), {name: value for name, value in offset.items() if value})
@@ -226,6 +236,8 @@ class SnapshotQueue:
         self.known.add(table)
         if "identity" in offset:
             self._identities[table] = offset["identity"]
+        if "key_schemas" in offset:
+            self.key_schemas[table] = offset["key_schemas"]
         if "stale" in offset:
             self.stale[table] = msgspec.json.decode(offset["stale"], type=dict[str, str])
         if offset.get("snapshot") in ("blocking", "incremental"):

@@ -15,6 +15,7 @@ from ottla.connect.connectors.debezium.backfills import Backfills
 from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import ChunkReader, IncrementalSnapshot
+from ottla.connect.connectors.debezium.key_schemas import KeySchemas
 from ottla.connect.connectors.debezium.signals import KafkaSignals, Signals
 from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.runtime.logging import get_logger
@@ -101,6 +102,7 @@ class CaptureLoop:
         self.notices: list[str] = []
         """Problems for the status that change too often for ``Database.inspect``. The database sets them."""
         self._backfills = Backfills(context.output, queue, events, reader, database.captured)
+        events.earlier_key_schemas = KeySchemas(queue).earlier
         self._context = context
         self._database = database
         self._events = events
