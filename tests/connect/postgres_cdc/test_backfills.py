@@ -231,8 +231,22 @@ def test_a_wider_key_column_causes_a_backfill_only_if_its_keys_are_written_diffe
 
 def test_a_row_follows_the_delete_of_a_key_that_differs_only_in_case(database: CdcDatabase) -> None:
     database.sql("CREATE TABLE t (id text PRIMARY KEY); INSERT INTO t VALUES ('a')")
-    _, records = reset(database, start(database), "UPDATE t SET id = 'A'")
+    source, records = reset(database, start(database), "UPDATE t SET id = 'A'")
     assert changes(records) == [("r", {"id": "A"}), ("d", {"id": "a"}), ("r", {"id": "A"})]
+    assert status(source) == "", "these are two keys, and neither has moved"
+
+
+@pytest.mark.parametrize("mode", ["precise", "string"])
+@pytest.mark.parametrize("scales", [(1, 2), (2, 1)])
+def test_a_key_with_another_scale_replaces_the_old_one(
+    database: CdcDatabase, mode: str, scales: tuple[int, int]
+) -> None:
+    database.sql(f"CREATE TABLE t (id numeric(5, {scales[0]}) PRIMARY KEY); INSERT INTO t VALUES (1), (2.25)")
+    source = start(database, {"decimal.handling.mode": mode})
+    database.sql(f"ALTER TABLE t ALTER id TYPE numeric(5, {scales[1]})")
+    assert "".join(operation for operation, _ in changes(database.drain(source))) == "rrddrr"
+    assert len(copy_of(source.topics)) == 2
+    assert "keys have moved to other partitions" in status(source)
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 They are kept in a temporary SQLite database, which has no name, so memory is bounded and a kill leaves no file.
 
-Keys are compared by value, not by their bytes: those change with the key's schema, such as from int to bigint.
+Keys are compared by value, not by their bytes: after an offset reset, those may have another schema, such as bigint.
 """
 
 import pickle
@@ -10,7 +10,7 @@ import re
 import sqlite3
 import unicodedata
 from collections.abc import Iterable
-from decimal import Context, Decimal
+from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
 from msgspec import Struct
@@ -19,13 +19,17 @@ from ottla.connect.api.records import StoredKey
 from ottla.connect.connectors.debezium.tables import Row
 
 _CACHE_KIB: Final = 8 * 1024
-_EXACT: Final = Context(prec=1_000_000)
+_DECIMAL: Final = re.compile(r"-?\d+\.\d+")
 _FRACTION_ZEROS: Final = re.compile(r"(T\d\d:\d\d:\d\d(?:\.\d*[1-9])?)\.?0*Z\Z")
 _SCHEMA: Final = f"""
 PRAGMA journal_mode = OFF;
 PRAGMA cache_size = -{_CACHE_KIB};
-CREATE TABLE fresh (likeness BLOB, identity BLOB, partition INTEGER, PRIMARY KEY (likeness, identity)) WITHOUT ROWID;
-CREATE TABLE stale (identity BLOB, partition INTEGER, likeness BLOB, entry BLOB, UNIQUE (identity, partition));
+CREATE TABLE fresh (
+    likeness BLOB, identity BLOB, meaning BLOB, partition INTEGER, PRIMARY KEY (likeness, identity)
+) WITHOUT ROWID;
+CREATE TABLE stale (
+    likeness BLOB, identity BLOB, meaning BLOB, partition INTEGER, entry BLOB, UNIQUE (identity, partition)
+);
 BEGIN;
 """
 
@@ -34,8 +38,10 @@ class KeyName(NamedTuple):
     """A key, for comparisons."""
 
     likeness: bytes
-    """It is equal for keys that some database takes for the same: 'a' and 'A ', or 1 and '1'."""
+    """It is equal for keys that some database takes for the same: 'a' and 'A ', and those of one meaning."""
     identity: bytes
+    meaning: bytes
+    """It is equal for the notations of one value: 1.0 and 1.00, or 1 and '1'."""
 
 
 class StaleKey(Struct, frozen=True, kw_only=True):
@@ -44,7 +50,9 @@ class StaleKey(Struct, frozen=True, kw_only=True):
     stored: StoredKey
     columns: Row
     is_ambiguous: bool
-    """Whether a sink may take it for the key of a live row."""
+    """Whether it may be the key of a live row in another notation."""
+    has_twin: bool = False
+    """Whether a sink's collation may take it for the key of a live row."""
 
 
 class StaleKeys:
@@ -56,21 +64,22 @@ class StaleKeys:
 
     def add_fresh(self, records: Iterable[tuple[KeyName, int]]) -> None:
         """Take note of the keys and partitions of records after the mark."""
-        rows = [(name.likeness, name.identity, partition) for name, partition in records]
-        self._database.executemany("INSERT OR REPLACE INTO fresh VALUES (?, ?, ?)", rows)
+        rows = [(*name, partition) for name, partition in records]
+        self._database.executemany("INSERT OR REPLACE INTO fresh VALUES (?, ?, ?, ?)", rows)
         if self:
-            self._database.executemany("DELETE FROM stale WHERE identity = ?", [(identity,) for _, identity, _ in rows])
+            identities = [(identity,) for _, identity, _, _ in rows]
+            self._database.executemany("DELETE FROM stale WHERE identity = ?", identities)
 
     def fresh_partition(self, name: KeyName) -> int | None:
         """Return the partition in which a key has a record after the mark, if it has one."""
-        row = self._database.execute("SELECT partition FROM fresh WHERE likeness = ? AND identity = ?", name).fetchone()
+        sql = "SELECT partition FROM fresh WHERE likeness = ? AND identity = ?"
+        row = self._database.execute(sql, (name.likeness, name.identity)).fetchone()
         return None if row is None else int(row[0])
 
     def put(self, name: KeyName, partition: int, key: StaleKey | None) -> None:
         """Take note of a row before the mark. ``key`` is None if it is not known whose row that is."""
         entry = None if key is None else pickle.dumps((tuple(key.stored), key.columns, key.is_ambiguous))
-        sql = "INSERT OR REPLACE INTO stale VALUES (?, ?, ?, ?)"
-        self._database.execute(sql, (name.identity, partition, name.likeness, entry))
+        self._database.execute("INSERT OR REPLACE INTO stale VALUES (?, ?, ?, ?, ?)", (*name, partition, entry))
 
     def remove(self, name: KeyName, partition: int) -> None:
         """Take note of a delete before the mark, or of another table's row."""
@@ -83,16 +92,23 @@ class StaleKeys:
     def take(self, count: int) -> list[StaleKey]:
         """Remove some keys and return them, the oldest first."""
         sql = """
-            SELECT rowid, entry, EXISTS (
-                SELECT 1 FROM fresh WHERE fresh.likeness = stale.likeness AND fresh.identity <> stale.identity
+            SELECT rowid, entry, (
+                SELECT max(fresh.meaning = stale.meaning) FROM fresh
+                WHERE fresh.likeness = stale.likeness AND fresh.identity <> stale.identity
             )
             FROM stale ORDER BY rowid LIMIT ?
         """
         keys = []
         last_rowid = 0
-        for last_rowid, entry, has_twin in self._database.execute(sql, (count,)).fetchall():  # noqa: B007
+        for last_rowid, entry, twin_means_same in self._database.execute(sql, (count,)).fetchall():  # noqa: B007
             stored, columns, is_ambiguous = pickle.loads(entry)  # noqa: S301 - only this object writes to the file
-            keys.append(StaleKey(stored=StoredKey(*stored), columns=columns, is_ambiguous=is_ambiguous or has_twin))
+            key = StaleKey(
+                stored=StoredKey(*stored),
+                columns=columns,
+                is_ambiguous=is_ambiguous or bool(twin_means_same),
+                has_twin=twin_means_same is not None,
+            )
+            keys.append(key)
         self._database.execute("DELETE FROM stale WHERE rowid <= ?", (last_rowid,))
         return keys
 
@@ -108,25 +124,34 @@ def key_name(key: Any) -> KeyName:
     if isinstance(key, dict):
         fields = sorted(key.items())
         identity = ",".join([f"{name!r}:{_exact(value)}" for name, value in fields])
-        likeness = ",".join([_folded(value) for _, value in fields])
+        meanings = [_meaning(value) for _, value in fields]
     else:
         identity = _exact(key)
-        likeness = _folded(key)
-    return KeyName(likeness.encode(errors="surrogatepass"), identity.encode(errors="surrogatepass"))
+        meanings = [_meaning(key)]
+    return KeyName(
+        likeness=",".join(map(_folded, meanings)).encode(errors="surrogatepass"),
+        identity=identity.encode(errors="surrogatepass"),
+        meaning=",".join(meanings).encode(errors="surrogatepass"),
+    )
 
 
 def _exact(value: Any) -> str:
-    if isinstance(value, Decimal) and value.is_finite():
-        return format(value.normalize(_EXACT), "f")  # Another scale does not make another key.
+    if isinstance(value, Decimal):
+        return format(value, "f")  # With its scale: to compaction and as a document's ID, 1.0 is not 1.00.
     return repr(value)
 
 
-def _folded(value: Any) -> str:
-    if not isinstance(value, str):
-        return _exact(value)
-    text: str = value
-    if text.endswith("Z"):  # An instant is the same with any number of fractional digits.
-        text = _FRACTION_ZEROS.sub(r"\1Z", text)
+def _meaning(value: Any) -> str:
+    """Return a value as text, without the zeros at the end of a number's or an instant's fraction."""
+    text = value if isinstance(value, str) else _exact(value)
+    if text.endswith("Z"):
+        return _FRACTION_ZEROS.sub(r"\1Z", text)
+    if text.endswith("0") and _DECIMAL.fullmatch(text):
+        return text.rstrip("0").removesuffix(".")
+    return text
+
+
+def _folded(text: str) -> str:
     if not text.isascii():
         letters = unicodedata.normalize("NFKD", text)
         text = "".join(letter for letter in letters if not unicodedata.combining(letter))

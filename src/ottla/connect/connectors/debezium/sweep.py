@@ -123,10 +123,12 @@ class Sweep:
             before = {name: key.columns.get(name, blank) for name, blank in blank_row.items()}
             self._events.delete_stale(schema, event_key, before, self._probe.source, key.stored)
             self.deleted += 1
-            if key.is_ambiguous:
+            if key.is_ambiguous or key.has_twin:
                 self._backfill.reads_again = True
-                # The live row may be in another partition, and then does not follow the delete.
-                self.has_moved_keys |= len(self._positions) > 1
+            # The live row may be in another partition, and then does not follow the delete. A twin is another row,
+            # which a sink must keep apart in any case: the application can delete 'a' and insert 'A' at any time.
+            if key.is_ambiguous and len(self._positions) > 1:
+                self.has_moved_keys = True
 
     def _read_fresh(self, keys: StaleKeys) -> Generator[bool, None, None]:
         """Read on to the current end of the topic. After each batch, yield True if it was empty."""
@@ -208,7 +210,7 @@ class Sweep:
         except Exception as error:
             if not is_bad_record(error):
                 raise
-            return KeyName(record.key, record.key)
+            return KeyName(record.key, record.key, record.key)
         if is_fresh and schema is not None and schema not in self._fresh_key_schemas:
             self._fresh_key_schemas.append(schema)
         return key_name(key_value(key))
