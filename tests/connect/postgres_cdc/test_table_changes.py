@@ -222,6 +222,19 @@ def test_a_table_is_backfilled_if_and_only_if_rows_changed_without_events(
     assert snapshotted(copy.settle()) == {"sentinel"}
 
 
+def test_the_events_of_a_table_with_full_identity_keep_their_key_after_it_is_dropped(database: CdcDatabase) -> None:
+    full = "ALTER TABLE {t} REPLICA IDENTITY FULL;"
+    database.sql((PLAIN + full).format(t="t") + (PLAIN + full).format(t="u"))
+    copy = Copy(database, "FOR ALL TABLES")
+    copy.source.close()
+    database.sql("UPDATE t SET a = 0; DROP TABLE t")
+    database.sql("ALTER TABLE u RENAME TO renamed; UPDATE renamed SET a = 0; DROP TABLE renamed")
+    database.sql((PLAIN + full + UPDATE + "; DROP TABLE {t}").format(t="brief"))
+    copy.source.restart()
+    updates = [record for record in copy.settle() if record.value and record.value["op"] == "u"]
+    assert [record.key for record in updates] == [{"id": 1}, {"id": 2}] * 3
+
+
 def test_ddl_during_a_backfill_starts_it_over(database: CdcDatabase) -> None:
     database.sql(TWINS.format(t="t") + "INSERT INTO t SELECT generate_series(10, 30), 1, 1")
     settings = {"incremental.snapshot.chunk.size": "2", "max.batch.size": "1"}

@@ -1,7 +1,7 @@
 """The stored fingerprint of each topic, and what the stream and the snapshots add to it."""
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue
@@ -29,6 +29,8 @@ class Topics:
         self._queue = queue
         self._may_snapshot = may_snapshot
         self._by_oid: dict[int, set[TableId]] = defaultdict(set)
+        self._event_keys: dict[int, tuple[str, ...]] = {}
+        """The key of each table's latest events, by OID."""
         for table in queue.known:
             if (identity := queue.identity(table)) is not None:
                 self._remember(table, Fingerprint.decode(identity))
@@ -51,10 +53,19 @@ class Topics:
             return True
         return bool(self.fingerprints.get(table, _NO_TABLE).suspicion)
 
+    def last_key(self, oid: int, table: TableId, columns: Collection[str]) -> list[str]:
+        """Return the key among these columns that the events of a table have had, or else those of its topic."""
+        keys = [self._event_keys[oid]] if oid in self._event_keys else []
+        for name in (*sorted(self._by_oid.get(oid, ())), table):
+            if name in self.fingerprints:
+                keys.append(self.fingerprints[name].key)
+        return next((list(key) for key in keys if set(key).issubset(columns)), [])
+
     def record_events(self, oid: int, schema: TableSchema) -> None:
         """Record that a topic gets events of this schema from the table with this OID."""
         layout = tuple(column.name for column in schema.used.values())
         key = tuple(schema.used[index].name for index in schema.key_indexes)
+        self._event_keys[oid] = key
         if schema.id not in self._queue.known:
             self.store(schema.id, Fingerprint(oid=oid, key=key, is_new=True))
             self.has_news = True
