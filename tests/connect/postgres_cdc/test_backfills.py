@@ -2,15 +2,16 @@
 
 import json
 import random
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import pytest
 
 from harness.postgres_cdc.database import CdcDatabase, changes, read_until
-from ottla.client import ProducerRecord
+from ottla.client import ErrorCode, KafkaError, ProducerRecord
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.testing import MemoryTopics, SourceTester
+from ottla.testing import KafkaBroker
 
 TOPIC = "shop.public.t"
 TABLE = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 6), 0"
@@ -40,6 +41,12 @@ ID_AS_KEY = {
     "predicates.rows.type": "org.apache.kafka.connect.transforms.predicates.TopicNameMatches",
     "predicates.rows.pattern": "all",
 }
+
+
+@pytest.fixture(scope="module")
+def registry_url() -> Iterator[str]:
+    with KafkaBroker() as broker:
+        yield broker.schema_registry_url
 
 
 def payload(data: bytes | None) -> Any:
@@ -380,6 +387,53 @@ def test_the_status_names_what_hides_stale_keys(database: CdcDatabase) -> None:
     assert changes(database.drain(source)) == [("c", {"id": 7, "n": 0}), ("d", {"id": 7, "n": None})]
     assert "retention has deleted the beginning of the topic" in status(source)
     assert "it has no key" in status(source)
+
+
+class UnreadableTopics(MemoryTopics):
+    """Topics on which the consumer's principal lacks the Read permission."""
+
+    is_denied = True
+
+    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Any:
+        if self.is_denied:
+            raise KafkaError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+        return super().read(topic, starts, ends)
+
+
+def test_a_backfill_needs_to_read_its_topic_only_for_deletes_and_waits_until_it_may(database: CdcDatabase) -> None:
+    database.sql(TABLE)
+    topics = UnreadableTopics(3)
+    source = database.streaming(topics=topics)
+    database.sql("ALTER TABLE t RENAME n TO m; ALTER TABLE t ADD c int DEFAULT 7")
+    database.drain(source)
+    assert copy_of(topics) == database.sql("SELECT * FROM t ORDER BY id")
+    database.sql("ALTER TABLE t RENAME m TO n; ALTER TABLE t ALTER id TYPE int USING id + 10")
+    read_until(source, lambda _: f"cannot proceed: the topic {TOPIC} cannot be read" in (source.waiting or ""))
+    database.sql("INSERT INTO t VALUES (1, 1, 1)")
+    read_until(source, lambda records: ("c", {"id": 1, "n": 1, "c": 1}) in changes(records))
+    topics.is_denied = False
+    database.drain(source)
+    assert copy_of(topics) == database.sql("SELECT * FROM t ORDER BY id")
+    assert status(source) == ""
+
+
+@pytest.mark.parametrize("name", ["protobuf.ProtobufConverter", "avro.AvroConverter", "json.JsonSchemaConverter"])
+def test_keys_in_the_formats_of_the_registry_are_kept_and_deleted(
+    database: CdcDatabase, registry_url: str, name: str
+) -> None:
+    # Protobuf leaves zeros and empty strings out of a message.
+    database.sql("CREATE TABLE t (id int, code text, price numeric(5, 2), PRIMARY KEY (id, code, price))")
+    database.sql("INSERT INTO t VALUES (0, '', 0), (0, 'a', 1.5), (1, '', 0), (2, 'b', 2)")
+    prefix = name.partition(".")[0]
+    settings = {"key.converter": f"io.confluent.connect.{name}", "key.converter.schema.registry.url": registry_url}
+    settings |= {"transforms": "route", **TO_ONE_TOPIC, "transforms.route.replacement": prefix}
+    source = start(database, settings)
+    database.sql("ALTER TABLE t ALTER id TYPE bigint")
+    database.sql("TRUNCATE t; INSERT INTO t VALUES (1, '', 0), (0, 'a', 1.5)")
+    deleted = [row for operation, row in changes(database.drain(source)) if operation == "d"]
+    assert sorted(tuple(row.values()) for row in deleted) == [(0, "", 0), (2, "b", 2)]
+    assert [row[:2] for row in copy_of(source.topics, prefix)] == [(0, "a"), (1, "")]
+    assert status(source) == ""
 
 
 def test_the_status_names_null_values_and_invalid_signals(database: CdcDatabase) -> None:

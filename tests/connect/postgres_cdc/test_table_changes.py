@@ -322,6 +322,21 @@ def test_a_column_of_an_unknown_type_is_named_and_backfilled_once_included(datab
     assert copy.rows("t") == [{"id": 1, "at": b"0/1"}]
 
 
+def test_a_table_is_backfilled_when_the_text_of_a_composite_type_changes(database: CdcDatabase) -> None:
+    database.sql("CREATE TYPE size AS ENUM ('s'); CREATE TYPE item AS (n int, size size)")
+    database.sql("CREATE TYPE parcel AS (items item[]); CREATE TABLE t (id int PRIMARY KEY, parcel parcel)")
+    database.sql("INSERT INTO t VALUES (1, ROW(ARRAY[(1, 's')::item]))")
+    copy = Copy(database, "FOR ALL TABLES", {"include.unknown.datatypes": "true"})
+    for ddl, is_backfilled in (
+        ("ALTER TYPE parcel ADD ATTRIBUTE note text", True),
+        ("ALTER TYPE item DROP ATTRIBUTE n, ADD ATTRIBUTE n int", True),
+        ("ALTER TYPE size RENAME VALUE 's' TO 'small'", True),
+        ("ALTER TYPE size ADD VALUE 'large'; ALTER TYPE item RENAME ATTRIBUTE n TO count", False),
+    ):
+        database.sql(ddl)
+        assert ("t" in snapshotted(database.drain(copy.source))) == is_backfilled, ddl
+
+
 def test_what_the_wal_cannot_have_is_named(database: CdcDatabase) -> None:
     database.sql(BACKFILLED["delete_without_key"].setup.format(t="t"))
     database.sql(PARTITIONED.format(t="p") + PLAIN.format(t="old"))

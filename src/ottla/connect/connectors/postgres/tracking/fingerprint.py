@@ -56,6 +56,8 @@ class Fingerprint(Struct, frozen=True, kw_only=True, omit_defaults=True):
     parts: dict[int, Part] = {}
     labels: dict[int, dict[str, int]] = {}
     """The version of each enum label, by the column's type."""
+    composites: dict[int, tuple[int, int]] = {}
+    """For each composite type within a column: its highest attribute number, and how many attributes it has."""
     horizon: int = 0
     """Every transaction with a lower ID had ended when the table was like this."""
 
@@ -154,13 +156,26 @@ class Rows(Protocol):
         ...
 
 
-def difference(stored: Fingerprint, table: InspectedTable, rows: Rows) -> str | None:
+class Difference(Struct, frozen=True):
+    """Why rows may have changed without events."""
+
+    reason: str
+    keeps_keys: bool = False
+    """Only values have changed, so the topic has no key that the table has not."""
+
+
+def difference(stored: Fingerprint, table: InspectedTable, rows: Rows) -> Difference | None:
     """Return why rows may have changed without events, or None if they have not. It ignores ``stored.suspicion``."""
     if stored.is_new:
         if not table.is_born_published:
-            return "it was not captured from its creation on"
+            return Difference("it was not captured from its creation on")
         stored = _at_creation(stored, table.fingerprint)
-    return next(_differences(stored, table, rows), None)
+    first = None
+    for found in _differences(stored, table, rows):
+        first = first or found
+        if not found.keeps_keys:
+            return Difference(first.reason)
+    return first
 
 
 def _at_creation(streamed: Fingerprint, current: Fingerprint) -> Fingerprint:
@@ -169,50 +184,55 @@ def _at_creation(streamed: Fingerprint, current: Fingerprint) -> Fingerprint:
     return replace(streamed, membership=current.membership, parts={current.oid: Part(storage, 0)})
 
 
-def _differences(stored: Fingerprint, table: InspectedTable, rows: Rows) -> Iterator[str]:
-    """Yield reasons, the cheapest first. Each check relies on the earlier ones having found nothing."""
+def _differences(stored: Fingerprint, table: InspectedTable, rows: Rows) -> Iterator[Difference]:
+    """Yield differences, the cheapest first. Each check relies on the earlier ones having found only other values."""
     current = table.fingerprint
     if current.oid != stored.oid:
-        yield "another table has its name now"
+        yield Difference("another table has its name now")
     if current.membership != stored.membership:
-        yield "it was added to the publication, or the publication has changed"
+        yield Difference("it was added to the publication, or the publication has changed")
     if current.key != stored.key:
-        yield "its key has changed"
+        yield Difference("its key has changed")
     if current.logs_key and not stored.logs_key:
-        yield "changes of its key were not in the WAL"
+        yield Difference("changes of its key were not in the WAL")
     yield from _changed_columns(stored, current)
     yield from _added_columns(stored, table)
     for layout in stored.layouts:
         if not _is_between(layout, stored, current):
-            yield "a column had another name"
+            yield Difference("a column had another name")
     # A sink that adds a column gives the old rows the default of its field, whereas the table's have null.
     for name in table.defaulted_columns.intersection(current.succeeding(stored, is_read=False).blank):
-        yield f"the new column {name} has a default"
-    yield from _changed_labels(stored, current)
-    yield from _changed_parts(stored, table, rows)
+        yield _in_column(current, name, f"the new column {name} has a default")
+    yield from map(Difference, _changed_types(stored, current))
+    yield from map(Difference, _changed_parts(stored, table, rows))
 
 
-def _changed_columns(stored: Fingerprint, current: Fingerprint) -> Iterator[str]:
+def _in_column(current: Fingerprint, name: str, reason: str) -> Difference:
+    # Without a key, the rows that are read again do not replace the old ones.
+    return Difference(reason, keeps_keys=bool(current.key) and name not in current.key)
+
+
+def _changed_columns(stored: Fingerprint, current: Fingerprint) -> Iterator[Difference]:
     earlier = {column.number: column for column in stored.columns}
     for column in current.columns:
         if column.number > stored.last_column:
             continue
         old = earlier.get(column.number)
         if old is None:
-            yield f"the column {column.name} was not captured before"
+            yield _in_column(current, column.name, f"the column {column.name} was not captured before")
         elif old.name != column.name:
-            yield f"the column {old.name} was renamed to {column.name}"
+            yield _in_column(current, column.name, f"the column {old.name} was renamed to {column.name}")
         elif old.type_oid != column.type_oid and not {old.type_oid, column.type_oid} <= _TEXT_TYPES:
-            yield f"the type of the column {column.name} has changed"
+            yield _in_column(current, column.name, f"the type of the column {column.name} has changed")
         elif old.collation != column.collation and column.name in current.key:
             # A backfill that went on from its last key in another order has left out rows, and deleted their keys.
-            yield f"the collation of the key column {column.name} has changed"
+            yield Difference(f"the collation of the key column {column.name} has changed")
         elif old.notation and old.modifier != column.modifier and old.notation != column.notation:
             # A higher precision rewrites no row, but the topic has each key in the old notation.
-            yield f"the precision of the key column {column.name} has changed"
+            yield Difference(f"the precision of the key column {column.name} has changed")
 
 
-def _added_columns(stored: Fingerprint, table: InspectedTable) -> Iterator[str]:
+def _added_columns(stored: Fingerprint, table: InspectedTable) -> Iterator[Difference]:
     current = table.fingerprint
     used_names = {*stored.names, *stored.retired}
     if table.last_dropped_column > stored.last_column:
@@ -224,9 +244,9 @@ def _added_columns(stored: Fingerprint, table: InspectedTable) -> Iterator[str]:
         if column.number <= stored.last_column:
             continue
         if column.name in used_names:
-            yield f"the column {column.name} was dropped and added again"
+            yield _in_column(current, column.name, f"the column {column.name} was dropped and added again")
         if column.name in table.filled_columns or has_new_storage:
-            yield f"the column {column.name} was added with values"
+            yield _in_column(current, column.name, f"the column {column.name} was added with values")
 
 
 def _is_between(layout: Sequence[str], stored: Fingerprint, current: Fingerprint) -> bool:
@@ -242,7 +262,10 @@ def _is_between(layout: Sequence[str], stored: Fingerprint, current: Fingerprint
     return len(known) == len(layout) or set(current.names).issubset(layout)
 
 
-def _changed_labels(stored: Fingerprint, current: Fingerprint) -> Iterator[str]:
+def _changed_types(stored: Fingerprint, current: Fingerprint) -> Iterator[str]:
+    for type_oid, attributes in current.composites.items():
+        if stored.composites.get(type_oid, attributes) != attributes:
+            yield "an attribute of a composite type was added or dropped"
     for type_oid, labels in current.labels.items():
         for label, version in stored.labels.get(type_oid, {}).items():
             if label not in labels or version not in (labels[label], _ANY_VERSION):

@@ -23,6 +23,7 @@ _WATCHED: Final = (
     f"pg_class c WHERE {_IS_USER_TABLE}",
     f"pg_attribute WHERE attnum > 0 AND attrelid IN (SELECT oid FROM pg_class c WHERE {_IS_USER_TABLE})",
     f"pg_index WHERE indisunique AND indrelid IN (SELECT oid FROM pg_class c WHERE {_IS_USER_TABLE})",
+    "pg_attribute WHERE attrelid IN (SELECT oid FROM pg_class WHERE relkind = 'c')",
     "pg_namespace",
     "pg_inherits",
     "pg_enum",
@@ -69,6 +70,19 @@ WITH RECURSIVE derived (oid, enum) AS (
     SELECT oid, oid FROM pg_type WHERE typtype = 'e'
     UNION SELECT t.oid, d.enum FROM derived d JOIN pg_type t ON d.oid = greatest(t.typbasetype, t.typelem))
 SELECT d.oid::bigint, e.enumlabel::text, e.xmin::text::bigint FROM derived d JOIN pg_enum e ON e.enumtypid = d.enum
+"""
+# The composite types and enums that make up the text of some types, at any depth.
+_INNER_TYPES: Final = f"""
+WITH RECURSIVE used (outermost, oid) AS (
+    SELECT oid, oid FROM pg_type WHERE oid = ANY ({{oids}})
+    UNION SELECT used.outermost, part.oid FROM used JOIN pg_type t ON t.oid = used.oid, LATERAL (
+        SELECT greatest(t.typbasetype, t.typelem)
+        UNION ALL SELECT atttypid FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0
+        UNION ALL SELECT rngsubtype FROM pg_range WHERE rngtypid = t.oid) part (oid)
+    WHERE part.oid >= {FIRST_USER_OID})
+SELECT used.outermost::bigint, t.oid::bigint, (SELECT relnatts FROM pg_class WHERE oid = t.typrelid),
+    (SELECT count(*) FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped)
+FROM used JOIN pg_type t ON t.oid = used.oid WHERE t.typtype IN ('c', 'e') ORDER BY 2
 """
 _PUBLICATIONS: Final = """
 SELECT oid::bigint, xmin::text, age(xmin), puballtables, coalesce((to_jsonb(p) ->> 'pubviaroot')::boolean, false)
@@ -159,6 +173,8 @@ class _Inspection:
         self._details: dict[int, _Details] = {}
         self._attributes: dict[int, list[Attribute]] = defaultdict(list)
         self._labels: dict[int, dict[str, int]] = defaultdict(dict)
+        self._inner_types: dict[int, list[int]] = defaultdict(list)
+        self._composites: dict[int, tuple[int, int]] = {}
         self._known_types: dict[int, bool] = {}
         self._defaulted: dict[int, set[str]] = defaultdict(set)
         self._collations: dict[int, dict[int, int]] = defaultdict(dict)
@@ -181,10 +197,21 @@ class _Inspection:
             self._attributes[oid].append(Attribute(name, type_oid, modifier, number=number, generated=generated))
         for type_oid, label, version in self._query(_LABELS):
             self._labels[type_oid][label] = version
+        self._read_inner_types()
         return Inspection(
             tables={table.id: self._inspect(table) for table in captured},
             names={oid: table.id for oid, table in self._tables.items()},
         )
+
+    def _read_inner_types(self) -> None:
+        used = {attribute.type_oid for attributes in self._attributes.values() for attribute in attributes}
+        opaque = {oid for oid in used if oid >= FIRST_USER_OID and oid not in self._labels}
+        if not opaque:
+            return
+        for outermost, oid, last_attribute, count in self._query(_INNER_TYPES.format(oids=_oid_array(opaque))):
+            self._inner_types[outermost].append(oid)
+            if last_attribute is not None:
+                self._composites[oid] = last_attribute, count
 
     def _read_publications(self) -> list[_Publication]:
         rows = self._query(_PUBLICATIONS.format(names=text_array(self._database.publication_names)))
@@ -211,6 +238,7 @@ class _Inspection:
             problems += [_lacks_key(table.id, part.id, key) for part in unlogged_keys[:1]]
             problems += [_is_not_logged(table.id, part) for part in tree if part.kind == "f" or not part.is_logged]
         columns = (self._column(table, attribute, is_key=attribute.name in key) for attribute in attributes)
+        types = [oid for column in attributes for oid in self._inner_types.get(column.type_oid, [column.type_oid])]
         fingerprint = Fingerprint(
             oid=table.oid,
             membership=self._membership(table, self._publications) if is_published else "",
@@ -219,7 +247,8 @@ class _Inspection:
             key=tuple(key),
             logs_key=not unlogged_keys,
             parts=self._parts(table, tree),
-            labels={oid: self._labels[oid] for column in attributes if (oid := column.type_oid) in self._labels},
+            labels={oid: self._labels[oid] for oid in types if oid in self._labels},
+            composites={oid: self._composites[oid] for oid in types if oid in self._composites},
             horizon=self._horizon,
         )
         # The changes of a former partition were streamed under the name of its root.

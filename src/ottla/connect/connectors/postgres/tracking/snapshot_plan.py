@@ -18,7 +18,7 @@ from ottla.connect.connectors.debezium.snapshot_queue import Backfill, Request, 
 from ottla.connect.connectors.postgres.database import Database
 from ottla.connect.connectors.postgres.position import parse_lsn
 from ottla.connect.connectors.postgres.slot import wal_end
-from ottla.connect.connectors.postgres.tracking.fingerprint import Fingerprint, InspectedTable, difference
+from ottla.connect.connectors.postgres.tracking.fingerprint import Difference, Fingerprint, InspectedTable, difference
 from ottla.connect.connectors.postgres.tracking.inspection import Inspection, catalog_version, inspect
 from ottla.connect.connectors.postgres.tracking.rows import SampledRows, TableLockedError
 from ottla.connect.connectors.postgres.tracking.topics import Topics
@@ -192,27 +192,28 @@ class SnapshotPlan:
         horizon = max(stored.horizon, self._horizon) if table in self._compared else stored.horizon
         rows = SampledRows(self._connection, inspected, horizon, topics.truncations.get(table))
         try:
-            reason = difference(stored, inspected, rows)
+            found = difference(stored, inspected, rows)
         except TableLockedError:
             return False
         topics.awaited.discard(table)
-        self._repair(table, stored, inspected, reason)
+        self._repair(table, stored, inspected, found)
         return True
 
-    def _repair(self, table: TableId, stored: Fingerprint, inspected: InspectedTable, reason: str | None) -> None:
+    def _repair(self, table: TableId, stored: Fingerprint, inspected: InspectedTable, found: Difference | None) -> None:
         request = self._queue.pending.get(table)
         is_under_way = request is not None and request.last_key is not None
-        if reason is None and stored.suspicion and is_under_way:
+        if found is None and stored.suspicion and is_under_way:
             # That snapshot ends first. If each loss started it over, frequent losses would never let it end.
             current = inspected.fingerprint.succeeding(stored, is_read=False)
             self._update(table, stored, current.with_suspicion(stored.suspicion))
             self.topics.has_news = True
             return
-        reason = reason or stored.suspicion
+        reason = stored.suspicion if found is None else found.reason
         if reason and stored.is_new:
             self._read_new(table, inspected, reason)
         elif reason:
-            self._queue.backfill(table, reason)
+            keeps_keys = found is not None and found.keeps_keys and not stored.suspicion
+            self._queue.backfill(table, reason, keeps_keys=keeps_keys)
         self._update(table, stored, inspected.fingerprint.succeeding(stored, is_read=bool(reason)))
 
     def _read_new(self, table: TableId, inspected: InspectedTable, reason: str) -> None:
