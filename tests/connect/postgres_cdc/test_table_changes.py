@@ -386,7 +386,11 @@ def test_a_row_without_a_snapshot_gets_its_own_toast_value(database: CdcDatabase
     copy = Copy(database, "FOR TABLE ONLY t", {"snapshot.mode": "no_data", "table.include.list": "public.t"})
     database.sql("UPDATE ONLY t SET n = 1")
     assert changes(database.drain(copy.source)) == [("u", {"id": 1, "n": 1, "big": LARGE})]
-    database.sql("UPDATE ONLY t SET n = 2; DELETE FROM ONLY t")
+    database.sql("UPDATE ONLY t SET n = 2")
+    again = {"id": 1, "n": 2, "big": "__debezium_unavailable_value"}
+    assert changes(database.drain(copy.source)) == [("u", again)], "the topic has the value, so it is not queried"
+    copy.source.restart()
+    database.sql("UPDATE ONLY t SET n = 3; DELETE FROM ONLY t")
     assert "of the child" not in str(changes(database.drain(copy.source)))
 
 

@@ -58,6 +58,8 @@ class StreamedTable:
         """False if ``message.key.columns`` has chosen another event key."""
         self.enum_columns = list(self._find_enum_columns())
         self._is_reselected = database.options.is_reselected
+        self._version = object()
+        """Tells its rows from those before DDL or a change of the publication, which the server describes anew."""
         topics.record_events(relation.oid, self.schema)
 
     def lacks_key(self, old_values: Tuple) -> bool:
@@ -104,7 +106,8 @@ class StreamedTable:
         """
         schema = self.schema
         text = self._database.options.placeholder
-        is_unknown = is_moved or self._topics.may_lack_rows(schema.id)
+        row_name = (self._version, *(values[self._names.index(name)] for name in self._key))
+        is_unknown = is_moved or self._topics.may_lack_row(schema.id, row_name)
         placeholders = {index: _placeholder(schema.used[index], text) for index in unchanged if index in schema.used}
         wanted = [
             index
@@ -115,6 +118,8 @@ class StreamedTable:
             values[index] = value
             del placeholders[index]
         key, row = schema.decode(values, partial=True)
+        if is_unknown and self._key and not placeholders:
+            self._topics.record_complete_row(row_name)
         absent = {
             schema.field_names[index]: value for index, value in placeholders.items() if index in schema.field_names
         }

@@ -1,7 +1,7 @@
 """The stored fingerprint of each topic, and what the stream and the snapshots add to it."""
 
-from collections import defaultdict
-from collections.abc import Callable, Collection
+from collections import OrderedDict, defaultdict
+from collections.abc import Callable, Collection, Hashable
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue
@@ -9,6 +9,7 @@ from ottla.connect.connectors.debezium.tables import TableSchema
 from ottla.connect.connectors.postgres.tracking.fingerprint import Fingerprint, InspectedTable
 
 _NO_TABLE = Fingerprint(oid=0)
+_COMPLETE_ROWS_MAX = 10_000
 
 
 class Topics:
@@ -31,6 +32,8 @@ class Topics:
         self._by_oid: dict[int, set[TableId]] = defaultdict(set)
         self._event_keys: dict[int, tuple[str, ...]] = {}
         """The key of each table's latest events, by OID."""
+        self._complete_rows: OrderedDict[Hashable, None] = OrderedDict()
+        """A set, the least recently used first."""
         for table in queue.known:
             if (identity := queue.identity(table)) is not None:
                 self._remember(table, Fingerprint.decode(identity))
@@ -47,11 +50,20 @@ class Topics:
         self._unindex(table)
         self.fingerprints.pop(table, None)
 
-    def may_lack_rows(self, table: TableId) -> bool:
-        """Return True if the topic may have no earlier event for a row that is updated."""
-        if table in self._queue.pending or not self._may_snapshot(table):
+    def may_lack_row(self, table: TableId, row: Hashable) -> bool:
+        """Return True if the topic may have no earlier event with all values of a row that is updated."""
+        if table in self._queue.pending or self.fingerprints.get(table, _NO_TABLE).suspicion:
             return True
-        return bool(self.fingerprints.get(table, _NO_TABLE).suspicion)
+        if row in self._complete_rows:
+            self._complete_rows.move_to_end(row)
+            return False
+        return not self._may_snapshot(table)
+
+    def record_complete_row(self, row: Hashable) -> None:
+        """Record that an event has all values of a row, which is as good as a snapshot of it."""
+        self._complete_rows[row] = None
+        if len(self._complete_rows) > _COMPLETE_ROWS_MAX:
+            self._complete_rows.popitem(last=False)
 
     def last_key(self, oid: int, table: TableId, columns: Collection[str]) -> list[str]:
         """Return the key among these columns that the events of a table have had, or else those of its topic."""
