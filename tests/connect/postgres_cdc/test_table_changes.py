@@ -348,8 +348,21 @@ def test_what_the_wal_cannot_have_is_named(database: CdcDatabase) -> None:
     copy.wait_for_status("public.old was renamed to public.new, which is not captured")
     database.sql("UPDATE p SET a = 0")
     database.sql("ALTER TABLE t REPLICA IDENTITY FULL; ALTER TABLE p_low SET LOGGED; DROP TABLE new")
+    copy.source.topics.delete("shop.public.old")
     copy.settle()
     assert (copy.differs("t"), copy.differs("p"), copy.source.waiting) == (None, None, None)
+
+
+def test_the_topic_of_a_dropped_table_is_named_until_it_is_deleted_or_used_again(database: CdcDatabase) -> None:
+    database.sql("".join(PLAIN.format(t=name) for name in "abcd") + "CREATE TABLE empty (id int PRIMARY KEY)")
+    copy = Copy(database, "FOR ALL TABLES")
+    database.sql("DROP TABLE a, b, c, empty; ALTER TABLE d RENAME TO e")
+    copy.wait_for_status("dropped or renamed tables keep their rows (public.a, public.b, public.c, public.d): delete")
+    database.sql(PLAIN.format(t="a"))
+    copy.wait_for_status("(public.b, public.c, public.d)")
+    copy.source.topics.delete("shop.public.b")
+    copy.source.restart({"table.exclude.list": "public.c"})
+    copy.wait_for_status("(public.d)")
 
 
 def test_row_level_security_is_named_instead_of_hiding_rows(database: CdcDatabase) -> None:

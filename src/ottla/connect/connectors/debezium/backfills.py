@@ -12,8 +12,10 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.client import KafkaError
+from ottla.connect.api import SourceRecord
 from ottla.connect.api.output import SourceOutput
 from ottla.connect.connectors.debezium.destination import Probe, UnknownDestinationError
 from ottla.connect.connectors.debezium.events import Events
@@ -26,6 +28,9 @@ from ottla.runtime.logging import get_logger
 
 _REBUILD: Final = f"empty the table's copies, and {SIGNAL_ADVICE}"
 _TURN_SECONDS: Final = 0.05
+_DROPPED_LOOKUPS_MAX: Final = 20
+"""How many topics of dropped tables one inspection looks at."""
+_DROPPED_SHOWN: Final = 5
 _log = get_logger(__name__)
 
 
@@ -64,6 +69,8 @@ class Backfills:
         self._running: _Running | None = None
         self._next_turn = 0.0
         self._failures: dict[TableId, _Failure] = {}
+        self._dropped: dict[TableId, bool] = {}
+        """Whether the topic of each table that is gone has records. The oldest answer is first."""
         self._skipped_row: str | None = None
         """The problem of a row whose table is not known."""
         queue.refusal = events.options.snapshot_refusal
@@ -99,6 +106,18 @@ class Backfills:
         if self._skipped_row is not None:
             lines.append(f"a topic may differ from its table: a change was skipped ({self._skipped_row})")
         return lines
+
+    @property
+    def leftovers(self) -> list[str]:
+        """Which topics have outlived their tables."""
+        names = sorted(str(table) for table, has_records in self._dropped.items() if has_records)
+        if not names:
+            return []
+        listed = ", ".join(names[:_DROPPED_SHOWN])
+        if len(names) > _DROPPED_SHOWN:
+            listed += f" and {len(names) - _DROPPED_SHOWN} more"
+        fix = "delete those topics, or exclude the tables"
+        return [f"the topics of dropped or renamed tables keep their rows ({listed}): {fix}"]
 
     def step(self) -> Iterator[bool]:
         """Take the marks that are due, and give a sweep its turn. Do not stream or add records until it has ended."""
@@ -143,15 +162,33 @@ class Backfills:
         elif self._output.has_transforms or self._output.skips_bad_records:
             self._check_rows_arrive()
 
-    def forget_dropped(self) -> None:
-        """Take tables that no longer exist out of the status."""
-        if self._queue.stale:
-            for table in self._queue.stale.keys() - set(self._tables()):
-                del self._queue.stale[table]
-                self._queue.save(table)
+    def inspect_dropped(self) -> None:
+        """Find the tables that no longer exist. Only ``leftovers`` names them from now on."""
+        dropped = self._queue.known - set(self._tables())
+        for table in self._queue.stale.keys() & dropped:
+            del self._queue.stale[table]
+            self._queue.save(table)
+        self._dropped = {table: has_records for table, has_records in self._dropped.items() if table in dropped}
+        due = [*sorted(dropped - self._dropped.keys()), *self._dropped]
+        for table in due[:_DROPPED_LOOKUPS_MAX]:
+            self._dropped.pop(table, None)
+            try:
+                self._dropped[table] = self._may_have_records(table)
+            except KafkaError:
+                self._dropped[table] = True
+                return  # The other lookups could take as long to fail.
 
     def close(self) -> None:
         self._end_sweep()
+
+    def _may_have_records(self, table: TableId) -> bool:
+        # The table's schema is gone, so records without columns must show where the transforms send its events.
+        tombstone = SourceRecord(topic=self._events.names.topic(table), value=None)
+        topic = self._output.destination(tombstone) or self._output.destination(replace(tombstone, value={}))
+        if topic is None:
+            return True
+        extent = self._output.topics.extent(topic)
+        return extent is not None and extent.starts != extent.ends
 
     def _converge_after_truncate(self, table: TableId) -> None:
         mode = self._options.truncate_mode

@@ -233,8 +233,8 @@ class CaptureLoop:
         self._context.waiting(self._status())
 
     def _inspect(self) -> None:
-        self._backfills.forget_dropped()
-        findings = list(self._database.inspect())
+        self._backfills.inspect_dropped()
+        findings = [*self._database.inspect(), *self._backfills.leftovers]
         for finding in findings:
             if finding not in self._findings:
                 _log.warning(finding, connector=self._context.name)

@@ -63,6 +63,8 @@ class SnapshotPlan:
         self._horizon = 0
         self._compared: set[TableId] = set()
         """The tables that were like their fingerprints at ``_horizon``."""
+        self._absent: set[TableId] = set()
+        """The names that have a topic and no table."""
         self._next_inspection = 0.0
 
     def queue_all(self) -> None:
@@ -110,17 +112,18 @@ class SnapshotPlan:
         return self._next_inspection > 0 and self._held is None and not self.topics.has_news
 
     def step(self) -> bool:
-        """Inspect the catalogs when due, and act when the stream is there. Return True if ``problems`` changed."""
+        """Inspect the catalogs when due, and act when the stream is there. Return True if the status may change."""
         if self._held is None and (started := time.monotonic()) >= self._next_inspection:
             self._held = self._inspect()
             ended = time.monotonic()
             self._next_inspection = ended + max(INTERVAL_SECONDS, PAUSE_FACTOR * (ended - started))
         if self._held is None or not self._is_reached(self._held):
             return False
-        before = self.problems
+        problems = self.problems
+        absent = self._absent
         self._apply(self._held)
         self._held = None
-        return self.problems != before
+        return self.problems != problems or self._absent != absent
 
     def _inspect(self) -> _Held | None:
         """Return None if nothing has changed."""
@@ -153,7 +156,8 @@ class SnapshotPlan:
         topics = self.topics
         tables = held.inspection.tables
         compared = {table for table, inspected in tables.items() if self._compare(table, inspected)}
-        for table in self._queue.known - tables.keys() - topics.outdated:
+        self._absent = self._queue.known - tables.keys() - topics.outdated
+        for table in self._absent:
             topics.record_absence(table)
         is_complete = len(compared) == len(tables) and not topics.outdated
         self._version = held.version if is_complete else None
