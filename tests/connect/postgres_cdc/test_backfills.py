@@ -288,6 +288,27 @@ def test_the_rows_of_another_database_with_the_same_prefix_are_kept(database: Cd
     assert "may be another table's or connector's" in status(source)
 
 
+@pytest.mark.parametrize("settings", [{}, {"transforms": "unwrap", **UNWRAP}])
+@pytest.mark.parametrize(("name", "is_kept"), [("shard", True), ("cdc", False)])
+def test_the_rows_of_a_namesake_on_another_server_are_kept_unless_the_connector_has_moved(
+    database: CdcDatabase, database_18: CdcDatabase, settings: dict[str, str], name: str, is_kept: bool
+) -> None:
+    database.sql(TABLE)
+    database_18.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (10, 0)")
+    topics = start(database, settings).topics
+    source = database_18.streaming(settings | {"name": name}, topics=topics)
+    database_18.drain(source)
+    assert len(copy_of(topics)) == (7 if is_kept else 1)
+    assert ("may be another table's or connector's" in status(source)) == is_kept
+
+
+def test_a_connector_with_a_new_name_deletes_the_stale_keys_of_its_predecessor(database: CdcDatabase) -> None:
+    database.sql(TABLE)
+    missed = "DELETE FROM t WHERE id > 1; DROP PUBLICATION dbz_publication, dbz_publication_inserts"
+    source, _ = reset(database, start(database), missed, name="successor")
+    assert copy_of(source.topics) == [(1, 0)]
+
+
 def test_the_records_of_another_program_in_a_routed_topic_are_kept(database: CdcDatabase) -> None:
     database.sql(TABLE)
     source = start(database, {"transforms": "route,unwrap", **TO_ONE_TOPIC, **UNWRAP, **SCHEMALESS})

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from ottla.connect.api import DataType, SinkRecord, SourceRecord
 from ottla.connect.api.output import SourceOutput
-from ottla.connect.connectors.debezium.events import PREFIX_HEADER, Events
+from ottla.connect.connectors.debezium.events import PREFIX_HEADER, RUN_HEADER, Events
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
 from ottla.formats.types.json_values import json_reader
@@ -104,6 +104,10 @@ class Probe:
             return False
         return event is not None and event.value is not None
 
+    def is_from_other_server(self, record: SinkRecord) -> bool:
+        run_id = _header(record, RUN_HEADER)
+        return run_id is not None and self._events.is_foreign_run(run_id)
+
     def _deleted(self, number: int, alias: TableId | None) -> SourceRecord | None:
         """Return the first record that remains of the delete of a row whose plain columns all hold a number."""
         key, row = self.schema.blank()
@@ -139,11 +143,12 @@ def owner_of(record: SinkRecord, source: Any, probe: Probe, destination: Destina
         if any(source.get(name) != probe.source[name] for name in names):
             return "other"
         # PostgreSQL's database may have been renamed, or may be that of another connector with the same prefix.
-        return "table" if source.get("db") == probe.source["db"] else "unknown"
-    writer = next((str(header.value) for header in record.headers if header.name == PREFIX_HEADER), None)
+        is_same_database = source.get("db") == probe.source["db"] and not probe.is_from_other_server(record)
+        return "table" if is_same_database else "unknown"
+    writer = _header(record, PREFIX_HEADER)
     if writer not in (None, prefix) or any(value != destination.labels[name] for name, value in labels.items()):
         return "other"
-    if is_shared or len(labels) < len(destination.labels):
+    if is_shared or len(labels) < len(destination.labels) or probe.is_from_other_server(record):
         return "unknown"
     is_own_topic = destination.topic == probe.schema.topic
     return "table" if is_own_topic or writer == prefix else "unknown"
@@ -178,6 +183,10 @@ def key_columns(schema: TableSchema, key: Any, row: Any) -> Row:
         if value is not None:
             columns[name] = value
     return columns
+
+
+def _header(record: SinkRecord, name: str) -> str | None:
+    return next((str(header.value) for header in record.headers if header.name == name), None)
 
 
 def _typed(value: Any, schema: DataType) -> Any:

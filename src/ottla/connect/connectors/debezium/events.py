@@ -3,7 +3,8 @@
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
-from uuid import uuid4
+from uuid import UUID, uuid4
+from zlib import crc32
 
 from msgspec.structs import replace
 
@@ -22,6 +23,7 @@ FORMAT_VERSION: Final = "3.7.1.Final"
 """The release of Debezium whose events these equal. It is the value of ``source.version``."""
 
 PREFIX_HEADER: Final = "__debezium.context.connectorLogicalName"
+RUN_HEADER: Final = "__debezium.context.runId"
 
 _COMMON: Final = "io.debezium.connector.common."
 _MARKERS: Final = (
@@ -55,6 +57,10 @@ _NOTIFICATION: Final = named_struct(
     timestamp=INT64,
 )
 _ORDER_PREFIX: Final = "transaction_data_collection_order_"
+# The parts of a run's ID.
+_CONNECTOR: Final = slice(0, 8)
+_VERSION: Final = 14
+_SERVER: Final = slice(28, 36)
 _log = get_logger(__name__)
 
 
@@ -91,7 +97,8 @@ class Events:
         """The schema and the `source` block of each table that has rows of a snapshot among the records."""
         self.is_change_skipped = False
         """Whether the settings have left out the event of the latest create, update or delete."""
-        self.headers = _context_headers(names.prefix, connector) if options.has_context_headers else ()
+        self._run_id = _new_run_id(context.name, options.server_address)
+        self.headers = _context_headers(names.prefix, connector, self._run_id) if options.has_context_headers else ()
         self.earlier_key_schemas: Callable[[TableSchema], Sequence[EarlierSchema]] = lambda _: ()
         """The task's loop sets it to ``KeySchemas.earlier``."""
         self._context = context
@@ -251,6 +258,15 @@ class Events:
         """Add a record that is not about a table."""
         self.records.append(SourceRecord(topic=topic, key=key, key_schema=key_schema, value=value, value_schema=schema))
 
+    def is_foreign_run(self, run_id: str) -> bool:
+        """Return True if a value of ``RUN_HEADER`` is from a connector with another name and another server.
+
+        Either alone may change: a connector is created again under a new name, or follows a failover.
+        """
+        if len(run_id) != len(self._run_id) or run_id[_VERSION] != self._run_id[_VERSION]:
+            return False  # It is Debezium's, or that of an earlier release.
+        return run_id[_CONNECTOR] != self._run_id[_CONNECTOR] and run_id[_SERVER] != self._run_id[_SERVER]
+
     def _change(self, table: TableSchema, key: Row | None, envelope: Row, headers: tuple[Header, ...]) -> None:
         self.is_change_skipped = envelope["op"] in self._skipped
         if self.is_change_skipped:
@@ -281,12 +297,22 @@ def now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def _context_headers(prefix: str, connector: str) -> tuple[Header, ...]:
+def _new_run_id(connector_name: str, server_address: str) -> str:
+    """Return a UUID of version 8, whose layout is free: checksums of the two names, around random digits.
+
+    Nothing else in Debezium's events tells apart two servers that have the same `topic.prefix` and database name.
+    """
+    random = uuid4().hex
+    middle = f"{random[8:12]}8{random[13:24]}"
+    return str(UUID(f"{crc32(connector_name.encode()):08x}{middle}{crc32(server_address.encode()):08x}"))
+
+
+def _context_headers(prefix: str, connector: str, run_id: str) -> tuple[Header, ...]:
     return (
         Header(PREFIX_HEADER, prefix, STRING),
         Header("__debezium.context.taskId", "0", STRING),
         Header("__debezium.context.connectorName", connector, STRING),
-        Header("__debezium.context.runId", str(uuid4()), STRING),
+        Header(RUN_HEADER, run_id, STRING),
     )
 
 

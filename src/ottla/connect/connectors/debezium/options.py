@@ -26,6 +26,7 @@ class CaptureOptions(Struct, frozen=True, kw_only=True):
     """The behaviour of a change-capture task, whatever its database."""
 
     prefix: str
+    server_address: str
 
     skipped_operations: frozenset[str]
     """Among `c`, `u` and `d`."""
@@ -66,6 +67,7 @@ def capture_options(config: Values) -> CaptureOptions:
     is_notified = "sink" in config["notification.enabled.channels"]
     return CaptureOptions(
         prefix=config["topic.prefix"],
+        server_address=f"{config['database.hostname']}:{config['database.port']}",
         skipped_operations=frozenset(config["skipped.operations"]) & {"c", "u", "d"},
         truncate_mode=_truncate_mode(config),
         emits_tombstones=config["tombstones.on.delete"],

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from ottla.connect.api import DataType
+from ottla.connect.api import DataType, Setting, Type
 from ottla.connect.connectors.debezium.events import Events, source_schema
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import Chunk, IncrementalSnapshot
@@ -17,7 +17,8 @@ from ottla.connect.connectors.debezium.value_types import ValueType
 from ottla.settings.definition import Definition
 
 TABLE = TableId("public", "t")
-CONFIG = Definition(*COMMON).parse({"topic.prefix": "shop"})
+ADDRESS = (Setting("database.hostname", Type.STRING, "", "db"), Setting("database.port", Type.INT, "", 1))
+CONFIG = Definition(*COMMON, *ADDRESS).parse({"topic.prefix": "shop"})
 NAMES = Names(CONFIG, has_schemas=True)
 
 
@@ -31,6 +32,7 @@ class Window:
 
     def __init__(self) -> None:
         context = Mock(**{"offsets.return_value": []})
+        context.name = "cdc"
         self.table, self.position, self.reads = schema("id", "n", "big"), 0, 0
         self.queue, self.events = SnapshotQueue(context, "shop"), Events(CONFIG, context, NAMES, "test")
         self.snapshot = IncrementalSnapshot(self.queue, self, self.events)
