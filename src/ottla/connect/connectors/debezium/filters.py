@@ -2,8 +2,10 @@
 
 import re
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Self
 from zlib import crc32
+
+from msgspec import Struct
 
 from ottla.connect.api import Values
 from ottla.formats.java.regex import Regex
@@ -38,38 +40,51 @@ class Patterns:
         return any(pattern.fullmatch(name) for pattern in self._patterns)
 
 
-class NameFilter:
-    """The settings ``SUBJECT.include.list`` and ``SUBJECT.exclude.list``."""
+class NameFilter(Struct, frozen=True, kw_only=True):
+    """An include list and an exclude list."""
 
-    def __init__(self, config: Values, subject: str) -> None:
-        self.included = Patterns(config[f"{subject}.include.list"])
-        self.excluded = Patterns(config[f"{subject}.exclude.list"])
+    included: Patterns
+    excluded: Patterns
+
+    @classmethod
+    def parse(cls, config: Values, subject: str) -> Self:
+        """Read ``SUBJECT.include.list`` and ``SUBJECT.exclude.list``."""
+        return cls(
+            included=Patterns(config[f"{subject}.include.list"]), excluded=Patterns(config[f"{subject}.exclude.list"])
+        )
 
     def __contains__(self, name: str) -> bool:
         return name in self.included if self.included else name not in self.excluded
 
 
-class TableFilter:
-    """The captured tables. ``namespaces`` is the subject of the lists above tables: `schema` or `database`."""
+class TableFilter(Struct, frozen=True, kw_only=True):
+    """The captured tables."""
 
-    def __init__(self, config: Values, namespaces: str) -> None:
-        self._namespaces = NameFilter(config, namespaces)
-        self._tables = NameFilter(config, "table")
-        self._snapshotted = Patterns(config["snapshot.include.collection.list"])
+    namespaces: NameFilter
+    tables: NameFilter
+    snapshotted: Patterns
+    """Empty for all tables."""
+
+    @classmethod
+    def parse(cls, config: Values, namespaces: str) -> Self:
+        """``namespaces`` is the subject of the lists above tables: `schema` or `database`."""
+        return cls(
+            namespaces=NameFilter.parse(config, namespaces),
+            tables=NameFilter.parse(config, "table"),
+            snapshotted=Patterns(config["snapshot.include.collection.list"]),
+        )
 
     def __contains__(self, table: TableId) -> bool:
-        return table.namespace in self._namespaces and str(table) in self._tables
+        return table.namespace in self.namespaces and str(table) in self.tables
 
     def is_snapshotted(self, table: TableId) -> bool:
         """Return True if a captured table is part of the snapshots that no signal has asked for."""
-        return not self._snapshotted or str(table) in self._snapshotted
+        return not self.snapshotted or str(table) in self.snapshotted
 
     @property
     def fingerprint(self) -> int:
         """A number that changes with the lists."""
-        lists = (
-            patterns for names in (self._namespaces, self._tables) for patterns in (names.included, names.excluded)
-        )
+        lists = (self.namespaces.included, self.namespaces.excluded, self.tables.included, self.tables.excluded)
         return crc32("\n".join(patterns.text for patterns in lists).encode())
 
 

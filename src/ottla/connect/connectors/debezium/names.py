@@ -1,7 +1,9 @@
 """The names of topics, schemas and fields."""
 
 import re
-from typing import Final
+from typing import Final, Literal, Self
+
+from msgspec import Struct
 
 from ottla.connect.api import Values
 from ottla.connect.connectors.debezium.filters import TableId
@@ -11,33 +13,46 @@ _NOT_IN_SCHEMA_NAME: Final = re.compile(r"[^A-Za-z0-9._]")
 _NOT_IN_FIELD_NAME: Final = re.compile(r"[^A-Za-z0-9_]")
 
 
-class Names:
+class Names(Struct, frozen=True, kw_only=True):
     """Applies the naming strategy and the adjustment modes."""
 
-    def __init__(self, config: Values, *, has_schemas: bool) -> None:
-        strategy: str = config["topic.naming.strategy"]
-        self.prefix: str = config["topic.prefix"]
-        self._delimiter: str = config["topic.delimiter"]
-        self._escapes_topics = "Unicode" in strategy
-        self._omits_namespace = has_schemas and ".Default" in strategy
+    prefix: str
+    delimiter: str
+    escapes_topics: bool
+    omits_namespace: bool
+    schema_mode: Literal["none", "avro", "avro_unicode"]
+    field_mode: Literal["none", "avro", "avro_unicode"]
+    heartbeat_topic: str
+    transaction_topic: str
+
+    @classmethod
+    def parse(cls, config: Values, *, has_schemas: bool) -> Self:
+        """Read a valid configuration."""
+        strategy = config["topic.naming.strategy"]
+        prefix = config["topic.prefix"]
+        delimiter = config["topic.delimiter"]
         # Debezium 1.x, which had no topic.prefix, always adjusted the names of schemas.
         is_old = config.keys["topic.prefix"] == "database.server.name"
-        self._schema_mode: str = config["schema.name.adjustment.mode"] or ("avro" if is_old else "none")
-        sanitized = "avro" if config["sanitize.field.names"] else "none"
-        self._field_mode: str = config["field.name.adjustment.mode"] or sanitized
-        heartbeats = config["topic.heartbeat.prefix"] + self._delimiter + self.prefix
-        self.heartbeat_topic: str = config["topic.heartbeat.name"] or heartbeats
-        self.transaction_topic: str = self.prefix + self._delimiter + config["topic.transaction"]
+        return cls(
+            prefix=prefix,
+            delimiter=delimiter,
+            escapes_topics="Unicode" in strategy,
+            omits_namespace=has_schemas and ".Default" in strategy,
+            schema_mode=config["schema.name.adjustment.mode"] or ("avro" if is_old else "none"),
+            field_mode=config["field.name.adjustment.mode"] or ("avro" if config["sanitize.field.names"] else "none"),
+            heartbeat_topic=config["topic.heartbeat.name"] or config["topic.heartbeat.prefix"] + delimiter + prefix,
+            transaction_topic=prefix + delimiter + config["topic.transaction"],
+        )
 
     def topic(self, table: TableId) -> str:
-        parts = (self.prefix, table.name) if self._omits_namespace else (self.prefix, *table)
-        return _replace(self._delimiter.join(parts), _NOT_IN_TOPIC, escape=self._escapes_topics)
+        parts = (self.prefix, table.name) if self.omits_namespace else (self.prefix, *table)
+        return _replace(self.delimiter.join(parts), _NOT_IN_TOPIC, escape=self.escapes_topics)
 
     def schema(self, name: str) -> str:
-        return adjusted_schema_name(name, self._schema_mode)
+        return adjusted_schema_name(name, self.schema_mode)
 
     def field(self, column: str) -> str:
-        return adjusted_field_name(column, self._field_mode)
+        return adjusted_field_name(column, self.field_mode)
 
 
 def adjusted_schema_name(name: str, mode: str) -> str:

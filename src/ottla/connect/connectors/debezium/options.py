@@ -1,14 +1,15 @@
-"""The shared settings that decide what a task does, parsed. ``Names``, ``TableFilter`` and ``TableSchemas`` hold those
-that shape topics and schemas."""
+"""The shared settings, parsed. ``Names`` and ``TableFilter`` hold those that name topics and select tables."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Literal
 
 from msgspec import Struct
 
 from ottla.connect.api import Values
-from ottla.connect.connectors.debezium.filters import Patterns, TableId
+from ottla.connect.connectors.debezium.filters import NameFilter, Patterns, TableId, table_rules
+from ottla.connect.connectors.debezium.masking import Mask, parse_masks
 from ottla.connect.connectors.debezium.settings import select_overrides, snapshot_mode
+from ottla.formats.java.regex import Regex
 
 TruncateMode = Literal["deletes", "event", "skip"]
 """What becomes of a TRUNCATE: a delete event for each key, a truncate event, or nothing."""
@@ -22,11 +23,32 @@ class SignalTopic(Struct, frozen=True, kw_only=True):
     consumer_settings: Mapping[str, str]
 
 
+class KeyRule(Struct, frozen=True, kw_only=True):
+    """An entry of ``message.key.columns``."""
+
+    tables: Regex
+    columns: Sequence[Patterns]
+    """In the order of the key's fields."""
+
+
+class ColumnOptions(Struct, frozen=True, kw_only=True):
+    """Which columns the events have, and in which form."""
+
+    included: NameFilter
+    key_rules: Sequence[KeyRule]
+    masks: Sequence[Mask]
+    described_columns: Patterns
+    described_types: Patterns
+    """These two select the fields that have their SQL type as parameters."""
+    fails_on_conversion: bool
+
+
 class CaptureOptions(Struct, frozen=True, kw_only=True):
     """The behaviour of a change-capture task, whatever its database."""
 
     prefix: str
     server_address: str
+    columns: ColumnOptions
 
     skipped_operations: frozenset[str]
     """Among `c`, `u` and `d`."""
@@ -68,6 +90,7 @@ def capture_options(config: Values) -> CaptureOptions:
     return CaptureOptions(
         prefix=config["topic.prefix"],
         server_address=f"{config['database.hostname']}:{config['database.port']}",
+        columns=_column_options(config),
         skipped_operations=frozenset(config["skipped.operations"]) & {"c", "u", "d"},
         truncate_mode=_truncate_mode(config),
         emits_tombstones=config["tombstones.on.delete"],
@@ -85,6 +108,21 @@ def capture_options(config: Values) -> CaptureOptions:
         signal_topic=_signal_topic(config),
         batch_size=config["max.batch.size"],
         poll_seconds=config["poll.interval.ms"] / 1000,
+    )
+
+
+def _column_options(config: Values) -> ColumnOptions:
+    key_rules = [
+        KeyRule(tables=tables, columns=[Patterns(part) for part in columns.split(",")])
+        for tables, columns in table_rules(config["message.key.columns"])
+    ]
+    return ColumnOptions(
+        included=NameFilter.parse(config, "column"),
+        key_rules=key_rules,
+        masks=list(parse_masks(config)),
+        described_columns=Patterns(config["column.propagate.source.type"]),
+        described_types=Patterns(config["datatype.propagate.source.type"]),
+        fails_on_conversion=config["event.converting.failure.handling.mode"] == "fail",
     )
 
 

@@ -50,7 +50,8 @@ def _topic_part(text: str) -> None:
 
 def _key_rules(text: str) -> None:
     for _, columns in table_rules(text):
-        Patterns(columns)
+        for part in columns.split(","):
+            Patterns(part)
 
 
 TOPICS: Final = group(

@@ -7,11 +7,11 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.connect.api import DataType, Default, PermanentError, Values, struct_of
-from ottla.connect.connectors.debezium.filters import NameFilter, Patterns, TableId, table_rules
+from ottla.connect.api import DataType, Default, PermanentError, struct_of
+from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incidents import Incidents
-from ottla.connect.connectors.debezium.masking import parse_masks
 from ottla.connect.connectors.debezium.names import Names
+from ottla.connect.connectors.debezium.options import ColumnOptions
 from ottla.connect.connectors.debezium.value_types import INT64, STRING, Convert, ValueType, named_struct, optional
 from ottla.runtime.logging import get_logger
 
@@ -57,31 +57,27 @@ class TableSchemas:
     """The settings that shape the events of any table."""
 
     def __init__(
-        self, config: Values, names: Names, source_schema: DataType, incidents: Incidents | None = None
+        self, options: ColumnOptions, names: Names, source_schema: DataType, incidents: Incidents | None = None
     ) -> None:
         self.incidents = Incidents() if incidents is None else incidents
         self.names = names
         self.source_schema = source_schema
-        self.fails_on_conversion = config["event.converting.failure.handling.mode"] == "fail"
-        self.masks = list(parse_masks(config))
-        self._columns = NameFilter(config, "column")
-        self._keys = list(table_rules(config["message.key.columns"]))
-        self._described_columns = Patterns(config["column.propagate.source.type"])
-        self._described_types = Patterns(config["datatype.propagate.source.type"])
+        self.options = options
 
     def key_names(self, table: TableId, columns: Sequence[str], primary_key: Sequence[str]) -> list[str]:
         """Return the columns of the event key: those of ``message.key.columns``, else the primary key."""
-        rules = (text for pattern, text in self._keys if pattern.fullmatch(str(table)))
-        patterns = [Patterns(part) for text in rules for part in text.split(",")]
+        rules = (rule for rule in self.options.key_rules if rule.tables.fullmatch(str(table)))
+        patterns = [pattern for rule in rules for pattern in rule.columns]
         chosen = dict.fromkeys(name for pattern in patterns for name in columns if name in pattern)
         return list(chosen or primary_key)
 
     def includes(self, table: TableId, column: str) -> bool:
-        return f"{table}.{column}" in self._columns
+        return f"{table}.{column}" in self.options.included
 
     def field_schema(self, table: TableId, column: Column) -> DataType:
-        schema, name = column.schema, f"{table}.{column.name}"
-        if name in self._described_columns or f"{table}.{column.type_name}" in self._described_types:
+        schema = column.schema
+        is_described = f"{table}.{column.name}" in self.options.described_columns
+        if is_described or f"{table}.{column.type_name}" in self.options.described_types:
             facts = {"type": column.type_name.upper(), "length": column.length, "scale": column.scale}
             facts |= {"name": column.name, "comment": column.comment}
             added = ((f"__debezium.source.column.{key}", str(fact)) for key, fact in facts.items() if fact is not None)
@@ -109,7 +105,7 @@ class TableSchema:
         self.id = table
         self.topic = names.topic(table)
         self.columns = columns
-        self._fails_on_conversion = settings.fails_on_conversion
+        self._fails_on_conversion = settings.options.fails_on_conversion
         self._incidents = settings.incidents
         known = {column.name: (index, column) for index, column in enumerate(columns) if column is not None}
         key_names = settings.key_names(table, list(known), primary_key)
@@ -204,7 +200,7 @@ def _value_fields(settings: TableSchemas, table: TableId, columns: Sequence[tupl
                 f"the columns {other!r} and {column.name!r} of {table} both become the field {name}: "
                 "set field.name.adjustment.mode=avro_unicode, or exclude one"
             )
-        mask = next((mask for mask in settings.masks if f"{table}.{column.name}" in mask.columns), None)
+        mask = next((mask for mask in settings.options.masks if f"{table}.{column.name}" in mask.columns), None)
         if mask is None:
             yield _Field(index, name, schema)
             continue

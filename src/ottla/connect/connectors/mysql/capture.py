@@ -5,7 +5,7 @@ from typing import Any
 
 from ottla.connect.api import SourceContext, Values
 from ottla.connect.connectors.debezium.events import FORMAT_VERSION, Events, source_schema
-from ottla.connect.connectors.debezium.filters import NameFilter, TableFilter, TableId
+from ottla.connect.connectors.debezium.filters import TableFilter, TableId
 from ottla.connect.connectors.debezium.names import Names
 from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue
 from ottla.connect.connectors.debezium.tables import Row, TableSchema, TableSchemas
@@ -37,9 +37,9 @@ class Capture:
         self._connector = connector
         self.server = Server(connection)
         self.charsets = Charsets(connection)
-        self.names = names = Names(config, has_schemas=False)
+        self.names = names = Names.parse(config, has_schemas=False)
         self.events = Events(config, context, names, connector)
-        self.filter = TableFilter(config, "database")
+        self.filter = TableFilter.parse(config, "database")
         self.queue = SnapshotQueue(context, names.prefix)
         self.history = History(context, names.prefix, self.server)
         self.stale = StaleTables(self.queue)
@@ -48,10 +48,10 @@ class Capture:
         own_fields |= {"pos": INT64, "row": INT32, "thread": optional(INT64), "query": optional(STRING)}
         source = source_schema(connector, **own_fields)
         self.schema_changes = SchemaChanges(options, self.events, names.prefix, source, connector)
-        self._databases = NameFilter(config, "database")
+        self._databases = self.filter.namespaces
         self.included_databases = self._databases.included
-        self.included_tables = NameFilter(config, "table").included
-        self._schemas = TableSchemas(config, names, source, self.events.incidents)
+        self.included_tables = self.filter.tables.included
+        self._schemas = TableSchemas(self.events.options.columns, names, source, self.events.incidents)
         self._types = ColumnTypes(options)
 
     def is_captured(self, table: TableId) -> bool:

@@ -36,15 +36,15 @@ class Database:
     def __init__(self, config: Values, context: SourceContext) -> None:
         self.config = config
         self.options = Options.parse(config)
-        self.names = Names(config, has_schemas=True)
+        self.names = Names.parse(config, has_schemas=True)
         self.events = Events(config, context, self.names, "postgresql")
-        self.filter = TableFilter(config, "schema")
+        self.filter = TableFilter.parse(config, "schema")
         self.signal_tables = {name.replace('"', "") for name in config["signal.data.collection"]}
         self.publication_names: tuple[str, ...] = (self.options.publication or DEFAULT_PUBLICATION,)
         """The publications that are streamed. The task sets them before it plans snapshots."""
         self.streamed: deque[int] = deque(maxlen=_RECENT_TRANSACTIONS)
         """The IDs of the latest transactions in the stream."""
-        self._schemas = TableSchemas(config, self.names, SOURCE, self.events.incidents)
+        self._schemas = TableSchemas(self.events.options.columns, self.names, SOURCE, self.events.incidents)
         self.connection = Connection(config, context)
         self.catalog = Catalog(self.connection)
         self._types = ColumnTypes(

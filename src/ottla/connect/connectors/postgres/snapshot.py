@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import Chunk, UnreadableTableError
-from ottla.connect.connectors.debezium.settings import select_overrides
 from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import ConversionError, Row, TableSchema
 from ottla.connect.connectors.postgres.catalog import Table
@@ -110,8 +109,8 @@ class Snapshots:
         self._queue = queue
         self._topics = topics
         self._connection = database.connection
-        self._overrides = select_overrides(database.config)
-        self._batch_size: int = database.config["max.batch.size"]
+        self._overrides = database.events.options.snapshot_queries
+        self._batch_size = database.events.options.batch_size
         self._writers: dict[TableId, set[str]] = {}
         self._chunk_size: int = database.config["incremental.snapshot.chunk.size"]
 

@@ -52,9 +52,9 @@ class Stream:
         self._signals = signals
         self._topics = topics
         config = database.config
-        self._batch_size: int = config["max.batch.size"]
+        self._batch_size = database.events.options.batch_size
         self._reads_signals = "source" in config["signal.enabled.channels"]
-        self._prefixes = NameFilter(config, "message.prefix")
+        self._prefixes = NameFilter.parse(config, "message.prefix")
         self._binary = binary_type(config["binary.handling.mode"])
         content = named_struct(f"{_PACKAGE}Message", prefix=optional(STRING), content=optional(self._binary.schema))
         fields = {"op": STRING, "ts_ms": optional(INT64), "source": SOURCE, "transaction": TRANSACTION_BLOCK}

@@ -10,6 +10,7 @@ from ottla.connect.connectors.debezium.events import Events, source_schema
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import Chunk, IncrementalSnapshot
 from ottla.connect.connectors.debezium.names import Names
+from ottla.connect.connectors.debezium.options import capture_options
 from ottla.connect.connectors.debezium.settings import COMMON
 from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import Column, TableSchema, TableSchemas
@@ -19,12 +20,13 @@ from ottla.settings.definition import Definition
 TABLE = TableId("public", "t")
 ADDRESS = (Setting("database.hostname", Type.STRING, "", "db"), Setting("database.port", Type.INT, "", 1))
 CONFIG = Definition(*COMMON, *ADDRESS).parse({"topic.prefix": "shop"})
-NAMES = Names(CONFIG, has_schemas=True)
+NAMES = Names.parse(CONFIG, has_schemas=True)
 
 
 def schema(*names: str) -> TableSchema:
     columns = [Column(name=name, type=ValueType(DataType("int32"))) for name in names]
-    return TableSchema(TableSchemas(CONFIG, NAMES, source_schema("test")), TABLE, columns, ["id"])
+    schemas = TableSchemas(capture_options(CONFIG).columns, NAMES, source_schema("test"))
+    return TableSchema(schemas, TABLE, columns, ["id"])
 
 
 class Window:

@@ -30,8 +30,8 @@ def test_a_configuration_for_debezium_1_is_obeyed() -> None:
     assert values.errors == []
     assert [warning.split()[0] for warning in values.warnings] == ["plugin.name:", "database.history.kafka.topic"]
     tables = [("inventory", "orders"), ("inventory", "log_12"), ("inventory", "tmp"), ("public", "orders")]
-    assert [table for table in tables if TableId(*table) in TableFilter(values, "schema")] == tables[:1]
-    assert Names(values, has_schemas=True).schema("db-1.inventory.orders.Key") == "db_1.inventory.orders.Key"
+    assert [table for table in tables if TableId(*table) in TableFilter.parse(values, "schema")] == tables[:1]
+    assert Names.parse(values, has_schemas=True).schema("db-1.inventory.orders.Key") == "db_1.inventory.orders.Key"
 
 
 @pytest.mark.parametrize(

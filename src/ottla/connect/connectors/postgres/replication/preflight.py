@@ -66,7 +66,7 @@ def _replication_findings(connection: Connection, role: str, slot: str) -> Itera
 
 
 def _access_findings(connection: Connection, role: str, config: Values) -> Iterator[Finding]:
-    captured = TableFilter(config, "schema")
+    captured = TableFilter.parse(config, "schema")
     rows = connection.query(_ACCESS)
     for schema, name, may_use_schema, may_read_some, may_read_all, has_row_security in rows:
         table = TableId(schema, name)

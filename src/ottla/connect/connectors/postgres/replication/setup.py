@@ -31,7 +31,7 @@ class Needs:
 
     def __init__(self, config: Values) -> None:
         self.options = Options.parse(config)
-        self.is_captured = lru_cache(_CACHED_NAMES)(TableFilter(config, "schema").__contains__)
+        self.is_captured = lru_cache(_CACHED_NAMES)(TableFilter.parse(config, "schema").__contains__)
         self._signal_tables = {name.replace('"', "") for name in config["signal.data.collection"]}
         self._skipped = {_OPERATIONS[code] for code in config["skipped.operations"] if code in _OPERATIONS}
 
