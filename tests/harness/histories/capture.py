@@ -6,16 +6,19 @@ from collections.abc import Collection, Iterator
 from harness.histories.databases import Database, SourceTable
 from harness.histories.generator import CAPTURED
 from harness.histories.history import Setup
+from harness.histories.targets import UNWRAP
 
 
 def source_config(setup: Setup, database: Database, name: str) -> dict[str, str]:
     """Return the settings without those of the converters. `name` is also the prefix of the topics."""
+    transforms = {"transforms": "unwrap", **UNWRAP} if setup.unwraps_at_source else {}
     return {
         "name": name,
         "topic.prefix": name,
         "database.hostname": "127.0.0.1",
         "database.port": str(database.server.port),
         **database.source_config(setup, name),
+        **transforms,
         **setup.settings,
     }
 

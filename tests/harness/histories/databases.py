@@ -70,7 +70,22 @@ class Database(ABC):
         self.server = server
         self.name = server.create_database()
         self._connection: Any = server.connect(self.name)
+        self._second_session: Any = None
         self._standby_stack = ExitStack()
+
+    @property
+    def has_open_transaction(self) -> bool:
+        return self._second_session is not None
+
+    def sql_in_second_session(self, *statements: str) -> None:
+        """Run statements in a session that lasts until its COMMIT or ROLLBACK."""
+        if self._second_session is None:
+            self._second_session = self.server.connect(self.name)
+        with self._second_session.cursor() as cursor:
+            for statement in statements:
+                cursor.execute(statement)
+        if statements[-1] in ("COMMIT", "ROLLBACK"):
+            self._close_second_session()
 
     def sql(self, *statements: str) -> list[Row]:
         """Run statements, and return the rows of the last one."""
@@ -91,11 +106,18 @@ class Database(ABC):
         return self.sql(f"SELECT * FROM {table}") if table in self.table_names() else []
 
     def close(self) -> None:
+        self._close_second_session()
         self._connection.close()
         self._drop()
         self._standby_stack.close()
 
+    def _close_second_session(self) -> None:
+        if self._second_session is not None:
+            self._second_session.close()
+            self._second_session = None
+
     def _reconnect(self) -> None:
+        self._close_second_session()
         self._connection.close()
         self._connection = self.server.connect(self.name)
 

@@ -27,6 +27,8 @@ def fold(records: Iterable[Record], registry_url: str | None, *, has_key: bool) 
     for record in records:
         key = decode(record.key, registry_url)
         event = decode(record.value, registry_url) or {"before": None, "after": None}
+        if "after" not in event:  # The source has unwrapped it.
+            event = {"after": event}
         if has_key and key is not None:
             identity = repr(sorted(key.items()))
             earlier = rows.pop(identity, {})
@@ -52,6 +54,7 @@ def decode(data: bytes | None, registry_url: str | None) -> Any:
         return document and _from_json(document["payload"], document["schema"])
     schema, parsed = _registered(registry_url, int.from_bytes(data[1:5]))
     value = fastavro.schemaless_reader(io.BytesIO(data[5:]), parsed, None)
+    schema = _branch(schema)
     row_schema = _branch(schema["fields"][0]["type"])
     if "after" not in value:
         return _from_avro(value, schema)

@@ -22,7 +22,7 @@ from harness.histories.history import History, Step
 from harness.histories.outcome import CounterexampleError
 from harness.histories.servers import Servers
 from harness.histories.steps.table_ddl import KEYLESS_PREFIX
-from harness.histories.targets import Target, TargetName, empty_target
+from harness.histories.targets import Target, TargetName, empty_target, suitable
 from harness.processes import end, first_line, free_port, spawn, wait_until
 
 HANG_SECONDS = 150.0
@@ -67,7 +67,8 @@ def run_deployed(history: History, servers: Servers, targets: Collection[TargetN
     assert history.is_ordinary
     with ExitStack() as stack:
         database = stack.enter_context(closing(new_database(servers.database(history.release))))
-        opened = {name: stack.enter_context(empty_target(name, history, servers)) for name in targets}
+        names = suitable(targets, history.setup)
+        opened = {name: stack.enter_context(empty_target(name, history, servers)) for name in names}
         platform = stack.enter_context(closing(Platform(home)))
         deployment = _Deployment(history, database, platform, opened)
         for step in history.steps:
@@ -93,12 +94,14 @@ class _Deployment:
         match step.action:
             case "sql":
                 self._database.sql(*step.statements)
+            case "sql in the second session":
+                self._database.sql_in_second_session(*step.statements)
             case "start the connector":
                 self._start()
             case "stop the connector":
                 self._platform.request("PUT", f"/connectors/{SOURCE}/stop")
                 self._is_running = False
-            case "catch up" if self._is_running:
+            case "catch up" if self._is_running and not self._database.has_open_transaction:
                 self._catch_up()
             case "kill the task":
                 self._platform.kill_and_restart()
@@ -108,6 +111,8 @@ class _Deployment:
                 self._create(second_source_config(self._setup, self._database, "second"))
 
     def wait_until_equal(self) -> None:
+        if self._database.has_open_transaction:
+            self._database.sql_in_second_session("COMMIT")
         self._start()
         self._catch_up()
         deadline = time.monotonic() + HANG_SECONDS

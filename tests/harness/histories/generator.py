@@ -4,6 +4,8 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from random import Random
 
+from msgspec.structs import replace
+
 from harness.histories.history import EXCUSES, History, Release, Setup, is_postgres
 from harness.histories.steps import column_ddl, dml, operations, table_ddl
 from harness.histories.steps.script import NotApplicableError, Script
@@ -42,11 +44,22 @@ KINDS: dict[str, Callable[[Script], None]] = {
     "kill_task": operations.kill_task,
     "kill_database": operations.kill_database,
     "stop": operations.stop_connector,
+    "open_transaction": operations.open_transaction,
 }
 """The kinds of steps besides DML, which every history has."""
 RARE = frozenset({*EXCUSES, "widen_key"})
 """A history has at most one of these kinds. After each, a task or the registry may stop the rest from being judged."""
-BEFORE_THE_CONNECTOR = ("partitions", "keyless_table", "generated", "replica_identity", "row_security", "foreign_key")
+BACKGROUND = ("open_transaction",)
+"""These matter only while other steps happen, so a history gets them in addition."""
+BEFORE_THE_CONNECTOR = (
+    "partitions",
+    "keyless_table",
+    "generated",
+    "replica_identity",
+    "row_security",
+    "foreign_key",
+    "open_transaction",
+)
 """These may also happen before the connector is created."""
 CAPTURED = r"t\d+|log\d+|marker"
 """The tables of an include list. It leaves out the partitions."""
@@ -56,7 +69,14 @@ def generate(release: Release, seed: int, kinds: Collection[str] | None = None) 
     """Return the history of a seed. Without `kinds`, the seed also selects some kinds of steps."""
     rng = Random(f"{release} {seed}")
     chosen = _choose_kinds(rng) if kinds is None else sorted(kinds)
-    script = Script(rng, release, _choose_setup(rng, release, chosen))
+    variations = Random(f"{release} {seed} variations")
+    if kinds is None:
+        chosen += [kind for kind in BACKGROUND if variations.random() < 0.3]
+    setup = _choose_setup(rng, release, chosen)
+    # Without envelopes, the topic of a table without a key does not say which row has changed.
+    if setup.unwraps and "keyless_table" not in chosen and variations.random() < 0.5:
+        setup = replace(setup, unwraps_at_source=True)
+    script = Script(rng, release, setup)
     for _ in range(2):
         table_ddl.create_table(script)
     for kind in BEFORE_THE_CONNECTOR:
@@ -80,7 +100,7 @@ def generate(release: Release, seed: int, kinds: Collection[str] | None = None) 
 
 def _choose_kinds(rng: Random) -> list[str]:
     """Return a few kinds, so that each occurs several times and next to the others. Most histories are ordinary."""
-    kinds = rng.sample([kind for kind in KINDS if kind not in RARE], rng.randint(3, 8))
+    kinds = rng.sample([kind for kind in KINDS if kind not in RARE and kind not in BACKGROUND], rng.randint(3, 8))
     if rng.random() < 0.35:
         kinds.append(rng.choice([kind for kind in KINDS if kind in RARE]))
     return kinds

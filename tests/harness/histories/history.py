@@ -9,6 +9,7 @@ RELEASES: tuple[Release, ...] = ("postgresql-15", "postgresql-18", "mariadb", "m
 
 Action = Literal[
     "sql",
+    "sql in the second session",
     "start the connector",
     "stop the connector",
     "poll",
@@ -50,8 +51,11 @@ class Step(Struct, frozen=True):
     """The number of polls or seconds."""
 
     def __str__(self) -> str:
+        sql = " ".join(f"{statement};" for statement in self.statements)
         if self.action == "sql":
-            return " ".join(f"{statement};" for statement in self.statements)
+            return sql
+        if self.action == "sql in the second session":
+            return f"/* second session */ {sql}"
         return f"-- {self.action}: {self.count}" if self.count else f"-- {self.action}"
 
 
@@ -65,6 +69,8 @@ class Setup(Struct, frozen=True, kw_only=True):
     format: Literal["json", "avro"]
     unwraps: bool
     """Whether the sinks get rows from `ExtractNewRecordState` instead of envelopes."""
+    unwraps_at_source: bool = False
+    """Whether that transform is the source's, so that the topics have rows."""
     partitions: int
 
 

@@ -4,7 +4,7 @@ import itertools
 import json
 import re
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing
 from random import Random
@@ -22,7 +22,7 @@ from harness.histories.outcome import CounterexampleError, Outcome, generalized
 from harness.histories.servers import Servers, database_server
 from harness.histories.sinks import Sink
 from harness.histories.steps.table_ddl import KEYLESS_PREFIX
-from harness.histories.targets import TargetName, empty_target
+from harness.histories.targets import TargetName, empty_target, suitable
 from harness.histories.tasks import Source
 from harness.histories.topics import Topics
 
@@ -80,7 +80,9 @@ class Trial:
     def perform(self, step: Step) -> None:  # noqa: C901  # one case for each action
         match step.action:
             case "sql":
-                self._execute(*step.statements)
+                self._execute(self._database.sql, *step.statements)
+            case "sql in the second session":
+                self._execute(self._database.sql_in_second_session, *step.statements)
             case "start the connector":
                 self._source.is_started = True
             case "stop the connector":
@@ -109,6 +111,8 @@ class Trial:
 
     def judge(self, targets: Collection[TargetName]) -> None:
         """Raise `CounterexampleError`, or note the causes that the connectors have named."""
+        if self._database.has_open_transaction:
+            self._execute(self._database.sql_in_second_session, "COMMIT")
         self._source.is_started = True
         if not self._settle():
             self._excuse("the source failed", self._source.status, EXCUSES)
@@ -120,7 +124,7 @@ class Trial:
         tables = [table for table in captured if self._is_in_its_topic(table)]
         # A sink that writes by key cannot take the records of a table that has had none.
         keyed = [table for table in tables if not table.name.startswith(KEYLESS_PREFIX)]
-        for name in targets:
+        for name in suitable(targets, self._history.setup):
             self._judge_sink(name, keyed)
 
     def _new_source(self, config: dict[str, str], topics: Topics) -> Source:
@@ -133,9 +137,9 @@ class Trial:
         for _ in range(3):
             self._second.poll()
 
-    def _execute(self, *statements: str) -> None:
+    def _execute(self, session: Callable[..., object], *statements: str) -> None:
         """Run the application's statements. The connectors work while these wait, because they may hold the lock."""
-        running = self._application.submit(self._database.sql, *statements)
+        running = self._application.submit(session, *statements)
         deadline = time.monotonic() + HANG_SECONDS
         while not wait([running], timeout=0.3).done:
             if time.monotonic() > deadline:
@@ -177,7 +181,7 @@ class Trial:
         if not source.is_started or source.has_failed:
             return False
         marker = next(self._markers)
-        self._execute(f"INSERT INTO marker VALUES ({marker})")
+        self._execute(self._database.sql, f"INSERT INTO marker VALUES ({marker})")
         deadline = time.monotonic() + HANG_SECONDS
         error_count = 0
         for poll_count in itertools.count(1):
@@ -189,6 +193,8 @@ class Trial:
                 self._clock.skip(INSPECTION_SECONDS)
             if source.has_failed or error_count == ERRORS_MAX:
                 break
+            if self._database.has_open_transaction and "waits for the open transactions" in source.status:
+                break  # PostgreSQL creates no slot until then.
             if poll_count % 20 == 0:
                 self._clock.skip(2)
             if poll_count > 200 and _names(source.status, "marker") and not self._history.is_ordinary:

@@ -2,7 +2,7 @@
 
 import json
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from decimal import Decimal
 from pathlib import Path
@@ -12,7 +12,7 @@ from urllib.request import urlopen
 from msgspec import Struct
 
 from harness.histories.databases import Database, Row, new_database
-from harness.histories.history import History, is_postgres
+from harness.histories.history import History, Setup, is_postgres
 from harness.histories.servers import Server, Servers
 from harness.iceberg_lake import Lake
 from harness.jdbc_databases import CONFLUENT_SINK, DEBEZIUM_SINK
@@ -37,6 +37,11 @@ class Target(Struct, frozen=True):
     """That of a JDBC sink."""
 
 
+def suitable(names: Iterable[TargetName], setup: Setup) -> list[TargetName]:
+    """Return the targets that can take a history's topics. Iceberg's recipe needs envelopes."""
+    return [name for name in names if name != "iceberg" or not setup.unwraps_at_source]
+
+
 @contextmanager
 def empty_target(name: TargetName, history: History, servers: Servers) -> Iterator[Target]:
     """A JDBC sink writes to the history's release if that is of its kind."""
@@ -50,7 +55,13 @@ def empty_target(name: TargetName, history: History, servers: Servers) -> Iterat
         release = "postgresql-15" if name == "postgresql" else "mariadb"
         target = _jdbc(servers.database(release), unwraps=history.setup.unwraps)
     with target as opened:
-        yield opened
+        yield _without_unwrap(opened) if history.setup.unwraps_at_source else opened
+
+
+def _without_unwrap(target: Target) -> Target:
+    config = {name: value for name, value in target.config.items() if name not in UNWRAP}
+    config["transforms"] = ",".join(alias for alias in config["transforms"].split(",") if alias != "unwrap")
+    return Target(config, target.rows, target.database)
 
 
 @contextmanager

@@ -1,6 +1,6 @@
 """The steps of administrators and of fate: publications, privileges, other connectors, kills and failover."""
 
-from harness.histories.steps import dml
+from harness.histories.steps import dml, table_ddl
 from harness.histories.steps.schema import Table
 from harness.histories.steps.script import NotApplicableError, Script
 
@@ -15,10 +15,38 @@ def kill_database(script: Script) -> None:
 
 
 def stop_connector(script: Script) -> None:
-    if any(kind == script.kind for kind, _ in script.repairs):
+    if script.is_in_effect(script.kind):
         raise NotApplicableError
     script.act("stop the connector")
     script.later(lambda: script.act("start the connector"))
+
+
+def open_transaction(script: Script) -> None:
+    """Write to a table, and commit or roll back only some steps later. Often the table is new, or is being read."""
+    if script.is_in_effect(script.kind):
+        raise NotApplicableError
+    if script.chance(0.3) or sum(table.shape != "none" for table in script.tables) < 2:
+        table_ddl.create_table(script)
+        table = script.tables[-1]
+    else:
+        parents = [table.reference.parent for table in script.tables if table.reference is not None]
+        table = script.table(lambda table: table.reference is None and table not in parents)
+    if script.chance(0.4):
+        table.keys.clear()
+        script.sql(f"TRUNCATE TABLE {table.name}")
+        script.sql(*dml.insert(script, table))
+    keys_before = list(table.keys)
+    script.sql_in_second_session("BEGIN", *dml.change(script, table), *dml.change(script, table))
+    # The transaction may be rolled back, also by a kill. Until it ends, other steps would wait for its locks.
+    table.keys = list(dict.fromkeys([*keys_before, *table.keys]))
+    script.tables.remove(table)
+
+    def end() -> None:
+        script.tables.append(table)
+        last_write = f"UPDATE {table.name} SET n = n + 1 WHERE n % 3 = 0"
+        script.sql_in_second_session(last_write, script.pick(["COMMIT", "COMMIT", "ROLLBACK"]))
+
+    script.later(end)
 
 
 def start_second_connector(script: Script) -> None:
@@ -29,6 +57,8 @@ def start_second_connector(script: Script) -> None:
 def promote_standby(script: Script) -> None:
     """Fail over to an asynchronous standby, which may lack commits that the connector has captured."""
     _require_first(script)
+    if script.is_in_effect("open_transaction"):
+        raise NotApplicableError  # It would keep the standby from synchronizing the slot.
     table = script.table()
     script.act("create a standby")
     script.sql(*dml.change(script, table))
@@ -61,7 +91,7 @@ def revoke_privilege(script: Script) -> None:
     if script.is_postgres:
         script.sql(f"REVOKE SELECT ON {table.name} FROM cdc")
         _repair_table(script, table, "GRANT SELECT ON {} TO cdc")
-    elif not any(kind == script.kind for kind, _ in script.repairs):
+    elif not script.is_in_effect(script.kind):
         script.sql("REVOKE SELECT ON * FROM cdc")
         script.later(lambda: script.sql("GRANT SELECT ON * TO cdc"))
 

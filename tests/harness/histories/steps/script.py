@@ -33,6 +33,12 @@ class Script:
         if statements:
             self.steps.append(Step(self.kind, "sql", statements))
 
+    def sql_in_second_session(self, *statements: str) -> None:
+        self.steps.append(Step(self.kind, "sql in the second session", statements))
+
+    def is_in_effect(self, kind: str) -> bool:
+        return any(kind == pending for pending, _ in self.repairs)
+
     def act(self, action: Action, count: int = 0) -> None:
         self.steps.append(Step(self.kind, action, count=count))
 
