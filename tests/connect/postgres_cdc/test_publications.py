@@ -1,6 +1,8 @@
 """A connector's publications harm neither the application nor another connector."""
 
+import re
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -17,6 +19,7 @@ TABLES = """
 CREATE TABLE a (id int PRIMARY KEY, n int); INSERT INTO a VALUES (1, 0);
 CREATE TABLE b (id int PRIMARY KEY, n int); INSERT INTO b VALUES (1, 0)
 """
+MANUAL = Path(__file__).parents[3] / "docs/connect/postgres.md"
 ONLY_A = {"table.include.list": "public.a"}
 SECOND = {"name": "second", "slot.name": "second", "table.include.list": "public.b"}
 
@@ -117,6 +120,35 @@ def test_a_table_that_loses_its_identity_leaves_the_main_publication(database: C
     database.sql(statements)
     wait_for_members(database, {"dbz_publication_inserts": ["a"]})
     database.sql("UPDATE a SET n = 1; DELETE FROM a")
+
+
+def test_with_the_guard_of_the_manual_no_statement_fails_when_a_table_loses_its_identity(
+    any_database: CdcDatabase,
+) -> None:
+    database = any_database
+    losses = {
+        "dropped": "ALTER TABLE dropped DROP CONSTRAINT dropped_pkey",
+        "nothing_": "ALTER TABLE nothing_ REPLICA IDENTITY NOTHING",
+        "indexed": "CREATE UNIQUE INDEX i ON indexed (id); ALTER TABLE indexed REPLICA IDENTITY USING INDEX i; "
+        "DROP INDEX i",
+        "root": "ALTER TABLE leaf REPLICA IDENTITY NOTHING",
+    }
+    if database.server.version >= 18:
+        losses["virtual"] = "ALTER TABLE virtual REPLICA IDENTITY FULL, ADD v int GENERATED ALWAYS AS (n) VIRTUAL"
+    for table in (*losses, "kept"):
+        partitioning = "PARTITION BY LIST (id); CREATE TABLE leaf PARTITION OF root DEFAULT" if table == "root" else ""
+        database.sql(f"CREATE TABLE {table} (id int PRIMARY KEY, n int) {partitioning}")
+        database.sql(f"INSERT INTO {table} VALUES (1, 0)")
+    (guard,) = re.findall(r"```sql\n(CREATE FUNCTION ottla_guard.*?)```", MANUAL.read_text(), re.DOTALL)
+    database.sql(guard)
+    source = database.streaming()
+    source.close()
+    for table, ddl in losses.items():
+        database.sql(f"{ddl}; UPDATE {table} SET n = 1")
+    assert members(database) == {"dbz_publication": ["kept"]}
+    database.sql("ALTER TABLE dropped ADD PRIMARY KEY (id)")
+    source.restart()
+    converge(database, source, "dropped", [])
 
 
 @pytest.mark.parametrize("settings", [{}, {"table.include.list": "public.t"}], ids=["all", "root"])
