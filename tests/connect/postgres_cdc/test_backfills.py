@@ -43,7 +43,7 @@ ID_AS_KEY = {
 }
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def registry_url() -> Iterator[str]:
     with KafkaBroker() as broker:
         yield broker.schema_registry_url
@@ -241,6 +241,17 @@ def test_a_row_follows_the_delete_of_a_key_that_differs_only_in_case(database: C
     source, records = reset(database, start(database), "UPDATE t SET id = 'A'")
     assert changes(records) == [("r", {"id": "A"}), ("d", {"id": "a"}), ("r", {"id": "A"})]
     assert status(source) == "", "these are two keys, and neither has moved"
+
+
+def test_a_stale_key_is_deleted_although_its_column_can_no_longer_hold_it(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE t (a bigint, b numeric(9, 2), PRIMARY KEY (a, b))")
+    database.sql("INSERT INTO t VALUES (5000000000, 1), (1, 1000)")
+    source = start(database)
+    database.sql("DROP TABLE t; CREATE TABLE t (a int, b numeric(3, 2), PRIMARY KEY (a, b))")
+    records = read_until(source, lambda records: len(changes(records)) == 2)
+    events = [record for record in records if record.value is not None]
+    types = {event.value["before"]["a"]: str(event.value_schema.field("before").type) for event in events}
+    assert types == {5000000000: "STRUCT<`a` BIGINT, `b` DECIMAL(3, 2)>", 1: "STRUCT<`a` INTEGER, `b` DECIMAL(6, 2)>"}
 
 
 @pytest.mark.parametrize("mode", ["precise", "string"])
@@ -445,15 +456,13 @@ def test_keys_in_the_formats_of_the_registry_are_kept_and_deleted(
     # Protobuf leaves zeros and empty strings out of a message.
     database.sql("CREATE TABLE t (id int, code text, price numeric(5, 2), PRIMARY KEY (id, code, price))")
     database.sql("INSERT INTO t VALUES (0, '', 0), (0, 'a', 1.5), (1, '', 0), (2, 'b', 2)")
-    prefix = name.partition(".")[0]
     settings = {"key.converter": f"io.confluent.connect.{name}", "key.converter.schema.registry.url": registry_url}
-    settings |= {"transforms": "route", **TO_ONE_TOPIC, "transforms.route.replacement": prefix}
     source = start(database, settings)
     database.sql("ALTER TABLE t ALTER id TYPE bigint")
     database.sql("TRUNCATE t; INSERT INTO t VALUES (1, '', 0), (0, 'a', 1.5)")
     deleted = [row for operation, row in changes(database.drain(source)) if operation == "d"]
     assert sorted(tuple(row.values()) for row in deleted) == [(0, "", 0), (2, "b", 2)]
-    assert [row[:2] for row in copy_of(source.topics, prefix)] == [(0, "a"), (1, "")]
+    assert [row[:2] for row in copy_of(source.topics)] == [(0, "a"), (1, "")]
     assert status(source) == ""
 
 

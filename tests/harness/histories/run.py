@@ -77,7 +77,7 @@ class Trial:
             self._second.close()
         self._application.shutdown()
 
-    def perform(self, step: Step) -> None:  # noqa: C901  # one case for each action
+    def perform(self, step: Step) -> None:  # noqa: C901, PLR0912  # one case for each action
         match step.action:
             case "sql":
                 self._execute(self._database.sql, *step.statements)

@@ -12,7 +12,7 @@ from ottla.connect.api import DataType, Default, Field, Header, SourceContext, S
 from ottla.connect.api.records import StoredKey
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incidents import Incidents
-from ottla.connect.connectors.debezium.key_schemas import EarlierSchema, schema_of
+from ottla.connect.connectors.debezium.key_schemas import EarlierSchema, envelope_for, schema_of
 from ottla.connect.connectors.debezium.names import Names
 from ottla.connect.connectors.debezium.options import capture_options
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
@@ -175,7 +175,8 @@ class Events:
 
     def delete_stale(self, table: TableSchema, key: Row, before: Row, source: Row, stored_key: StoredKey) -> None:
         """Add the delete of a key that is only in the topic. It belongs to no transaction."""
-        event = replace(self.example(table, "d", key, before, source), stored_key=stored_key)
+        event = self.example(table, "d", key, before, source)
+        event = replace(event, value_schema=envelope_for(table, before), stored_key=stored_key)
         self.records.append(event)
         if self.options.emits_tombstones:
             self.records.append(replace(event, value=None, value_schema=None))

@@ -98,6 +98,34 @@ def schema_of(key: Row | None, table: TableSchema, candidates: Sequence[EarlierS
     return table.key_schema
 
 
+def envelope_for(table: TableSchema, row: Row) -> DataType:
+    """Return the schema of an event for a stale key, whose numbers may be from before its columns were narrowed."""
+    fields = tuple(replace(field, type=_widened(field.type, row[field.name])) for field in table.row_schema.fields)
+    if fields == table.row_schema.fields:
+        return table.envelope_schema
+    row_schema = replace(table.row_schema, fields=fields)
+    parts = (
+        replace(part, type=row_schema) if part.name in ("before", "after") else part
+        for part in table.envelope_schema.fields
+    )
+    return replace(table.envelope_schema, fields=tuple(parts))
+
+
+def _widened(field: DataType, value: object) -> DataType:
+    allowed = _range(field)
+    if allowed is None or not isinstance(value, int | Decimal):
+        return field
+    is_in_range = allowed.lowest <= value <= allowed.highest
+    if field.kind in INTEGER_BITS:
+        return field if is_in_range else replace(field, kind="int64")
+    whole, _, fraction = f"{Decimal(value).copy_abs():f}".partition(".")
+    assert field.scale is not None
+    if is_in_range and len(fraction.rstrip("0")) <= field.scale:
+        return field
+    scale = max(len(fraction), field.scale)
+    return replace(field, precision=len(whole) + scale, scale=scale, default=None)
+
+
 def _compare(earlier: DataType, current: DataType) -> EarlierSchema | None:
     """Return None if the earlier schema has other fields, or another notation for one."""
     if earlier.name != current.name or len(earlier.fields) != len(current.fields):

@@ -68,9 +68,8 @@ class Topics:
     def last_key(self, oid: int, table: TableId, columns: Collection[str]) -> list[str]:
         """Return the key among these columns that the events of a table have had, or else those of its topic."""
         keys = [self._event_keys[oid]] if oid in self._event_keys else []
-        for name in (*sorted(self._by_oid.get(oid, ())), table):
-            if name in self.fingerprints:
-                keys.append(self.fingerprints[name].key)
+        names = (*sorted(self._by_oid.get(oid, ())), table)
+        keys += [self.fingerprints[name].key for name in names if name in self.fingerprints]
         return next((list(key) for key in keys if set(key).issubset(columns)), [])
 
     def record_events(self, oid: int, schema: TableSchema) -> None:
