@@ -415,6 +415,20 @@ def test_a_table_that_is_created_later_is_read_even_without_snapshots(database: 
     assert copy.differs("t") is None
 
 
+def test_a_blocking_snapshot_waits_for_no_table_while_it_holds_another(database: CdcDatabase) -> None:
+    database.sql(PLAIN.format(t="accounts") + PLAIN.format(t="users"))
+    database.sql("CREATE TABLE signals (id serial PRIMARY KEY, type text, data text)")
+    copy = Copy(database, "FOR ALL TABLES", {"signal.data.collection": "public.signals"})
+    data = '{"type": "blocking", "data-collections": ["public.accounts", "public.users"]}'
+    with database.server.connect(database.name) as migration:
+        migration.execute("BEGIN; ALTER TABLE users ADD c int")
+        database.sql(f"INSERT INTO signals (type, data) VALUES ('execute-snapshot', '{data}')")
+        read_until(copy.source, lambda new: "accounts" in snapshotted(new))
+        copy.wait_for_status("the snapshot of public.users cannot proceed")
+        migration.execute("ALTER TABLE accounts ADD c int; COMMIT")
+    assert "users" in snapshotted(copy.settle())
+
+
 def test_a_locked_table_holds_up_no_other(database: CdcDatabase) -> None:
     database.sql(PLAIN.format(t="t"))
     copy = Copy(database, "FOR ALL TABLES")

@@ -24,6 +24,10 @@ from ottla.connect.connectors.postgres.slot import wal_end
 from ottla.connect.connectors.postgres.tracking.topics import Topics
 
 SUBJECT: Final = "Initial Snapshot"
+# A migration that holds one table may ask for another that a snapshot holds. The server would end that deadlock by
+# failing the migration, so a snapshot gives up long before `deadlock_timeout`, which is 1 s by default.
+_PROBE_LOCK_TIMEOUT: Final = "20ms"
+_CHUNK_LOCK_TIMEOUT: Final = "500ms"
 
 
 class _RewrittenError(Exception):
@@ -150,7 +154,7 @@ class Snapshots:
             if request.last_key is None:
                 self._wait_for_writers(request.table)
             with self._connection.transaction():
-                self._connection.query("SET LOCAL lock_timeout = '1s'")
+                self._connection.query(f"SET LOCAL lock_timeout = '{_CHUNK_LOCK_TIMEOUT}'")
                 if (table := database.catalog.table(request.table)) is None:
                     self._topics.record_absence(request.table)
                 elif database.sees_streamed_changes():
@@ -166,7 +170,7 @@ class Snapshots:
         database = self._database
         try:
             with self._connection.transaction():
-                self._connection.query("SET LOCAL lock_timeout = '1s'")
+                self._connection.query(f"SET LOCAL lock_timeout = '{_CHUNK_LOCK_TIMEOUT}'")
                 if (found := database.catalog.table(table)) is None:
                     return None
                 schema = self._scan(found, Request(table, "incremental")).schema
@@ -233,17 +237,18 @@ class Snapshots:
 
     def _open(self, table: Table, request: Request) -> Generator[bool, None, Scan | None]:
         """Return the scan of a table that has rows. The probe also locks it against being rewritten."""
-        self._connection.query("SAVEPOINT probe")
+        usual_timeout = self._connection.value("SHOW lock_timeout")
+        self._connection.query(f"SAVEPOINT probe; SET LOCAL lock_timeout = '{_PROBE_LOCK_TIMEOUT}'")
         try:
             scan = self._scan(table, request)
             rows = yield from self._connection.run(scan.probe())
             self._check_storage(table)
-        except (*TABLE_ERRORS, _RewrittenError):
+        except (*TABLE_ERRORS, psycopg.errors.LockNotAvailable, _RewrittenError):
             # The incremental snapshot reports the error and retries, while the other tables are streamed.
             self._connection.query("ROLLBACK TO probe")
             self._queue.put(replace(request, mode="incremental"))
             return None
-        self._connection.query("RELEASE probe")
+        self._connection.query(f"RELEASE probe; SET LOCAL lock_timeout = {literal(usual_timeout)}")
         if not rows:
             self._complete(table.id, 0)
         return scan if rows else None
