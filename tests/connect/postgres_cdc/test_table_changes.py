@@ -235,6 +235,20 @@ def test_the_events_of_a_table_with_full_identity_keep_their_key_after_it_is_dro
     assert [record.key for record in updates] == [{"id": 1}, {"id": 2}] * 3
 
 
+def test_a_table_that_is_restored_keeps_the_key_of_its_topic_until_it_has_its_own(database: CdcDatabase) -> None:
+    database.sql(PLAIN.format(t="t"))
+    copy = Copy(database, "FOR ALL TABLES")
+    database.sql("DROP TABLE t; CREATE TABLE t (id int NOT NULL, a int); ALTER TABLE t REPLICA IDENTITY FULL")
+    database.sql("INSERT INTO t VALUES (2, 0), (3, 0)")
+    copy.wait_for_status("public.t has lost its key, so its events keep (id)")
+    copy.settle()
+    assert copy.differs("t") is None
+    database.sql("INSERT INTO t VALUES (3, 1); DELETE FROM t WHERE a = 1; ALTER TABLE t ADD PRIMARY KEY (id)")
+    copy.settle()
+    assert (copy.differs("t"), copy.source.waiting) == (None, None)
+    assert all(record.key for record in copy.records)
+
+
 def test_ddl_during_a_backfill_starts_it_over(database: CdcDatabase) -> None:
     database.sql(TWINS.format(t="t") + "INSERT INTO t SELECT generate_series(10, 30), 1, 1")
     settings = {"incremental.snapshot.chunk.size": "2", "max.batch.size": "1"}

@@ -2,7 +2,7 @@
 
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -42,6 +42,8 @@ class Database:
         self.signal_tables = {name.replace('"', "") for name in config["signal.data.collection"]}
         self.publication_names: tuple[str, ...] = (self.options.publication or DEFAULT_PUBLICATION,)
         """The publications that are streamed. The task sets them before it plans snapshots."""
+        self.topic_key: Callable[[TableId], Sequence[str]] = lambda _: ()
+        """Returns the columns of the keys in a table's topic. The task's plan sets it."""
         self.streamed: deque[int] = deque(maxlen=_RECENT_TRANSACTIONS)
         """The IDs of the latest transactions in the stream."""
         self._schemas = TableSchemas(self.events.options.columns, self.names, SOURCE, self.events.incidents)
@@ -55,7 +57,17 @@ class Database:
         return [table for table in self.catalog.tables() if table in self.filter]
 
     def schema(self, table: TableId, attributes: Sequence[Attribute], key: Sequence[str]) -> TableSchema:
-        return TableSchema(self._schemas, table, [self.column(attribute) for attribute in attributes], key)
+        columns = [self.column(attribute) for attribute in attributes]
+        key = key or self.former_key(table, [column.name for column in columns if column is not None])
+        return TableSchema(self._schemas, table, columns, key)
+
+    def former_key(self, table: TableId, columns: Collection[str]) -> list[str]:
+        """Return the event key for a table without a key: that of its topic, if it still has those columns.
+
+        A restore adds the primary key after the rows. Events without a key would stop the sinks for good.
+        """
+        key = self.topic_key(table)
+        return list(key) if set(key).issubset(columns) else []
 
     def column(self, attribute: Attribute) -> Column | None:
         """Return None if the type is unknown, and such columns are left out."""

@@ -50,7 +50,7 @@ class StreamedTable:
         is_outdated = not current or not set(current_key).issubset(self._names)
         if not self._key and is_outdated and relation.identity == "f":
             # With this identity the WAL does not say which columns are the key, and the catalogs no longer do.
-            self._key = topics.last_key(relation.oid, relation.id, self._names)
+            self._key = topics.last_key(relation.oid, self._names)
         self.schema = database.schema(relation.id, self._attributes, self._key)
         self.logs_key = all(self._names[index] in relation.identity_columns for index in self.schema.key_indexes)
         """Whether the old row of an update or a delete has the columns of the event key."""

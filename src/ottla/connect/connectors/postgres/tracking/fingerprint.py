@@ -51,6 +51,8 @@ class Fingerprint(Struct, frozen=True, kw_only=True, omit_defaults=True):
     last_column: int = 0
     """The highest column number, including dropped and excluded columns."""
     key: tuple[str, ...] = ()
+    has_former_key: bool = False
+    """The table has no key, and the events keep the one that the topic had. It may not be unique."""
     logs_key: bool = True
     """Whether the replica identity has the columns of the event key."""
     parts: dict[int, Part] = {}
@@ -193,6 +195,8 @@ def _differences(stored: Fingerprint, table: InspectedTable, rows: Rows) -> Iter
         yield Difference("it was added to the publication, or the publication has changed")
     if current.key != stored.key:
         yield Difference("its key has changed")
+    if stored.has_former_key and not current.has_former_key:
+        yield Difference("it had no key")
     if current.logs_key and not stored.logs_key:
         yield Difference("changes of its key were not in the WAL")
     yield from _changed_columns(stored, current)

@@ -6,7 +6,7 @@ and `pg_partition_tree`, which also ignore the transaction's snapshot: ``_Inspec
 
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -142,6 +142,12 @@ class _Publication(Struct, frozen=True):
     is_via_root: bool
 
 
+class _EventColumns(NamedTuple):
+    key: list[str]
+    attributes: list[Attribute]
+    has_former_key: bool
+
+
 def catalog_version(database: Database) -> str:
     """Return a text that changes whenever the result of ``inspect`` does. It takes a fraction of that time."""
     watched = list(_WATCHED)
@@ -231,7 +237,7 @@ class _Inspection:
         details = self._details[table.oid]
         tree = list(self._tree(table))
         problems: list[str] = []
-        key, attributes = self._event_columns(table, problems)
+        key, attributes, has_former_key = self._event_columns(table, problems)
         unlogged_keys = [part for part in tree if part.storage and not self._logs(part, key)]
         is_published = self._is_published(table)
         if is_published:
@@ -245,6 +251,7 @@ class _Inspection:
             columns=tuple(columns),
             last_column=details.last_column,
             key=tuple(key),
+            has_former_key=has_former_key,
             logs_key=not unlogged_keys,
             parts=self._parts(table, tree),
             labels={oid: self._labels[oid] for oid in types if oid in self._labels},
@@ -278,8 +285,8 @@ class _Inspection:
             return replace(column, modifier=attribute.modifier, notation=notation(in_events))
         return column
 
-    def _event_columns(self, table: _Table, problems: list[str]) -> tuple[list[str], list[Attribute]]:
-        """Return the event key and the columns of the events. Add to ``problems`` what is left out unasked."""
+    def _event_columns(self, table: _Table, problems: list[str]) -> _EventColumns:
+        """Return what the events of a table have. Add to ``problems`` what is left out unasked."""
         database = self._database
         attributes = self._attributes[table.oid]
         published = set()
@@ -298,13 +305,19 @@ class _Inspection:
                 problems.append(problem)
         table_key = self._details[table.oid].key or []
         absent = set(table_key) - published
-        key = database.key_names(table.id, [attribute.name for attribute in known], [] if absent else table_key)
+        names = [attribute.name for attribute in known]
+        key = database.key_names(table.id, names, [] if absent else table_key)
+        former_key = [] if key else database.former_key(table.id, names)
+        if former_key:
+            key = former_key
+            problems.append(_has_former_key(table.id, key))
         if absent and not key:
             problems.append(
                 f"the events of {table.id} have no key, because the key column {min(absent)} is not published: "
                 "publish it, or choose other columns with message.key.columns"
             )
-        return key, [column for column in known if column.name in key or database.includes(table.id, column.name)]
+        included = [column for column in known if column.name in key or database.includes(table.id, column.name)]
+        return _EventColumns(key, included, has_former_key=bool(former_key))
 
     def _is_known(self, attribute: Attribute) -> bool:
         if attribute.type_oid not in self._known_types:
@@ -385,6 +398,13 @@ def _is_unknown(table: TableId, attribute: Attribute) -> str:
     return (
         f"the column {table}.{attribute.name} is left out, because its type is unknown: "
         "set include.unknown.datatypes=true, or add it to column.exclude.list"
+    )
+
+
+def _has_former_key(table: TableId, key: list[str]) -> str:
+    return (
+        f"{table} has lost its key, so its events keep ({', '.join(key)}), and rows that agree in that replace each "
+        "other: add a primary key, or set message.key.columns"
     )
 
 

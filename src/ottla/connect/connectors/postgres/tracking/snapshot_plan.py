@@ -55,6 +55,7 @@ class SnapshotPlan:
         self._has_streamed = has_streamed
         self._mode = snapshot_mode(database.config)
         self.topics = Topics(queue, self._may_snapshot)
+        database.topic_key = self.topics.key
         self.problems: list[str] = []
         """What the topics lack, with the fixes."""
         self._held: _Held | None = None

@@ -65,11 +65,14 @@ class Topics:
         if len(self._complete_rows) > _COMPLETE_ROWS_MAX:
             self._complete_rows.popitem(last=False)
 
-    def last_key(self, oid: int, table: TableId, columns: Collection[str]) -> list[str]:
-        """Return the key among these columns that the events of a table have had, or else those of its topic."""
+    def key(self, table: TableId) -> tuple[str, ...]:
+        """Return the columns of the keys in a table's topic."""
+        return self.fingerprints.get(table, _NO_TABLE).key
+
+    def last_key(self, oid: int, columns: Collection[str]) -> list[str]:
+        """Return the key among these columns that the events of a table have had, under any name."""
         keys = [self._event_keys[oid]] if oid in self._event_keys else []
-        names = (*sorted(self._by_oid.get(oid, ())), table)
-        keys += [self.fingerprints[name].key for name in names if name in self.fingerprints]
+        keys += map(self.key, sorted(self._by_oid.get(oid, ())))
         return next((list(key) for key in keys if set(key).issubset(columns)), [])
 
     def record_events(self, oid: int, schema: TableSchema) -> None:
