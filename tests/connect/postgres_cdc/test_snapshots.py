@@ -203,7 +203,11 @@ def test_an_unreadable_table_blocks_no_other_and_is_read_later(database: CdcData
     assert source.waiting is None
 
 
-def test_a_table_that_is_rewritten_under_the_snapshot_is_not_taken_for_empty(database: CdcDatabase) -> None:
+def test_a_table_that_is_rewritten_under_the_snapshot_is_not_taken_for_empty(
+    database: CdcDatabase, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The rewrite must commit while the snapshot waits for its lock.
+    monkeypatch.setattr("ottla.connect.connectors.postgres.snapshot._PROBE_LOCK_TIMEOUT", "0")
     database.sql(table("t", 2) + "CREATE PUBLICATION dbz_publication FOR ALL TABLES")
     source = database.source({"snapshot.mode": "always"})
     source.read(2)
