@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from contextvars import ContextVar
-from datetime import datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, overload
 
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from ottla.formats.serdes import Serde, serde_of
 from ottla.settings.values import parse_boolean
 from ottla.streams.dsl import GlobalTable, Stream, Table, source_stream, source_table
-from ottla.streams.durations import TIMESTAMP_MAX, Duration, duration_ms
+from ottla.streams.durations import TIMESTAMP_MAX, Duration, Timestamp, duration_ms
 from ottla.streams.errors import RecordError
 from ottla.streams.failures import Dropped
 from ottla.streams.processors.stores import KeyValueStore, StoreDefinition, VersionedStore
@@ -101,7 +101,7 @@ class App:
         *topics: str,
         key: type[K] | Serde[K] = ...,
         value: type[V] | Serde[V] = ...,
-        timestamp: Callable[[V], int | datetime] | None = None,
+        timestamp: Callable[[V], Timestamp] | None = None,
     ) -> Stream[K, V]: ...
 
     @overload
@@ -110,7 +110,7 @@ class App:
         *topics: str,
         key: object = ...,
         value: object = ...,
-        timestamp: Callable[[Any], int | datetime] | None = None,
+        timestamp: Callable[[Any], Timestamp] | None = None,
     ) -> Stream[Any, Any]: ...
 
     def stream(
@@ -118,7 +118,7 @@ class App:
         *topics: str,
         key: Any = bytes,
         value: Any = bytes,
-        timestamp: Callable[[Any], int | datetime] | None = None,
+        timestamp: Callable[[Any], Timestamp] | None = None,
     ) -> Stream[Any, Any]:
         """Read topics as a record stream.
 
@@ -135,7 +135,7 @@ class App:
         key: type[K] | Serde[K] = ...,
         value: type[V] | Serde[V] = ...,
         name: str,
-        timestamp: Callable[[V], int | datetime] | None = None,
+        timestamp: Callable[[V], Timestamp] | None = None,
         history: Duration | None = None,
         ttl: Duration | Ttl | None = None,
     ) -> Table[K, V]: ...
@@ -148,7 +148,7 @@ class App:
         key: object = ...,
         value: object = ...,
         name: str,
-        timestamp: Callable[[Any], int | datetime] | None = None,
+        timestamp: Callable[[Any], Timestamp] | None = None,
         history: Duration | None = None,
         ttl: Duration | Ttl | None = None,
     ) -> Table[Any, Any]: ...
@@ -160,7 +160,7 @@ class App:
         key: Any = bytes,
         value: Any = bytes,
         name: str,
-        timestamp: Callable[[Any], int | datetime] | None = None,
+        timestamp: Callable[[Any], Timestamp] | None = None,
         history: Duration | None = None,
         ttl: Duration | Ttl | None = None,
     ) -> Table[Any, Any]:

@@ -6,7 +6,6 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
-from datetime import datetime
 from itertools import groupby, repeat
 from typing import TYPE_CHECKING, Any, Self, cast
 
@@ -93,7 +92,7 @@ class TestDriver:
         value: Any,
         *,
         key: Any = None,
-        timestamp_ms: int | datetime | None = None,
+        timestamp_ms: durations.Timestamp | None = None,
         headers: Mapping[str, bytes | None] | Iterable[tuple[str, bytes | None]] = (),
     ) -> None:
         """Send a record through the whole topology. Its timestamp defaults to 1 ms after the previous one."""
@@ -111,7 +110,7 @@ class TestDriver:
         value: bytes | None,
         *,
         key: bytes | None = None,
-        timestamp_ms: int | datetime | None = None,
+        timestamp_ms: durations.Timestamp | None = None,
         headers: Mapping[str, bytes | None] | Iterable[tuple[str, bytes | None]] = (),
     ) -> None:
         """As ``send``, for a record that is already serialized, or that cannot be deserialized."""

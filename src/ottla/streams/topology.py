@@ -44,6 +44,11 @@ class Node(Struct, kw_only=True, eq=False):
     """Whether the timestamps of its records close windows, so that older records are late."""
     is_table_lookup: bool = False
     """Whether it joins a stream with the rows that a table has at that moment."""
+    needs_partitioned_keys: bool = False
+    """Whether an operation on its results relies on equal keys being in the same task."""
+    value_use: Literal["none", "read", "own"] = "own"
+    """What it does with the keys and values that its siblings get too: it ignores them, only reads them during the
+    call, or needs its own, because it may change them, keep them or pass them on."""
     children: list["Node"] = []
 
     def then(
@@ -69,6 +74,7 @@ class Sink(Node, kw_only=True, eq=False):
     """Writes a topic. A repartition topic is an internal one, between two sub-topologies."""
 
     topic: str
+    value_use: Literal["none", "read", "own"] = "read"
     repartition: bool = False
     partitions: int | None = None
     """Of a repartition topic, if the application chooses them."""

@@ -23,6 +23,8 @@ from ottla.streams.errors import RecordError
 from ottla.streams.event_time.ordering import Ordering
 from ottla.streams.failures import Dropped
 from ottla.streams.local import LocalRun
+from ottla.streams.operators.context import Context
+from ottla.streams.operators.stateless import transform
 from ottla.streams.queues import InputQueue
 from ottla.streams.stores import Store
 from ottla.streams.task import Task, wall_clock_ms
@@ -53,7 +55,7 @@ class TransientRun:
         self._changes: list[Change] = []
         topology = Topology("push")
         built = build(plan, topology, environment)
-        built.rows.map_batch(self._collect)
+        built.rows.node.then("collect", transform(self._collect))
         self._endings = built.endings
         self.is_ordered = any(map(_depends_on_time, steps.walk(plan.root)))
         parts = topology.split()
@@ -141,7 +143,7 @@ class TransientRun:
             if store.buffered_bytes > BUFFER_BYTES_MAX:
                 store.commit(0)
 
-    def _collect(self, batch: Batch) -> Batch:
+    def _collect(self, _: Context, batch: Batch) -> Batch:
         for key, row in zip(batch.keys, batch.values, strict=True):
             if row is not None:
                 self._changes.append((row, False))

@@ -281,7 +281,8 @@ class _Builder:
             foreign_key = _foreign_key_function(step.foreign_key, self._on_error)
             if step.kind == "INNER":
                 unreported = _foreign_key_function(step.foreign_key, ignore)
-                first.node.then("count null keys", transform(_count_null_keys, unreported))
+                counting = first.node.then("count null keys", transform(_count_null_keys, unreported))
+                counting.value_use = "read"
         join = first.join if step.kind == "INNER" else first.left_join
         return join(second, _joiner(step), foreign_key=foreign_key, name=name, value=INTERNAL)
 

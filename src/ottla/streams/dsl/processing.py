@@ -9,6 +9,8 @@ from ottla.formats.serdes import BYTES
 from ottla.streams.dsl.flow import Flow, key_value_store
 from ottla.streams.durations import Duration, duration_ms
 from ottla.streams.errors import TopologyError
+from ottla.streams.operators.batch_map import BatchFunction, MapBatch
+from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.tables import View
 from ottla.streams.processors.async_map import CallLimits, MapAsync
 from ottla.streams.processors.batch_sink import DeliverBatches, SinkLimits
@@ -18,7 +20,7 @@ from ottla.streams.processors.stores import StoreDefinition
 from ottla.streams.processors.ttl import ExpireRows, Ttl
 from ottla.streams.processors.versioned_tables import GraceBuffer
 from ottla.streams.stores.versioned import VersionedLayout
-from ottla.streams.topology import BatchSink, Node, Topology
+from ottla.streams.topology import BatchSink, Node, Topology, walk
 from ottla.streams.values.stored import stored
 
 
@@ -53,6 +55,16 @@ def add_async_map(
     )
     node = stream.node.then("map_async", partial(MapAsync, function, limits))
     node.is_stateless = True
+    return node
+
+
+def add_batch_function(stream: Flow[Any, Any], spec: BatchFunction) -> Node:
+    def build(context: Context, forward: Forward) -> Operator:
+        # Only now are the later steps known. A repartition topic ends the walk.
+        keeps_keys = any(later.needs_partitioned_keys for later in walk([node]))
+        return MapBatch(spec, context, forward, keeps_keys=keeps_keys)
+
+    node = stream.node.then(spec.label, build)
     return node
 
 

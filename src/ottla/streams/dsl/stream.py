@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
-from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
@@ -13,10 +12,11 @@ from ottla.streams.dsl import processing
 from ottla.streams.dsl.flow import Flow, add_source, repartitioned, serde_or, synchronous
 from ottla.streams.dsl.global_table import GlobalTable
 from ottla.streams.dsl.stream_joins import JoinWindow, Within, add_stream_join, add_table_lookup
-from ottla.streams.durations import Duration
+from ottla.streams.durations import Duration, Timestamp
 from ottla.streams.errors import TopologyError
 from ottla.streams.joins.kind import JoinKind
 from ottla.streams.operators import stateless
+from ottla.streams.operators.batch_map import BatchFunction
 from ottla.streams.operators.sinks import TopicRouter, TopicWriter
 from ottla.streams.processors.processor import Processor
 from ottla.streams.processors.stores import StoreDefinition
@@ -90,9 +90,15 @@ class Stream(Flow[K, V]):
         return self._next(self._step("records", stateless.as_records), JSON)
 
     def map_batch(self, step: Callable[[Batch], Batch], *, key: Any = None, value: Any = None) -> Stream[Any, Any]:
-        """Replace whole batches: columns of keys, values and timestamps of equal length."""
-        node = self.node.then("map_batch", partial(stateless.MapBatch, synchronous(step, "batch")))
-        return Stream(self.topology, node, serde_or(key, self.key_serde), serde_or(value), rekeyed=self.rekeyed)
+        """Replace whole batches: columns of keys, values and timestamps of equal length, as lists or arrays.
+
+        New keys must be repartitioned before a join or an aggregation; otherwise the first raises ``TopologyError``.
+        """
+        key = serde_or(key, self.key_serde)
+        function = synchronous(step, "batch")
+        spec = BatchFunction(label="map_batch", function=function, key_before=self.key_serde, key_after=key)
+        node = processing.add_batch_function(self, spec)
+        return Stream(self.topology, node, key, serde_or(value), rekeyed=self.rekeyed)
 
     # Keys
 
@@ -170,10 +176,12 @@ class Stream(Flow[K, V]):
         """Return a stream for each predicate, and a last one for the rest. A record goes to the first that matches."""
         predicates = tuple(synchronous(predicate, "value") for predicate in predicates)
         tagged = self._next(self._step("branch", stateless.tag_branches, predicates), JSON)
-        return tuple(
-            self._next(tagged._step(f"branch {index}", stateless.select_branch, index), self.value_serde)
-            for index in range(len(predicates) + 1)
-        )
+        branches = []
+        for index in range(len(predicates) + 1):
+            node = tagged._step(f"branch {index}", stateless.select_branch, index)
+            node.value_use = "none"  # It passes on only the records that no other branch does.
+            branches.append(self._next(node, self.value_serde))
+        return tuple(branches)
 
     def merge(self, *others: Stream[K, V]) -> Stream[K, V]:
         """Return the records of all these streams, with the types of this one."""
@@ -378,7 +386,8 @@ class Stream(Flow[K, V]):
             self._check_partitioned(kind.value, "repartition(name=...) first")
         if isinstance(other, Stream):
             other._check_partitioned(kind.value, "repartition(name=...) on the other stream first")
-            node = add_stream_join(kind, (self, other), synchronous(function, "left", "right"), window)
+            joiner = synchronous(function, "left", "right")
+            node = add_stream_join(kind, (self, other), joiner, window, copies_values=True)
         else:
             node = add_table_lookup(kind, self, other, synchronous(function, "left", "right"), window, on=on)
         return self._next(node, serde_or(value))
@@ -388,6 +397,7 @@ class Stream(Flow[K, V]):
             raise TopologyError(
                 f"{operation} requires records partitioned by key, but an earlier step changed the keys: use {remedy}"
             )
+        self.node.needs_partitioned_keys = True
 
     def _next(self, node: Node, value: Serde) -> Stream[Any, Any]:
         """Return the results of a node that leaves keys as they are."""
@@ -399,7 +409,7 @@ def source_stream(
     topics: tuple[str, ...],
     key: Any,
     value: Any,
-    timestamp: Callable[[Any], int | datetime] | None = None,
+    timestamp: Callable[[Any], Timestamp] | None = None,
 ) -> Stream[Any, Any]:
     source = Source(label="source", topics=topics, key=serde_of(key), value=serde_of(value), timestamp=timestamp)
     return Stream(topology, add_source(topology, source), source.key, source.value)

@@ -79,6 +79,7 @@ def add_stream_join(
     window: JoinWindow,
     *,
     eager: bool = False,
+    copies_values: bool = False,
 ) -> Node:
     """Return the node of the results of a stream-stream join. With ``eager``, unmatched records are not held back."""
     within, name, grace, idle = astuple(window)
@@ -113,6 +114,7 @@ def add_stream_join(
         idle_ms=idle_ms,
         stores=(stores[LEFT], stores[RIGHT]),
         unmatched=unmatched,
+        copies_values=copies_values,
     )
     sides = [
         stream.node.then(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
@@ -19,7 +18,7 @@ from ottla.streams.dsl.flow import (
 )
 from ottla.streams.dsl.processing import add_expiry
 from ottla.streams.dsl.stream import Stream
-from ottla.streams.durations import Duration, duration_ms
+from ottla.streams.durations import Duration, Timestamp, duration_ms
 from ottla.streams.errors import TopologyError
 from ottla.streams.joins.kind import JoinKind
 from ottla.streams.operators import regroup, tables
@@ -265,7 +264,7 @@ def source_table(
     value: Any,
     name: str,
     *,
-    timestamp: Callable[[Any], int | datetime] | None = None,
+    timestamp: Callable[[Any], Timestamp] | None = None,
     history: Duration | None = None,
     ttl: Duration | Ttl | None = None,
 ) -> Table[Any, Any]:

@@ -54,8 +54,10 @@ class TableJoinBuilder:
         forks = self._forks(result)
         for fork in forks:
             hold = Node(label="hold", build=partial(Hold, join, view), reads=view.stores, children=[result])
-            fork.children.insert(0, hold)
-            fork.then("release", partial(Release, join, view), reads=view.stores).children.append(result)
+            release = Node(label="release", build=partial(Release, join, view), reads=view.stores, children=[result])
+            hold.value_use = "none"
+            release.value_use = "none"
+            fork.children = [hold, *fork.children, release]
         for side in (LEFT, RIGHT):
             if forks or kind.keeps_unmatched(side):
                 join.sides[side].require_old_values()

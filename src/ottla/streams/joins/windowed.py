@@ -18,6 +18,7 @@ from ottla.streams.joins.kind import LEFT, RIGHT, JoinKind, other_side
 from ottla.streams.joins.records import JoinRecords
 from ottla.streams.joins.unmatched import Unmatched, UnmatchedRecords
 from ottla.streams.operators.context import Context, Forward, Operator, reject_coroutine
+from ottla.streams.operators.copies import copied_repeats
 from ottla.streams.stores import StoreSpec
 from ottla.streams.stores.segmented import SegmentedStore
 from ottla.streams.stores.window import next_sequence
@@ -37,6 +38,8 @@ class StreamJoin(Struct, frozen=True, kw_only=True, eq=False):
     stores: tuple[StoreSpec, StoreSpec]
     unmatched: StoreSpec | None
     """Without it, a left or outer join emits a record without a match at once, as Kafka Streams did before 3.1."""
+    copies_values: bool
+    """Whether the joiner gets a copy of a record for each of its matches, because it may change or return it."""
 
 
 class _Pair(Struct, gc=False):
@@ -178,7 +181,10 @@ class StreamJoinSide(Operator):
     def _emit(self, batch: Batch, pairs: list[_Pair]) -> None:
         if not pairs:
             return
-        batch = batch.chosen([pair.index for pair in pairs])
+        indexes = [pair.index for pair in pairs]
+        batch = batch.chosen(indexes)
+        if self._join.copies_values:
+            batch = batch.with_values(copied_repeats(batch.values, indexes))
         batch = batch.with_timestamps([pair.timestamp for pair in pairs])
         matches = [pair.match for pair in pairs]
         batch, values = self._context.apply(self._join_match, batch, batch.values, matches)

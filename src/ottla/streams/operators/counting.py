@@ -111,6 +111,7 @@ def add_increments(topology: Topology, records: Node, key: Serde, same_windows: 
 
     node = records.then("count", build)
     node.has_windows = same_windows is not None
+    node.value_use = "read"
     return node
 
 

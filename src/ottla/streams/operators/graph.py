@@ -6,7 +6,7 @@ of their calls matters, and records are passed on one at a time from the node wh
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from itertools import combinations, count
 from typing import Final
 
@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from ottla.streams.batch import Batch
 from ottla.streams.operators.context import Context, Forward, Operator
+from ottla.streams.operators.copies import copied_batch
 from ottla.streams.timestamps import FutureTimestamps
 from ottla.streams.topology import DynamicSink, Node, Sink, SubTopology, leads_to_windows, walk
 
@@ -91,7 +92,7 @@ def build_graph(topology: SubTopology, context: Context) -> Graph:
         for branch in branches:
             downstream |= branch
         reach[node] = own | downstream
-        entry = _fan_out([entries[child] for child in node.children])
+        entry = _fan_out(_isolated(node.children, entries))
         if any(first.conflicts(second) for first, second in combinations(branches, 2)):
             entry = _one_at_a_time(entry)
         if node.is_stateless and node in ends.values():
@@ -122,6 +123,22 @@ def _access(node: Node) -> _Access:
     elif isinstance(node, DynamicSink):
         writes.add(_ANY_TOPIC)
     return _Access(frozenset(writes), frozenset(reads))
+
+
+def _isolated(children: Sequence[Node], entries: Mapping[Node, Forward]) -> list[Forward]:
+    """Return the entries of siblings. One gets copies if a later one would see what it changes, or the reverse."""
+    isolated = []
+    for index, child in enumerate(children):
+        is_shared = any(later.value_use != "none" for later in children[index + 1 :])
+        if is_shared and child.value_use == "own":
+            isolated.append(_with_copies(entries[child]))
+        else:
+            isolated.append(entries[child])
+    return isolated
+
+
+def _with_copies(process: Forward) -> Forward:
+    return lambda batch: process(copied_batch(batch))
 
 
 def _fan_out(children: Sequence[Forward]) -> Forward:

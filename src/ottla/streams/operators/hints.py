@@ -5,32 +5,33 @@ None of them is an error, because each can also be intended. A check looks at th
 
 from collections.abc import Callable, Hashable
 from copy import deepcopy
-from datetime import datetime
+from numbers import Real
 from typing import Any, Final
 
 from ottla.formats.serdes import JSON, Serde
 from ottla.runtime.logging import get_logger
+from ottla.streams.durations import SECONDS, Timestamp
 from ottla.streams.operators.aggregate import Aggregator
 
 log = get_logger(__name__)
 
-SECONDS: Final = range(10**9, 5 * 10**9)
-"""The years 2001 to 2128 in seconds. As milliseconds they are in early 1970; tests use smaller numbers."""
 FINER_UNITS: Final = range(10**15, 5 * 10**18)
-"""The same years in microseconds or nanoseconds. As milliseconds they are after the year 33,000."""
+"""The years 2001 to 2128 in microseconds or nanoseconds. As milliseconds they are after the year 33,000."""
 
 
-def checked_extractor(extract: Callable[[Any], int | datetime], topic: str) -> Callable[[Any], int | datetime]:
+def checked_extractor(extract: Callable[[Any], Timestamp], topic: str) -> Callable[[Any], Timestamp]:
     """Return a timestamp extractor that warns if its first result is in another unit than milliseconds."""
     is_first = True
 
-    def checked(value: Any) -> int | datetime:
+    def checked(value: Any) -> Timestamp:
         nonlocal is_first
         timestamp = extract(value)
-        if is_first and type(timestamp) is int:
+        if is_first and isinstance(timestamp, Real):
             is_first = False
-            if timestamp in SECONDS or timestamp in FINER_UNITS:
-                unit = "seconds" if timestamp in SECONDS else "microseconds or nanoseconds"
+            number = float(timestamp)
+            is_seconds = SECONDS.start <= number < SECONDS.stop
+            if is_seconds or FINER_UNITS.start <= number < FINER_UNITS.stop:
+                unit = "seconds" if is_seconds else "microseconds or nanoseconds"
                 log.warning(
                     f"timestamp= must return milliseconds or a datetime, but seems to return {unit}",
                     topic=topic,

@@ -5,14 +5,9 @@ from functools import partial
 from itertools import chain, compress
 from typing import Any
 
-from ottla.runtime.logging import get_logger
-from ottla.services.errors import is_bad_record
 from ottla.streams.batch import Batch, Record
 from ottla.streams.durations import timestamp_ms
-from ottla.streams.errors import TopologyError
 from ottla.streams.operators.context import Context, Forward, Operator, reject_coroutine
-
-log = get_logger(__name__)
 
 Step = Callable[[Context, Batch], Batch]
 
@@ -104,48 +99,6 @@ def tag_branches(predicates: Sequence[Callable[[Any], object]], context: Context
 def select_branch(branch: int, _: Context, batch: Batch) -> Batch:
     batch = batch.chosen([index for index, (tag, _) in enumerate(batch.values) if tag == branch])
     return batch.with_values([value for _, value in batch.values])
-
-
-class MapBatch(Operator):
-    """Runs a user's function of whole batches.
-
-    If it fails and the error policy skips records, it is called again for each of them, to find the bad ones.
-    """
-
-    def __init__(self, function: Callable[[Batch], Batch], context: Context, forward: Forward) -> None:
-        self._function = function
-        self._context = context
-        self._forward = forward
-
-    def process(self, batch: Batch) -> None:
-        try:
-            result = self._call(batch)
-        except Exception as error:
-            if len(batch) > 1 and self._context.skips_errors and is_bad_record(error):
-                self._isolate(batch, error)
-            else:
-                if len(batch) > 1:
-                    error.add_note(f"map_batch has failed for {len(batch)} records, beginning with this one")
-                self._context.fail(batch, 0, error)
-        else:
-            self._forward(result)
-
-    def _isolate(self, batch: Batch, error: Exception) -> None:
-        errors_before = self._context.dropped["error"]
-        for record in batch.singles():
-            self.process(record)
-        if self._context.dropped["error"] == errors_before:
-            log.warning("map_batch failed for a batch, but for none of its records", exc_info=error)
-
-    def _call(self, batch: Batch) -> Batch:
-        result: object = self._function(batch)
-        reject_coroutine(result)
-        if not isinstance(result, Batch) or not len(result.keys) == len(result.values) == len(result.timestamps):
-            raise TopologyError("the function of map_batch must return a Batch whose columns have equal lengths")
-        if result.offsets is None and result.timestamps is batch.timestamps:
-            # The records are the same ones, so their metadata still applies.
-            return Batch(result.keys, result.values, result.timestamps, result.headers or batch.headers, batch.offsets)
-        return result
 
 
 def flattened(batch: Batch, groups: Sequence[Sequence[tuple[Any, Any]]]) -> Batch:

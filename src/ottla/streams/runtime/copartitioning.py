@@ -1,7 +1,8 @@
 """The partition counts of an application's internal topics.
 
 Topics whose records meet in a store have equal partition counts, so that equal keys are in the same task. A repartition
-topic takes the count of the topics that it meets, else that of the topics that it comes from.
+topic takes the count of the topics that it meets, else that of the topics that it comes from. In the latter case
+it keeps its count when those gain partitions: its keys stay where their state is.
 """
 
 from collections import defaultdict
@@ -29,7 +30,7 @@ def internal_partitions(topology: Topology, existing: Mapping[str, int]) -> dict
     while unknown := [topic for source in topology.sources for topic in source.topics if topic not in counts]:
         before = len(counts)
         for part in parts:
-            counts |= _derived_counts(part, origins, counts)
+            counts |= _derived_counts(part, origins, counts, existing)
         if len(counts) == before:
             # A cycle: a sub-topology reads what it writes. The topic that was declared first has a known origin.
             counts[unknown[0]] = max(counts[topic] for topic in origins[unknown[0]] if topic in counts)
@@ -58,10 +59,14 @@ def _origins(parts: Sequence[SubTopology]) -> dict[str, set[str]]:
     return origins
 
 
-def _derived_counts(part: SubTopology, origins: Mapping[str, set[str]], counts: Mapping[str, int]) -> dict[str, int]:
+def _derived_counts(
+    part: SubTopology, origins: Mapping[str, set[str]], counts: Mapping[str, int], existing: Mapping[str, int]
+) -> dict[str, int]:
     """Return the partition counts of a sub-topology's repartition topics, as far as they follow from ``counts``."""
     unknown = [topic for topic in part.topics if topic not in counts]
     deciding = [topic for topic in part.topics if topic in counts][:1]
+    if not deciding and (kept := [existing[topic] for topic in unknown if topic in existing]):
+        return dict.fromkeys(unknown, max(kept))
     deciding = deciding or [origin for topic in unknown for origin in origins[topic]]
     if any(topic not in counts for topic in deciding):
         return {}

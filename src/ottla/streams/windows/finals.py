@@ -33,6 +33,7 @@ class FinalResults(Struct, frozen=True, kw_only=True):
         updates = merged([aggregate])
         closed = aggregate.then("closed windows", partial(_ClosedWindows, store))
         closed.merges_changes = True
+        closed.value_use = "none"
         return cls(store=store, updates=updates, closed=closed, views={updates})
 
     def derived(self, function: Callable[[Any], Any], node: Node) -> "FinalResults":

@@ -75,6 +75,13 @@ def test_an_internal_topic_of_another_number_is_refused() -> None:
         internal_partitions(program.topology, {"lines": 4, "shop-counts-changelog": 2})
 
 
+def test_state_behind_a_repartition_stays_when_the_input_gains_partitions() -> None:
+    program = app()
+    program.stream("lines").group_by(first, key=bytes, name="words").count(name="counts")
+    internal = {"shop-words-repartition": 2, "shop-counts-changelog": 2}
+    assert internal_partitions(program.topology, {"lines": 4, **internal}) == internal
+
+
 def test_a_sub_topology_may_read_a_repartition_topic_that_it_writes() -> None:
     program = app()
     words = program.stream("lines").repartition(name="words")
