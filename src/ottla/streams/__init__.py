@@ -36,6 +36,7 @@ from ottla.streams.stores.session import SessionStore
 from ottla.streams.stores.window import WindowStore
 from ottla.streams.testing import TestDriver
 from ottla.streams.windows.calendar import Calendar
+from ottla.streams.windows.counted import Counted, CountWindow
 from ottla.streams.windows.definitions import Hopping, Session, Sliding, Tumbling
 from ottla.streams.windows.keys import Windowed
 
@@ -50,6 +51,8 @@ __all__ = [
     "Cancellable",
     "ChangelogLostError",
     "Cogrouped",
+    "CountWindow",
+    "Counted",
     "Entry",
     "GlobalTable",
     "Grouped",

@@ -7,7 +7,8 @@ from dataclasses import is_dataclass
 from decimal import Decimal
 from functools import partial
 from inspect import iscoroutinefunction, isfunction, signature
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, TypeVar
+from types import UnionType
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, TypeAlias, TypeVar
 
 from msgspec import Struct
 
@@ -28,6 +29,8 @@ V = TypeVar("V")
 
 _KEEPING_VALUES: Final = ("filter", "select_key", "drop null keys")
 """The labels of the steps that pass values on as they are."""
+Kind: TypeAlias = type[V] | Serde[V] | UnionType | None
+"""A ``key=`` or ``value=`` argument: a type or its serde. None selects the default of the operation."""
 
 
 class Flow(Generic[K, V]):
@@ -77,11 +80,16 @@ def serde_or(kind: Any, default: Serde = JSON) -> Serde:
 
 def aggregate_serde(kind: Any, initial: Callable[[], Any]) -> Serde:
     """Return the serde of aggregates: JSON, read back as ``initial`` if that is a class which JSON would lose."""
-    if kind is None and isinstance(initial, type):
-        is_model = is_dataclass(initial) or issubclass(initial, Struct) or hasattr(initial, "model_validate_json")
-        if is_model or initial in (set, frozenset, Counter, Decimal):
-            return serde_of(initial)
+    if kind is None and (is_model_class(initial) or initial in (set, frozenset, Counter, Decimal)):
+        return serde_of(initial)
     return serde_or(kind)
+
+
+def is_model_class(kind: object) -> bool:
+    """Return True for a dataclass, a ``Struct`` or a pydantic model."""
+    if not isinstance(kind, type):
+        return False
+    return is_dataclass(kind) or issubclass(kind, Struct) or hasattr(kind, "model_validate_json")
 
 
 def synchronous(function: V, *parameters: str) -> V:

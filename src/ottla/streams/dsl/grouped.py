@@ -8,10 +8,12 @@ from functools import partial
 from typing import Any, Generic, TypeVar, overload
 
 from ottla.formats.serdes import LONG, Serde
+from ottla.streams.dsl.aggregations import ReadyAggregations
 from ottla.streams.dsl.flow import Flow, aggregate_serde, key_value_store, synchronous
 from ottla.streams.dsl.processing import add_expiry
 from ottla.streams.dsl.table import Table
 from ottla.streams.dsl.windowed import (
+    CountWindowed,
     SessionWindowed,
     SessionWindowedCogroup,
     TimeWindowed,
@@ -26,6 +28,7 @@ from ottla.streams.operators.regroup import GroupAggregate, Subtractor
 from ottla.streams.operators.tables import store_view
 from ottla.streams.processors.ttl import Ttl
 from ottla.streams.topology import merged
+from ottla.streams.windows.counted import CountWindow
 from ottla.streams.windows.definitions import Session, TimeWindows
 
 K = TypeVar("K")
@@ -37,7 +40,7 @@ Inputs = Sequence[tuple[Flow[Any, Any], Aggregator]]
 """The streams that are aggregated into one table, each with its own function."""
 
 
-class Grouped(Flow[K, V]):
+class Grouped(Flow[K, V], ReadyAggregations[K, V]):
     """A stream grouped by key, like Kafka Streams' KGroupedStream. Records without a key or a value are dropped.
 
     With ``ttl``, an aggregate is deleted when stream time is that far past its newest record.
@@ -79,10 +82,26 @@ class Grouped(Flow[K, V]):
     def window(self, windows: Session) -> SessionWindowed[K, V]: ...
     @overload
     def window(self, windows: TimeWindows) -> TimeWindowed[K, V]: ...
-    def window(self, windows: Session | TimeWindows) -> SessionWindowed[K, V] | TimeWindowed[K, V]:
-        """Aggregate per key and window: ``Tumbling``, ``Hopping``, ``Sliding``, ``Session`` or ``Calendar``."""
+    @overload
+    def window(self, windows: CountWindow) -> CountWindowed[K, V]: ...
+    def window(
+        self, windows: Session | TimeWindows | CountWindow
+    ) -> SessionWindowed[K, V] | TimeWindowed[K, V] | CountWindowed[K, V]:
+        """Aggregate per key and ``Tumbling``, ``Hopping``, ``Sliding``, ``Session``, ``Calendar`` or ``CountWindow``."""
         check_windows(windows)
-        return SessionWindowed(self, windows) if isinstance(windows, Session) else TimeWindowed(self, windows)
+        if isinstance(windows, CountWindow):
+            return CountWindowed(self, windows)
+        if isinstance(windows, Session):
+            return SessionWindowed(self, windows)
+        return TimeWindowed(self, windows)
+
+    def _records(self) -> Flow[K, V]:
+        return self
+
+    def _reduce_values(
+        self, values: Flow[Any, Any], combine: Callable[[Any, Any], Any], name: str, ttl: Duration | Ttl | None
+    ) -> Table[K, Any]:
+        return aggregated([(values, reducer(combine))], values.value_serde, name, ttl)
 
 
 class Cogrouped(Generic[K, W]):
@@ -110,7 +129,7 @@ class Cogrouped(Generic[K, W]):
     def window(self, windows: TimeWindows) -> TimeWindowedCogroup[K, W]: ...
     def window(self, windows: Session | TimeWindows) -> SessionWindowedCogroup[K, W] | TimeWindowedCogroup[K, W]:
         """Aggregate per key and window, as ``Grouped.window`` does."""
-        check_windows(windows)
+        check_windows(windows, allows_count=False)
         if isinstance(windows, Session):
             return SessionWindowedCogroup(self._members, windows)
         return TimeWindowedCogroup(self._members, windows)

@@ -5,8 +5,9 @@ from functools import partial
 from inspect import isasyncgenfunction, isgeneratorfunction
 from typing import Any
 
+from ottla.formats.python_values import object_maker
 from ottla.formats.serdes import BYTES
-from ottla.streams.dsl.flow import Flow, key_value_store
+from ottla.streams.dsl.flow import Flow, is_model_class, key_value_store, synchronous
 from ottla.streams.durations import Duration, duration_ms
 from ottla.streams.errors import TopologyError
 from ottla.streams.operators.batch_map import BatchFunction, MapBatch
@@ -49,9 +50,9 @@ def add_async_map(
     stream: Flow[Any, Any], function: Callable[..., Any], concurrency: int, timeout: Duration | None, retries: int
 ) -> Node:
     limits = CallLimits(
-        concurrency=_count(concurrency, "concurrency"),
+        concurrency=checked_count(concurrency, "concurrency"),
         timeout_ms=None if timeout is None else duration_ms(timeout, "timeout", minimum_ms=1),
-        retries=_count(retries, "retries", minimum=0),
+        retries=checked_count(retries, "retries", minimum=0),
     )
     node = stream.node.then("map_async", partial(MapAsync, function, limits))
     node.is_stateless = True
@@ -68,6 +69,22 @@ def add_batch_function(stream: Flow[Any, Any], spec: BatchFunction) -> Node:
     return node
 
 
+def add_arrow_function(stream: Flow[Any, Any], function: Callable[[Any], Any], schema: Any, value: Any) -> Node:
+    try:
+        from ottla.streams.operators.arrow import ArrowFunction  # noqa: PLC0415 - an extra, and slow to import
+    except ImportError as error:
+        raise TopologyError("map_arrow needs pyarrow: pip install 'ottla[arrow]'") from error
+    make_value = object_maker(value) if is_model_class(value) else None
+    spec = BatchFunction(
+        label="map_arrow",
+        function=ArrowFunction(synchronous(function, "table"), schema, make_value),
+        key_before=stream.key_serde,
+        key_after=stream.key_serde,
+        changes_values=False,
+    )
+    return add_batch_function(stream, spec)
+
+
 def add_batch_sink(
     stream: Flow[Any, Any],
     function: Callable[..., object],
@@ -82,10 +99,10 @@ def add_batch_sink(
     if isgeneratorfunction(function) or isasyncgenfunction(function):
         raise TopologyError("the function of sink() cannot be a generator: its body would never run")
     limits = SinkLimits(
-        max_records=_count(max_records, "max_records"),
-        max_bytes=_count(max_bytes, "max_bytes"),
+        max_records=checked_count(max_records, "max_records"),
+        max_bytes=checked_count(max_bytes, "max_bytes"),
         max_wait_ms=duration_ms(max_wait, "max_wait"),
-        retries=_count(retries, "retries", minimum=0),
+        retries=checked_count(retries, "retries", minimum=0),
     )
     build = partial(DeliverBatches, function, limits)
     stream.node.children.append(BatchSink(label="batch sink", build=build, max_wait_ms=limits.max_wait_ms))
@@ -117,7 +134,7 @@ def add_grace_buffer(stream: Flow[Any, Any], table: View, grace: Duration, name:
     return stream.node.then("buffer", build, writes=[store])
 
 
-def _count(number: int, name: str, *, minimum: int = 1) -> int:
+def checked_count(number: int, name: str, *, minimum: int = 1) -> int:
     if type(number) is not int or number < minimum:
         raise TopologyError(f"{name}={number!r} must be an integer of at least {minimum}")
     return number

@@ -100,6 +100,21 @@ class Stream(Flow[K, V]):
         node = processing.add_batch_function(self, spec)
         return Stream(self.topology, node, key, serde_or(value), rekeyed=self.rekeyed)
 
+    @overload
+    def map_arrow(
+        self, function: Callable[[Any], Any], *, schema: Any = None, value: type[W] | Serde[W]
+    ) -> Stream[K, W]: ...
+    @overload
+    def map_arrow(self, function: Callable[[Any], Any], *, schema: Any = None, value: Any = None) -> Stream[K, Any]: ...
+    def map_arrow(self, function: Callable[[Any], Any], *, schema: Any = None, value: Any = None) -> Stream[K, Any]:
+        """Replace the values of whole batches by a function of a ``pyarrow.Table``. It needs ``ottla[arrow]``.
+
+        The table has a column for each field of the values, or of ``schema``, and the column ``_row``. The function
+        returns an array or a table with a row for each one. To drop or repeat rows, it keeps ``_row`` in its table.
+        Rows become dictionaries, or objects if ``value`` is a dataclass, a ``Struct`` or a pydantic model.
+        """
+        return self._next(processing.add_arrow_function(self, function, schema, value), serde_or(value))
+
     # Keys
 
     def map_pairs(self, function: Callable[[K, V], tuple[X, W]], *, key: Any = None, value: Any = None) -> Stream[X, W]:

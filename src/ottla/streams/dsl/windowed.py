@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from ottla.formats.serdes import LONG, STRING, Serde
 from ottla.streams.batch import Batch
+from ottla.streams.dsl.aggregations import Expiry, ReadyAggregations
 from ottla.streams.dsl.flow import Flow, aggregate_serde, key_value_store, synchronous
 from ottla.streams.dsl.table import Table
 from ottla.streams.errors import TopologyError
@@ -25,6 +26,14 @@ from ottla.streams.stores.session import SessionStore, session_store_spec
 from ottla.streams.stores.window import WindowStore, window_store_spec
 from ottla.streams.topology import Node, merged
 from ottla.streams.windows.aggregate import WindowAggregate, WindowedAggregation
+from ottla.streams.windows.counted import (
+    CountAggregate,
+    CountAggregation,
+    Counted,
+    CountWindow,
+    open_windows_serde,
+    open_windows_view,
+)
 from ottla.streams.windows.definitions import FixedWindows, Session, Sliding, TimeWindows
 from ottla.streams.windows.finals import FinalResults
 from ottla.streams.windows.fixed import FixedWindower
@@ -34,6 +43,7 @@ from ottla.streams.windows.sliding import SlidingWindower
 from ottla.streams.windows.windower import Late, Windower
 
 K = TypeVar("K")
+R = TypeVar("R")
 V = TypeVar("V")
 W = TypeVar("W")
 
@@ -42,42 +52,63 @@ Members = Sequence[tuple[Flow[Any, Any], Add]]
 """The streams that are aggregated into one table, each with its own function."""
 
 
-class _WindowedStream(Generic[K, V]):
+class _WindowedStream(ReadyAggregations[R, V]):
     """The aggregations that are the same for all kinds of windows."""
 
-    def __init__(self, stream: Flow[K, V], windows: TimeWindows | Session) -> None:
+    def __init__(self, stream: Flow[Any, V], windows: TimeWindows | Session | CountWindow) -> None:
         self._stream = stream
         self._windows = windows
 
-    def count(self, *, name: str) -> Table[Windowed[K], int]:
+    def count(self, *, name: str) -> Table[R, int]:
         """Count the records of each key and window, in the store ``name``."""
-        stream, windows, add = self._stream, self._windows, COUNT.add
-        if isinstance(windows, FixedWindows):
-            node = add_increments(
-                stream.topology, stream.node, stream.key_serde, lambda time: windows.starts_at(time)[1]
-            )
-            stream, add = Flow(stream.topology, node, stream.key_serde, LONG), operator.add
-        return _aggregated([(stream, add)], windows, COUNT.initial, LONG, name, merge=operator.add)
+        stream = self._stream
+        windows = self._windows
+        if not isinstance(windows, FixedWindows):
+            return _aggregated([(stream, COUNT.add)], windows, COUNT.initial, LONG, name, merge=operator.add)
 
-    def reduce(self, function: Callable[[V, V], V], *, name: str) -> Table[Windowed[K], V]:
+        def same_windows(timestamp: int) -> range:
+            _, timestamps = windows.starts_at(timestamp)
+            return timestamps
+
+        node = add_increments(stream.topology, stream.node, stream.key_serde, same_windows)
+        increments: Flow[Any, int] = Flow(stream.topology, node, stream.key_serde, LONG)
+        return _aggregated([(increments, operator.add)], windows, COUNT.initial, LONG, name)
+
+    def reduce(self, function: Callable[[V, V], V], *, name: str) -> Table[R, V]:
         """Combine the values of each key and window, two at a time. The function also merges sessions."""
-        reducing, value = reducer(synchronous(function, "total", "value")), self._stream.value_serde
-        members = [(self._stream, reducing.add)]
-        return _aggregated(members, self._windows, reducing.initial, value, name, merge=reducing.add)
+        return self._reduce_values(self._stream, synchronous(function, "total", "value"), name, None)
+
+    def _records(self) -> Flow[Any, V]:
+        return self._stream
+
+    def _reduce_values(self, values: Flow[Any, Any], combine: Add, name: str, ttl: Expiry) -> Table[R, Any]:
+        if ttl is not None:
+            raise TopologyError("ttl= is for aggregations without windows: windows expire by themselves")
+        reducing = reducer(combine)
+        members = [(values, reducing.add)]
+        return _aggregated(members, self._windows, reducing.initial, values.value_serde, name, merge=reducing.add)
 
 
-class TimeWindowed(_WindowedStream[K, V]):
-    """A grouped stream in tumbling, hopping, sliding or calendar windows."""
+class _UnmergedWindows(_WindowedStream[R, V]):
+    """A grouped stream in windows that are never merged."""
 
     def aggregate(
         self, initial: Callable[[], W], add: Callable[[W, V], W], *, name: str, value: Any = None
-    ) -> Table[Windowed[K], W]:
+    ) -> Table[R, W]:
         """Aggregate per key and window, as ``Grouped.aggregate`` does per key."""
         members = [(self._stream, synchronous(add, "total", "value"))]
         return _aggregated(members, self._windows, initial, aggregate_serde(value, initial), name)
 
 
-class SessionWindowed(_WindowedStream[K, V]):
+class TimeWindowed(_UnmergedWindows[Windowed[K], V]):
+    """A grouped stream in tumbling, hopping, sliding or calendar windows."""
+
+
+class CountWindowed(_UnmergedWindows[Counted[K], V]):
+    """A grouped stream in count windows."""
+
+
+class SessionWindowed(_WindowedStream[Windowed[K], V]):
     """A grouped stream in session windows."""
 
     def aggregate(
@@ -120,16 +151,19 @@ class SessionWindowedCogroup(Generic[K, W]):
         return _aggregated(self._members, self._windows, initial, aggregate_serde(value, initial), name, merge=merge)
 
 
-def check_windows(windows: object) -> None:
-    if not isinstance(windows, FixedWindows | Sliding | Session):
+def check_windows(windows: object, *, allows_count: bool = True) -> None:
+    if not isinstance(windows, FixedWindows | Sliding | Session | CountWindow):
         raise TopologyError(
-            f"window() takes Tumbling, Hopping, Sliding, Session or Calendar, such as Tumbling('5m'), not {windows!r}"
+            "window() takes Tumbling, Hopping, Sliding, Session, Calendar or CountWindow, such as Tumbling('5m'), "
+            f"not {windows!r}"
         )
+    if isinstance(windows, CountWindow) and not allows_count:
+        raise TopologyError("a cogroup has no count windows: merge the streams, and group the result")
 
 
 def _aggregated(
     members: Members,
-    windows: TimeWindows | Session,
+    windows: TimeWindows | Session | CountWindow,
     initial: Callable[[], Any],
     value: Serde,
     name: str,
@@ -141,7 +175,10 @@ def _aggregated(
     first.topology.claim(name, "store")
     records, add = (first.node, members[0][1]) if len(members) == 1 else _cogrouped(members)
     aggregator = checked_aggregator(Aggregator(synchronous(initial), add), value, name)
-    key, retention_ms = first.key_serde, windows.retention_ms
+    if isinstance(windows, CountWindow):
+        return _counted(first, windows, aggregator, value, name)
+    key = first.key_serde
+    retention_ms = windows.retention_ms
     store: SegmentedSpec
     windower: Callable[[SegmentedStore, Late], Windower]
     if isinstance(windows, Session):
@@ -175,6 +212,19 @@ def _aggregated(
     )
     serdes = windows.serde(key), value
     return Table(first.topology, finals.updates, store, view=view, serdes=serdes, emit="coalesced", finals=finals)
+
+
+def _counted(
+    stream: Flow[Any, Any], windows: CountWindow, aggregator: Aggregator, value: Serde, name: str
+) -> Table[Any, Any]:
+    """Return the table of count windows. Its store has other keys than the table, so the table is a view of it."""
+    store = StoreSpec(name=name, key=stream.key_serde, value=open_windows_serde(value))
+    view = open_windows_view(store)
+    node = stream.node.then("aggregate", lambda *task: CountAggregate(aggregation, *task), writes=[store])
+    finals = FinalResults.of(node, name)
+    aggregation = CountAggregation(windows=windows, aggregator=aggregator, store=store, view=view, finals=finals)
+    serdes = windows.serde(stream.key_serde), value
+    return Table(stream.topology, finals.updates, None, view=view, serdes=serdes, emit="coalesced", finals=finals)
 
 
 def _cogrouped(members: Members) -> tuple[Node, Add]:
