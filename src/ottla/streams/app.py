@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from contextvars import ContextVar
@@ -99,6 +100,7 @@ class App:
     def stream(
         self,
         *topics: str,
+        pattern: str | re.Pattern[str] | None = None,
         key: type[K] | Serde[K] = ...,
         value: type[V] | Serde[V] = ...,
         timestamp: Callable[[V], Timestamp] | None = None,
@@ -108,6 +110,7 @@ class App:
     def stream(
         self,
         *topics: str,
+        pattern: str | re.Pattern[str] | None = None,
         key: object = ...,
         value: object = ...,
         timestamp: Callable[[Any], Timestamp] | None = None,
@@ -116,6 +119,7 @@ class App:
     def stream(
         self,
         *topics: str,
+        pattern: str | re.Pattern[str] | None = None,
         key: Any = bytes,
         value: Any = bytes,
         timestamp: Callable[[Any], Timestamp] | None = None,
@@ -123,9 +127,10 @@ class App:
         """Read topics as a record stream.
 
         ``key`` and ``value`` are types: ``str``, ``int``, a dataclass, ``dict``. ``timestamp`` extracts the event time
-        from each value, in place of the record's timestamp.
+        from each value, in place of the record's timestamp. In place of ``topics``, ``pattern`` selects all whose whole
+        names match a regular expression, also those that are created later.
         """
-        return source_stream(self.topology, topics, key, value, timestamp)
+        return source_stream(self.topology, topics, key, value, timestamp, pattern=pattern)
 
     @overload
     def table(

@@ -18,7 +18,7 @@ from ottla.streams.runtime.copartitioning import internal_partitions
 from ottla.streams.stores import MemoryBackend, Store
 from ottla.streams.stores.versioned import is_versioned, latest_items
 from ottla.streams.task import Task
-from ottla.streams.topology import Source, SubTopology, Topology
+from ottla.streams.topology import Matches, Source, SubTopology, Topology
 
 
 class LocalRun:
@@ -37,6 +37,9 @@ class LocalRun:
         tap: Callable[[Output], None] | None = None,
         **options: Any,
     ) -> None:
+        self._topology = topology
+        self._matches: Matches = topology.matches((), ())
+        topology.read_matches(self._matches)
         self.sources: dict[str, Source] = topology.readers()
         self.tasks: list[Task] = []
         self.global_stores = {
@@ -67,13 +70,26 @@ class LocalRun:
 
     def start_task(self, part: SubTopology, partition: int, stores: dict[str, Store], marks: dict[str, int]) -> None:
         """Start a task, in place of the previous one of its partition."""
+        self._topology.read_matches(self._matches)  # Another run of the same topology may have other topics.
         task = Task(part, partition, stores, global_stores=self.global_stores, marks=marks, **self._options)
-        if (previous := self._tasks.get((part.topics[0], partition))) is None:
+        previous = next((old for old in self.tasks if old.topology is part and old.partition == partition), None)
+        if previous is None:
             self.tasks.append(task)
         else:
             self.tasks[self.tasks.index(previous)] = task
             previous.close()
         self._tasks |= {(topic, partition): task for topic in part.topics}
+
+    def add_input(self, topic: str) -> bool:
+        """Return True if a pattern selects a new topic. The tasks read it when they have been started again."""
+        side_outputs = self._options.get("dead_letter_topic"), self._options.get("late_topic")
+        known = [name for topics in self._matches.values() for name in topics]
+        matches = self._topology.matches([*known, topic], side_outputs)
+        if matches == self._matches:
+            return False
+        self._matches = matches
+        self.sources |= {name: source for source, topics in matches.items() for name in topics}
+        return True
 
     def process(self, partition: int, records: Input) -> None:
         """Process records of a topic, and all that follows from them."""

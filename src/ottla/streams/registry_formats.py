@@ -77,10 +77,10 @@ def Protobuf(  # noqa: N802 - used like a type
     return _registry_serde("Protobuf", serializer_class, registry, (kind, schema), options)
 
 
-def input_serde(serde: Serde[T], topic: str, part: Part) -> Serde[T]:
-    """Return the serde for reading a topic, and for storing what was read."""
+def input_serde(serde: Serde[T], topic: str | None, part: Part) -> Serde[T]:
+    """Return the serde for reading a topic, and for storing what was read. The topics of a pattern are None."""
     if isinstance(serde, RegistrySerde):
-        return serde.for_input(topic, part)
+        return serde if topic is None else serde.for_input(topic, part)
     if isinstance(serde.deserialize, SchemaDeserializer):
         read_record = serde.deserialize.read_record
         return HeaderSerde(

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.runtime import garbage_collector, loop
 from ottla.runtime.logging import get_logger
+from ottla.streams.patterns import PatternFollower
 from ottla.streams.queries.router import Router
 from ottla.streams.queries.status import Status, TaskStatus
 from ottla.streams.queries.views import Stores
@@ -52,6 +53,9 @@ class Instance:
         self.store = Stores(self.router)
         """Returns a store for interactive queries, by its table, its definition or its name."""
         self._processing = processing
+        self._runnable: Worker | PatternFollower = self._worker
+        if app.topology.has_patterns():
+            self._runnable = PatternFollower(self._worker._app, self._replace_worker)
         self._ended: Future[None] = Future()
         self._ended.set_running_or_notify_cancel()  # So that no waiter can cancel it.
         self._main: Future[asyncio.Task[None]] = Future()
@@ -88,7 +92,7 @@ class Instance:
 
     def stop(self) -> None:
         """Ask the application to commit and stop."""
-        self._call_soon(self._worker.stop)
+        self._call_soon(self._runnable.stop)
 
     async def ready(self) -> None:
         """Wait until ``is_ready``. Raises the error that has ended the application."""
@@ -115,6 +119,12 @@ class Instance:
             await asyncio.wait([waiting], timeout=_READY_POLL_SECONDS)
         return waiting.result() if waiting.done() and not waiting.cancelled() else []
 
+    def _replace_worker(self) -> Worker:
+        """Return a new worker for the topics that match now, which also answers the queries."""
+        self._worker = Worker(self._worker._app, self._processing)
+        self.router.partitions = self._worker.inspector
+        return self._worker
+
     def _serving(self) -> AbstractAsyncContextManager[None]:
         return nullcontext() if self._listener is None else self._listener.serving(self)
 
@@ -137,7 +147,7 @@ class Instance:
             assert task is not None
             self._main.set_result(task)
             async with self._serving():
-                await self._worker.run()
+                await self._runnable.run()
 
         try:
             loop.run(main())

@@ -96,10 +96,7 @@ class TestDriver:
         headers: Mapping[str, bytes | None] | Iterable[tuple[str, bytes | None]] = (),
     ) -> None:
         """Send a record through the whole topology. Its timestamp defaults to 1 ms after the previous one."""
-        source = self._run.sources.get(topic)
-        if source is None:
-            topics = ", ".join(sorted(self._run.sources))
-            raise ValueError(f"the application does not read {topic!r}; it reads {topics}")
+        source = self._source_of(topic)
         key = None if key is None else source.key.serialize(key)
         value = None if value is None else source.value.serialize(value)
         self.send_bytes(topic, value, key=key, timestamp_ms=timestamp_ms, headers=headers)
@@ -114,6 +111,7 @@ class TestDriver:
         headers: Mapping[str, bytes | None] | Iterable[tuple[str, bytes | None]] = (),
     ) -> None:
         """As ``send``, for a record that is already serialized, or that cannot be deserialized."""
+        self._source_of(topic)
         self._timestamp = self._timestamp + 1 if timestamp_ms is None else durations.timestamp_ms(timestamp_ms)
         record = topic, check_record(Record(key, value, self._timestamp, cast("Headers", headers)))
         if self._batch is None:
@@ -174,6 +172,16 @@ class TestDriver:
     def store(self, name: str) -> dict[Any, Any]:
         """Return all keys and values of a store."""
         return dict(self._run.items(name))
+
+    def _source_of(self, topic: str) -> Source:
+        """Return the source of a topic. The first record for one that matches a pattern creates it."""
+        if topic not in self._run.sources and self._run.add_input(topic):
+            for task in list(self._run.tasks):
+                self._restart(task, dict(task.stores))
+        if topic not in self._run.sources:
+            topics = ", ".join(sorted(self._run.sources))
+            raise ValueError(f"the application does not read {topic!r}; it reads {topics}")
+        return self._run.sources[topic]
 
     def _process(self, records: list[tuple[str, Serialized]], *, in_batches: bool) -> None:
         with self._transaction():

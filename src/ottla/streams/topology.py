@@ -68,6 +68,12 @@ class Source(Node, kw_only=True, eq=False):
     value: Serde
     timestamp: Callable[[Any], Any] | None = None
     is_table: bool = False
+    pattern: re.Pattern[str] | None = None
+    """If it is set, ``topics`` are those that match. Until any is known, its text stands in for them."""
+
+
+Matches = dict[Source, tuple[str, ...]]
+"""The topics of each source that has a pattern."""
 
 
 class Sink(Node, kw_only=True, eq=False):
@@ -165,6 +171,35 @@ class Topology:
                 if readers.setdefault(topic, source) is not source:
                     raise TopologyError(f"topic {topic!r} is read twice: reuse the same stream or table in both places")
         return readers
+
+    def has_patterns(self) -> bool:
+        return any(source.pattern is not None for source in self.sources)
+
+    def matches(self, topics: Iterable[str], side_outputs: Iterable[str | None]) -> Matches:
+        """Return those of these topics that each pattern selects. Raises ``TopologyError`` if two select the same.
+
+        No pattern selects what the application reads by name or writes: it would read its own results for ever.
+        """
+        sources = [*self.sources, *(part.sources[0] for part in self.global_parts)]
+        named = {topic for source in sources if source.pattern is None for topic in source.topics}
+        written = {*self._names, *side_outputs, *(sink.topic for sink in self.sinks())}
+        candidates = sorted(set(topics) - named - written)
+        matches: Matches = {}
+        taken: set[str] = set()
+        for source in self.sources:
+            if source.pattern is None:
+                continue
+            matches[source] = tuple(filter(source.pattern.fullmatch, candidates))
+            if shared := taken.intersection(matches[source]):
+                raise TopologyError(f"topic {min(shared)!r} matches two patterns: a topic can be read only once")
+            taken.update(matches[source])
+        return matches
+
+    def read_matches(self, matches: Matches) -> None:
+        """Let the sources with patterns read these topics. Tasks and workers that exist already do not notice."""
+        for source, topics in matches.items():
+            assert source.pattern is not None
+            source.topics = topics or (source.pattern.pattern,)
 
     def sinks(self) -> list[Sink]:
         return [node for node in walk(self.sources) if isinstance(node, Sink)]

@@ -513,6 +513,12 @@ class Worker(RebalanceListener):
 
     async def _close_tasks(self, partitions: Collection[TopicPartition]) -> None:
         task_ids = {self._tasks.id_of(partition.topic, partition.partition) for partition in partitions}
+        # A task loses only some inputs if the group's leader does not know a topic of a pattern yet. It is not
+        # assigned again, so it stays, and resumes from its last commit.
+        staying = {task_id for task_id in task_ids if not set(self._tasks.inputs([task_id])).issubset(partitions)}
+        if staying:
+            self._rewind_due = True
+            task_ids -= staying
         for part, number in task_ids:
             for topic in self._parts[part].topics:
                 self._first_offsets.pop(TopicPartition(topic, number), None)

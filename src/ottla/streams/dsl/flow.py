@@ -120,11 +120,14 @@ def key_value_store(topology: Topology, name: str, key: Serde, value: Serde) -> 
 
 def add_source(topology: Topology, source: Source) -> Source:
     if not source.topics or not all(isinstance(topic, str) for topic in source.topics):
-        raise TopologyError("stream() takes one or more topic names: stream('orders', 'returns')")
+        raise TopologyError(
+            "stream() takes one or more topic names: stream('orders', 'returns'), or pattern='orders-.*'"
+        )
     if source.timestamp is not None:
         source.timestamp = checked_extractor(synchronous(source.timestamp, "value"), source.topics[0])
-    source.key = input_serde(source.key, source.topics[0], "key")
-    source.value = input_serde(source.value, source.topics[0], "value")
+    topic = source.topics[0] if source.pattern is None else None
+    source.key = input_serde(source.key, topic, "key")
+    source.value = input_serde(source.value, topic, "value")
     if topology.tracing:
         source.build = partial(_traced(), topology.name)
     topology.sources.append(source)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, overload
@@ -425,6 +426,22 @@ def source_stream(
     key: Any,
     value: Any,
     timestamp: Callable[[Any], Timestamp] | None = None,
+    *,
+    pattern: str | re.Pattern[str] | None = None,
 ) -> Stream[Any, Any]:
     source = Source(label="source", topics=topics, key=serde_of(key), value=serde_of(value), timestamp=timestamp)
+    if pattern is not None:
+        if topics:
+            raise TopologyError("stream() takes topic names or pattern=, not both: merge() two streams")
+        source.pattern = _compiled(pattern)
+        source.topics = (source.pattern.pattern,)
     return Stream(topology, add_source(topology, source), source.key, source.value)
+
+
+def _compiled(pattern: str | re.Pattern[str]) -> re.Pattern[str]:
+    try:
+        compiled = re.compile(pattern)
+        compiled.fullmatch("")  # It raises for a pattern of bytes.
+    except (re.error, TypeError) as error:
+        raise TopologyError(f"pattern={pattern!r} is not a regular expression: {error}") from None
+    return compiled

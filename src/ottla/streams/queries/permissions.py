@@ -29,7 +29,10 @@ async def may_query(caller: Caller, topology: Topology, store: str) -> bool:
 
 
 def input_topics(topology: Topology, store: str) -> set[str]:
-    """Return the topics whose records may reach a store, without the application's internal topics."""
+    """Return the topics whose records may reach a store, without the application's internal topics.
+
+    Behind a pattern there are none to name: the store may have records of topics that no longer exist.
+    """
     parts = [*topology.split(), *topology.global_parts]
     owners = {spec.name: part for part in parts for spec in part.stores}
     writers: dict[str, list[SubTopology]] = {}
@@ -41,6 +44,8 @@ def input_topics(topology: Topology, store: str) -> set[str]:
     pending = [owners[store]]
     while pending:
         part = pending.pop()
+        if any(source.pattern is not None for source in part.sources):
+            return set()
         joined = [owners[spec.name].topics[0] for node in walk(part.sources) for spec in node.reads_global]
         for name in {*part.topics, *joined} - found:
             found.add(name)
