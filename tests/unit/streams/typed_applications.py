@@ -7,6 +7,8 @@ from ottla.streams import (
     App,
     Avro,
     Calendar,
+    Counted,
+    CountWindow,
     Entry,
     GlobalTable,
     Hopping,
@@ -119,6 +121,36 @@ def aggregations(orders: Stream[str, Order], users: Stream[str, User]) -> None:
     )
     assert_type(both.aggregate(Total, name="n"), Table[str, Total])
     assert_type(both.window(Tumbling("1m")).aggregate(Total, name="n"), Table[Windowed[str], Total])
+
+
+def containers(orders: Stream[str, Order]) -> None:
+    grouped = orders.group_by_key()
+    grouped.aggregate(set, lambda seen, order: seen | {order.user}, name="n").map(len)
+    grouped.aggregate(list, lambda seen, order: [*seen, order.user], name="n").map(len)
+    grouped.window(Tumbling("1m")).aggregate(dict, lambda seen, order: seen | {order.user: 1}, name="n").map(len)
+    grouped.window(Session("1m")).aggregate(set, lambda seen, order: seen | {order.user}, set.union, name="n").map(len)
+
+
+def ready_aggregations(orders: Stream[str, Order]) -> None:
+    grouped = orders.group_by_key()
+    assert_type(grouped.sum(lambda order: order.cents, name="n"), Table[str, int])
+    assert_type(grouped.mean(lambda order: order.cents, name="n"), Table[str, float])
+    assert_type(grouped.window(Session("1m")).max(lambda order: order.user, name="n"), Table[Windowed[str], str])
+    assert_type(grouped.window(CountWindow(3)).collect(name="n"), Table[Counted[str], list[Order]])
+
+
+def types_of_results(orders: Stream[str, Order], users: Table[str, User], serde: Serde[User]) -> None:
+    assert_type(orders.map(lambda order: order.items, value=list[str]), Stream[str, list[str]])
+    orders.map(lambda order: order if order.cents else None, value=Order).to("t")
+    orders.left_join(users, lambda _, user: user, value=User | None).to("t")
+    orders.map(lambda order: order.cents).to("t", key=str, value=int)
+    # Each of these must be an error.
+    orders.map(lambda order: order.cents, value=str)  # type: ignore
+    orders.group_by(lambda order: order.user, key=int, name="n")  # type: ignore
+    orders.join(users, lambda order, _: order, value=serde)  # type: ignore
+    orders.group_by_key().aggregate(Total, lambda total, _: total, name="n", value=serde)  # type: ignore
+    orders.to("t", value=User)  # type: ignore
+    orders.to("t", key=int)  # type: ignore
 
 
 def windows(orders: Stream[str, Order]) -> None:

@@ -31,6 +31,8 @@ _KEEPING_VALUES: Final = ("filter", "select_key", "drop null keys")
 """The labels of the steps that pass values on as they are."""
 Kind: TypeAlias = type[V] | Serde[V] | UnionType | None
 """A ``key=`` or ``value=`` argument: a type or its serde. None selects the default of the operation."""
+Initial: TypeAlias = type[V] | Callable[[], V]
+"""Makes the first total of an aggregation. As a mere callable, ``set`` would be a set of nothing to mypy."""
 
 
 class Flow(Generic[K, V]):
@@ -120,9 +122,7 @@ def key_value_store(topology: Topology, name: str, key: Serde, value: Serde) -> 
 
 def add_source(topology: Topology, source: Source) -> Source:
     if not source.topics or not all(isinstance(topic, str) for topic in source.topics):
-        raise TopologyError(
-            "stream() takes one or more topic names: stream('orders', 'returns'), or pattern='orders-.*'"
-        )
+        raise TopologyError("stream() takes one or more topic names, as in stream('orders', 'returns'), or pattern=")
     if source.timestamp is not None:
         source.timestamp = checked_extractor(synchronous(source.timestamp, "value"), source.topics[0])
     topic = source.topics[0] if source.pattern is None else None

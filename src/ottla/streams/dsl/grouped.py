@@ -9,7 +9,7 @@ from typing import Any, Generic, TypeVar, overload
 
 from ottla.formats.serdes import LONG, Serde
 from ottla.streams.dsl.aggregations import ReadyAggregations
-from ottla.streams.dsl.flow import Flow, aggregate_serde, key_value_store, synchronous
+from ottla.streams.dsl.flow import Flow, Initial, Kind, aggregate_serde, key_value_store, synchronous
 from ottla.streams.dsl.processing import add_expiry
 from ottla.streams.dsl.table import Table
 from ottla.streams.dsl.windowed import (
@@ -60,11 +60,11 @@ class Grouped(Flow[K, V], ReadyAggregations[K, V]):
 
     def aggregate(
         self,
-        initial: Callable[[], W],
+        initial: Initial[W],
         add: Callable[[W, V], W],
         *,
         name: str,
-        value: Any = None,
+        value: Kind[W] = None,
         ttl: Duration | Ttl | None = None,
     ) -> Table[K, W]:
         """Aggregate per key: ``add(total, value)`` returns the next total, beginning with ``initial()``.
@@ -87,7 +87,7 @@ class Grouped(Flow[K, V], ReadyAggregations[K, V]):
     def window(
         self, windows: Session | TimeWindows | CountWindow
     ) -> SessionWindowed[K, V] | TimeWindowed[K, V] | CountWindowed[K, V]:
-        """Aggregate per key and ``Tumbling``, ``Hopping``, ``Sliding``, ``Session``, ``Calendar`` or ``CountWindow``."""
+        """Aggregate per key and window, such as ``Tumbling``, ``Hopping``, ``Session`` or ``CountWindow``."""
         check_windows(windows)
         if isinstance(windows, CountWindow):
             return CountWindowed(self, windows)
@@ -116,7 +116,7 @@ class Cogrouped(Generic[K, W]):
         return Cogrouped([*self._members, (other, synchronous(add, "total", "value"))])
 
     def aggregate(
-        self, initial: Callable[[], W], *, name: str, value: Any = None, ttl: Duration | Ttl | None = None
+        self, initial: Initial[W], *, name: str, value: Kind[W] = None, ttl: Duration | Ttl | None = None
     ) -> Table[K, W]:
         """Return the table of totals, each beginning with ``initial()``."""
         serde = aggregate_serde(value, synchronous(initial))
@@ -150,12 +150,12 @@ class GroupedTable(Flow[K, V]):
 
     def aggregate(
         self,
-        initial: Callable[[], W],
+        initial: Initial[W],
         add: Callable[[W, V], W],
         subtract: Callable[[W, V], W],
         *,
         name: str,
-        value: Any = None,
+        value: Kind[W] = None,
     ) -> Table[K, W]:
         """Aggregate per group: ``add(total, row)`` and ``subtract(total, row)`` return the next total."""
         aggregator = Aggregator(synchronous(initial), synchronous(add, "total", "value"))

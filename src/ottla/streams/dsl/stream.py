@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 from ottla.formats.serdes import JSON, Serde, serde_of
 from ottla.streams.batch import Batch, Record
 from ottla.streams.dsl import processing
-from ottla.streams.dsl.flow import Flow, add_source, repartitioned, serde_or, synchronous
+from ottla.streams.dsl.flow import Flow, Kind, add_source, repartitioned, serde_or, synchronous
 from ottla.streams.dsl.global_table import GlobalTable
 from ottla.streams.dsl.stream_joins import JoinWindow, Within, add_stream_join, add_table_lookup
 from ottla.streams.durations import Duration, Timestamp
@@ -43,7 +43,9 @@ class Stream(Flow[K, V]):
     They default to JSON. Timestamps and headers pass through, except the headers that name registered schemas.
     """
 
-    _steps_before = dict.fromkeys(("count", "reduce", "aggregate", "cogroup", "window"), "group_by_key()")
+    _steps_before = dict.fromkeys(
+        ("count", "sum", "mean", "min", "max", "collect", "reduce", "aggregate", "cogroup", "window"), "group_by_key()"
+    )
 
     def __init__(self, topology: Topology, node: Node, key: Serde, value: Serde, *, rekeyed: bool = False) -> None:
         super().__init__(topology, node, key, value)
@@ -52,7 +54,11 @@ class Stream(Flow[K, V]):
 
     # Values
 
-    def map(self, function: Callable[[V], W], *, value: Any = None) -> Stream[K, W]:
+    @overload
+    def map(self, function: Callable[[V], W], *, value: Kind[W] = None) -> Stream[K, W]: ...
+    @overload
+    def map(self, function: Callable[[V], W | None], *, value: Kind[W]) -> Stream[K, W | None]: ...
+    def map(self, function: Callable[[V], Any], *, value: Any = None) -> Stream[K, Any]:
         """Replace each value."""
         return self._next(self._step("map", stateless.map_values, synchronous(function, "value")), serde_or(value))
 
@@ -63,7 +69,7 @@ class Stream(Flow[K, V]):
         concurrency: int = 16,
         timeout: Duration | None = None,
         retries: int = 5,
-        value: Any = None,
+        value: Kind[W] = None,
     ) -> Stream[K, W]:
         """Replace each value by the result of an asynchronous function, in the order of the input.
 
@@ -78,7 +84,7 @@ class Stream(Flow[K, V]):
             self._step("filter", stateless.filter_values, synchronous(predicate, "value")), self.value_serde
         )
 
-    def flat_map(self, function: Callable[[V], Iterable[W]], *, value: Any = None) -> Stream[K, W]:
+    def flat_map(self, function: Callable[[V], Iterable[W]], *, value: Kind[W] = None) -> Stream[K, W]:
         """Replace each record by one for each value that ``function`` returns, with the same key."""
         return self._next(self._step("flat_map", stateless.flat_map, synchronous(function, "value")), serde_or(value))
 
@@ -118,20 +124,22 @@ class Stream(Flow[K, V]):
 
     # Keys
 
-    def map_pairs(self, function: Callable[[K, V], tuple[X, W]], *, key: Any = None, value: Any = None) -> Stream[X, W]:
+    def map_pairs(
+        self, function: Callable[[K, V], tuple[X, W]], *, key: Kind[X] = None, value: Kind[W] = None
+    ) -> Stream[X, W]:
         """Replace each key and value. ``repartition`` or ``group_by`` then partition by the new keys."""
         node = self._step("map_pairs", stateless.map_pairs, synchronous(function, "key", "value"))
         return Stream(self.topology, node, serde_or(key), serde_or(value), rekeyed=True)
 
     def map_record(
-        self, function: Callable[[Record[K, V]], Record[X, W]], *, key: Any = None, value: Any = None
+        self, function: Callable[[Record[K, V]], Record[X, W]], *, key: Kind[X] = None, value: Kind[W] = None
     ) -> Stream[X, W]:
         """Replace each record: key, value, timestamp and headers. The types default to the current ones."""
         node = self._step("map_record", stateless.map_records, synchronous(function, "record"))
         key, value = serde_or(key, self.key_serde), serde_or(value, self.value_serde)
         return Stream(self.topology, node, key, value, rekeyed=True)
 
-    def select_key(self, function: Callable[[V], X], *, key: Any) -> Stream[X, V]:
+    def select_key(self, function: Callable[[V], X | None], *, key: Kind[X]) -> Stream[X, V]:
         """Replace each key by a function of the value, without repartitioning."""
         node = self._step("select_key", stateless.select_keys, synchronous(function, "value"))
         return Stream(self.topology, node, serde_or(key), self.value_serde, rekeyed=True)
@@ -141,15 +149,15 @@ class Stream(Flow[K, V]):
         self,
         function: Callable[[V], X],
         *,
-        key: Any = None,
+        key: Kind[X] = None,
         name: str,
-        value: Any = None,
+        value: Kind[V] = None,
         partitions: int | None = None,
     ) -> Stream[X, V]: ...
 
     @overload
     def repartition(
-        self, *, key: Any = None, name: str, value: Any = None, partitions: int | None = None
+        self, *, key: Kind[K] = None, name: str, value: Kind[V] = None, partitions: int | None = None
     ) -> Stream[K, V]: ...
 
     def repartition(
@@ -173,8 +181,8 @@ class Stream(Flow[K, V]):
         processor: Callable[[], Processor[K, V, X, W]],
         *stores: StoreDefinition[Any],
         timers: str | None = None,
-        key: Any = None,
-        value: Any = None,
+        key: Kind[X] = None,
+        value: Kind[W] = None,
         keeps_keys: bool = False,
     ) -> Stream[X, W]:
         """Run a ``Processor`` in each task, with these stores. Return the records that it forwards.
@@ -208,7 +216,9 @@ class Stream(Flow[K, V]):
 
     # Aggregations
 
-    def group_by(self, function: Callable[[V], X], *, key: Any, name: str, value: Any = None) -> Grouped[X, V]:
+    def group_by(
+        self, function: Callable[[V], X | None], *, key: Kind[X], name: str, value: Kind[V] = None
+    ) -> Grouped[X, V]:
         """Group the records by a new key, repartitioning through the topic ``APP-NAME-repartition``."""
         keyed = self.select_key(function, key=key)
         return keyed._next(keyed.node, serde_or(value, self.value_serde)).group_by_key(name=name)
@@ -224,7 +234,7 @@ class Stream(Flow[K, V]):
         return keyed.repartition(name=name).group_by_key()
 
     def to_table(
-        self, *, name: str, value: Any = None, history: Duration | None = None, ttl: Duration | Ttl | None = None
+        self, *, name: str, value: Kind[V] = None, history: Duration | None = None, ttl: Duration | Ttl | None = None
     ) -> Table[K, V]:
         """Return the latest value of each key, in the store ``name``. None deletes a key. See ``App.table``."""
         from ottla.streams.dsl.table import materialize  # noqa: PLC0415 - it returns streams
@@ -242,13 +252,20 @@ class Stream(Flow[K, V]):
         *,
         grace: Duration | None = None,
         name: str | None = None,
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Stream[K, X]: ...
     @overload
-    def join(self, table: GlobalTable[K, W], function: Callable[[V, W], X], *, value: Any = None) -> Stream[K, X]: ...
+    def join(
+        self, table: GlobalTable[K, W], function: Callable[[V, W], X], *, value: Kind[X] = None
+    ) -> Stream[K, X]: ...
     @overload
     def join(
-        self, table: GlobalTable[G, W], function: Callable[[V, W], X], *, on: Callable[[V], G | None], value: Any = None
+        self,
+        table: GlobalTable[G, W],
+        function: Callable[[V, W], X],
+        *,
+        on: Callable[[V], G | None],
+        value: Kind[X] = None,
     ) -> Stream[K, X]: ...
     @overload
     def join(
@@ -260,7 +277,7 @@ class Stream(Flow[K, V]):
         within: Within,
         name: str,
         grace: Duration | None = None,
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Stream[K, X]: ...
     def join(
         self,
@@ -271,7 +288,7 @@ class Stream(Flow[K, V]):
         within: Within | None = None,
         name: str | None = None,
         grace: Duration | None = None,
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Stream[K, X]:
         """Inner-join each record with a table's value for its key, or with the records of another stream.
 
@@ -292,11 +309,11 @@ class Stream(Flow[K, V]):
         *,
         grace: Duration | None = None,
         name: str | None = None,
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Stream[K, X]: ...
     @overload
     def left_join(
-        self, table: GlobalTable[K, W], function: Callable[[V, W | None], X], *, value: Any = None
+        self, table: GlobalTable[K, W], function: Callable[[V, W | None], X], *, value: Kind[X] = None
     ) -> Stream[K, X]: ...
     @overload
     def left_join(
@@ -305,7 +322,7 @@ class Stream(Flow[K, V]):
         function: Callable[[V, W | None], X],
         *,
         on: Callable[[V], G | None],
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Stream[K, X]: ...
     @overload
     def left_join(
@@ -318,7 +335,7 @@ class Stream(Flow[K, V]):
         name: str,
         grace: Duration | None = None,
         idle: Duration | None = None,
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Stream[K, X]: ...
     def left_join(
         self,
@@ -330,7 +347,7 @@ class Stream(Flow[K, V]):
         name: str | None = None,
         grace: Duration | None = None,
         idle: Duration | None = None,
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Stream[K, X]:
         """As ``join``, and join the records of this stream that have no match with None.
 
@@ -348,14 +365,14 @@ class Stream(Flow[K, V]):
         name: str,
         grace: Duration | None = None,
         idle: Duration | None = None,
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Stream[K, X]:
         """As ``left_join`` with a stream, for the unmatched records of both streams."""
         return self._join(JoinKind.OUTER, other, function, JoinWindow(within, name, grace, idle), value)
 
     # Output
 
-    def to(self, topic: str | Callable[[V], str], *, key: Any = None, value: Any = None) -> None:
+    def to(self, topic: str | Callable[[V], str], *, key: Kind[K] = None, value: Kind[V] = None) -> None:
         """Write to a topic, or to the one that a function of each value names. Types default to the stream's."""
         serdes = serde_or(key, self.key_serde), serde_or(value, self.value_serde)
         if callable(topic):

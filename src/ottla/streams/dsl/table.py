@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from ottla.formats.serdes import Serde, serde_of
 from ottla.streams.dsl.flow import (
     Flow,
+    Kind,
     add_source,
     internal_value_serde,
     key_value_store,
@@ -105,7 +106,7 @@ class Table(Flow[K, V]):
                 raise TopologyError(f"emit must be 'update', 'coalesced' or 'final', not {emit!r}")
         return Stream(self.topology, node, self.key_serde, self.value_serde)
 
-    def map(self, function: Callable[[V], W], *, name: str | None = None, value: Any = None) -> Table[K, W]:
+    def map(self, function: Callable[[V], W | None], *, name: str | None = None, value: Kind[W] = None) -> Table[K, W]:
         """Replace each value. A result of None deletes the row."""
         return self._derive("map", tables.map_changes, synchronous(function, "value"), serde_or(value), name)
 
@@ -134,14 +135,16 @@ class Table(Flow[K, V]):
         node = self.node.then("suppress", partial(Suppress, suppression), writes=[store])
         return Table(self.topology, node, None, view=view, serdes=(self.key_serde, self.value_serde))
 
-    def group_by(self, function: Callable[[V], X], *, key: Any, name: str, value: Any = None) -> GroupedTable[X, V]:
+    def group_by(
+        self, function: Callable[[V], X | None], *, key: Kind[X], name: str, value: Kind[V] = None
+    ) -> GroupedTable[X, V]:
         """Group the rows by a function of their value, repartitioning through the topic ``APP-NAME-repartition``."""
         synchronous(function, "value")
         value = serde_or(value, self.value_serde)
         return self.group_by_pairs(lambda _, row: (function(row), row), key=key, name=name, value=value)
 
     def group_by_pairs(
-        self, function: Callable[[K, V], tuple[X, W]], *, key: Any, name: str, value: Any = None
+        self, function: Callable[[K, V], tuple[X, W]], *, key: Kind[X], name: str, value: Kind[W] = None
     ) -> GroupedTable[X, W]:
         """As ``group_by``, with a function of key and value that returns the group and the value to aggregate."""
         from ottla.streams.dsl.grouped import GroupedTable  # noqa: PLC0415 - it returns tables
@@ -160,7 +163,7 @@ class Table(Flow[K, V]):
         *,
         foreign_key: Callable[[V], Any] | None = None,
         name: str | None = None,
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Table[K, X]:
         """Inner-join each row with the other table's row of the same key, or of the key that ``foreign_key`` returns.
 
@@ -175,7 +178,7 @@ class Table(Flow[K, V]):
         *,
         foreign_key: Callable[[V], Any] | None = None,
         name: str | None = None,
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Table[K, X]:
         """As ``join``, and join the rows of this table that have no match with None."""
         return self._join(JoinKind.LEFT, other, function, foreign_key, name=name, value=value)
@@ -186,7 +189,7 @@ class Table(Flow[K, V]):
         function: Callable[[V | None, W | None], X],
         *,
         name: str | None = None,
-        value: Any = None,
+        value: Kind[X] = None,
     ) -> Table[K, X]:
         """Join the rows of equal keys, and join the rows of either table that have no match with None."""
         return self._join(JoinKind.OUTER, other, function, None, name=name, value=value)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from ottla.formats.serdes import LONG, STRING, Serde
 from ottla.streams.batch import Batch
 from ottla.streams.dsl.aggregations import Expiry, ReadyAggregations
-from ottla.streams.dsl.flow import Flow, aggregate_serde, key_value_store, synchronous
+from ottla.streams.dsl.flow import Flow, Initial, Kind, aggregate_serde, key_value_store, synchronous
 from ottla.streams.dsl.table import Table
 from ottla.streams.errors import TopologyError
 from ottla.streams.operators.aggregate import COUNT, Aggregator, reducer
@@ -93,7 +93,7 @@ class _UnmergedWindows(_WindowedStream[R, V]):
     """A grouped stream in windows that are never merged."""
 
     def aggregate(
-        self, initial: Callable[[], W], add: Callable[[W, V], W], *, name: str, value: Any = None
+        self, initial: Initial[W], add: Callable[[W, V], W], *, name: str, value: Kind[W] = None
     ) -> Table[R, W]:
         """Aggregate per key and window, as ``Grouped.aggregate`` does per key."""
         members = [(self._stream, synchronous(add, "total", "value"))]
@@ -113,12 +113,12 @@ class SessionWindowed(_WindowedStream[Windowed[K], V]):
 
     def aggregate(
         self,
-        initial: Callable[[], W],
+        initial: Initial[W],
         add: Callable[[W, V], W],
         merge: Callable[[W, W], W],
         *,
         name: str,
-        value: Any = None,
+        value: Kind[W] = None,
     ) -> Table[Windowed[K], W]:
         """Aggregate per key and session. ``merge`` combines two totals; ``initial()`` must be neutral for it."""
         members = [(self._stream, synchronous(add, "total", "value"))]
@@ -132,7 +132,7 @@ class TimeWindowedCogroup(Generic[K, W]):
         self._members = members
         self._windows = windows
 
-    def aggregate(self, initial: Callable[[], W], *, name: str, value: Any = None) -> Table[Windowed[K], W]:
+    def aggregate(self, initial: Initial[W], *, name: str, value: Kind[W] = None) -> Table[Windowed[K], W]:
         """Return the table of totals per key and window, each beginning with ``initial()``."""
         return _aggregated(self._members, self._windows, initial, aggregate_serde(value, initial), name)
 
@@ -145,7 +145,7 @@ class SessionWindowedCogroup(Generic[K, W]):
         self._windows = windows
 
     def aggregate(
-        self, initial: Callable[[], W], merge: Callable[[W, W], W], *, name: str, value: Any = None
+        self, initial: Initial[W], merge: Callable[[W, W], W], *, name: str, value: Kind[W] = None
     ) -> Table[Windowed[K], W]:
         """Return the table of totals per key and session. ``merge`` combines two totals."""
         return _aggregated(self._members, self._windows, initial, aggregate_serde(value, initial), name, merge=merge)
