@@ -44,6 +44,7 @@ nav:
       - streams.md
       - streams/tutorial.md
       - streams/event-time.md
+      - streams/aggregations.md
       - streams/joins.md
       - streams/windows.md
       - streams/state.md
