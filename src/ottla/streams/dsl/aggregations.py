@@ -11,10 +11,11 @@ import operator
 from collections.abc import Callable
 from decimal import Decimal
 from functools import partial
+from types import GenericAlias
 from typing import Any, Generic, TypeVar, overload
 
-from ottla.formats.serdes import JSON, Serde
-from ottla.streams.dsl.flow import Flow, Kind, serde_or, synchronous
+from ottla.formats.serdes import JSON, JsonSerde, Serde
+from ottla.streams.dsl.flow import Flow, Kind, is_model_class, serde_or, synchronous
 from ottla.streams.dsl.processing import checked_count
 from ottla.streams.dsl.table import Table
 from ottla.streams.durations import Duration
@@ -117,6 +118,9 @@ class ReadyAggregations(Generic[R, V]):
     ) -> Table[R, list[Any]]:
         """Keep all values, or the ``last`` so many, as a list in the order of arrival, in the store ``name``."""
         combine = operator.add if last is None else partial(_keep_last, checked_count(last, "last"))
+        items = self._records().value_serde
+        if value is None and function is None and isinstance(items, JsonSerde) and is_model_class(items.kind):
+            value = GenericAlias(list, items.kind)  # Without their type, objects are stored in a slower form.
         return self._reduce_values(self._selected(function, lambda item: [item], serde_or(value)), combine, name, ttl)
 
     def _records(self) -> Flow[Any, V]:

@@ -25,6 +25,7 @@ from ottla.streams.stores.segmented import SegmentedSpec, SegmentedStore
 from ottla.streams.stores.session import SessionStore, session_store_spec
 from ottla.streams.stores.window import WindowStore, window_store_spec
 from ottla.streams.topology import Node, merged
+from ottla.streams.values.stored import stored
 from ottla.streams.windows.aggregate import WindowAggregate, WindowedAggregation
 from ottla.streams.windows.counted import (
     CountAggregate,
@@ -218,7 +219,8 @@ def _counted(
     stream: Flow[Any, Any], windows: CountWindow, aggregator: Aggregator, value: Serde, name: str
 ) -> Table[Any, Any]:
     """Return the table of count windows. Its store has other keys than the table, so the table is a view of it."""
-    store = StoreSpec(name=name, key=stream.key_serde, value=open_windows_serde(value))
+    shape = f"windows of {windows.size} records that advance by {windows.advance}"
+    store = StoreSpec(name=name, key=stream.key_serde, value=open_windows_serde(stored(value)), windows=shape)
     view = open_windows_view(store)
     node = stream.node.then("aggregate", lambda *task: CountAggregate(aggregation, *task), writes=[store])
     finals = FinalResults.of(node, name)

@@ -192,7 +192,7 @@ class CountAggregate(Operator):
         if entry.size != self._size or entry.advance != self._advance:
             raise StateError(
                 f"the store {self._store.spec.name!r} has the windows of CountWindow({entry.size}, {entry.advance}), "
-                f"not of CountWindow({self._size}, {self._advance}): rename the store to start it empty"
+                f"not of CountWindow({self._size}, {self._advance}): undo that change, or reset the application"
             )
         return entry
 

@@ -6,12 +6,15 @@ import math
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
+from decimal import Decimal
+from functools import partial
 from random import Random
 from typing import Any
 
 import pytest
 
 from ottla.streams import App, Counted, CountWindow, Hopping, Session, StateError, TestDriver, TopologyError, Windowed
+from ottla.streams.durations import as_datetime
 
 Groups = dict[Any, list[int]]
 
@@ -166,6 +169,24 @@ def test_the_state_of_other_count_windows_is_refused() -> None:
     drivers[1].restart()
     with pytest.raises(StateError, match=r"has the windows of CountWindow\(4, 4\)"):
         drivers[1].send("sales", SALES[0])
+
+
+@pytest.mark.parametrize("windows", [None, CountWindow(1000)], ids=["unwindowed", "count"])
+def test_decimals_times_and_objects_keep_their_types(windows: CountWindow | None) -> None:
+    results: dict[str, Any] = {}
+
+    def build(grouped: Any) -> None:
+        tables = {
+            "sum": grouped.sum(lambda _: Decimal("0.10"), name="sum"),
+            "max": grouped.max(lambda sale: as_datetime(sale.at), name="max"),
+            "collect": grouped.collect(name="collect"),
+        }
+        for name, table in tables.items():
+            table.to_stream().peek(partial(results.__setitem__, name))
+
+    sales = [Sale("n", at, at) for at in range(60)]
+    run(windows, build, sales)
+    assert results == {"sum": Decimal("6.00"), "max": as_datetime(59), "collect": sales}
 
 
 def test_collect_keeps_the_last_values() -> None:
