@@ -68,7 +68,7 @@ def _whole_milliseconds(time: Any) -> int:
         return int(time)
     if not math.isfinite(time):
         raise ValueError(f"the timestamp {time} is not a finite number")
-    milliseconds = math.floor(time)
+    milliseconds = int(math.floor(time))  # noqa: RUF046 - a Real may return any Integral
     if milliseconds in SECONDS:
         # As ``time.time()`` and ``datetime.timestamp()`` return it. All windows would be in 1970.
         raise ValueError(f"the timestamp {time} is in seconds: multiply it by 1000, or pass a datetime")

@@ -57,8 +57,10 @@ class PatternFollower:
             error = await self._run_worker()
             matches = await self._matches_unless_stopped()
             # A worker can miss a deleted topic before the listing does.
-            if error is not None and matches in (None, self._matches):
-                raise error
+            if error is not None:
+                if matches in (None, self._matches):
+                    raise error
+                log.warning("resuming with other input topics", app=self._app.name, error=error)
 
     def _read(self, matches: Matches) -> None:
         for source, topics in matches.items():
@@ -92,15 +94,14 @@ class PatternFollower:
         worker.stop()
 
     async def _matches_unless_stopped(self) -> Matches | None:
-        if self._is_stopping:
-            return None
+        matches = None
         try:
             async with asyncio.timeout(None) as self._looking_up:
-                matches = await self._look_up()
+                if not self._is_stopping:
+                    matches = await self._look_up()
         except TimeoutError:
             if not self._is_stopping:
                 raise
-            return None
         finally:
             self._looking_up = None
         return None if self._is_stopping else matches

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import Any, assert_type
 
+from ottla.formats import JSON, STRING
 from ottla.streams import (
     App,
     Avro,
@@ -144,13 +145,19 @@ def types_of_results(orders: Stream[str, Order], users: Table[str, User], serde:
     orders.map(lambda order: order if order.cents else None, value=Order).to("t")
     orders.left_join(users, lambda _, user: user, value=User | None).to("t")
     orders.map(lambda order: order.cents).to("t", key=str, value=int)
+    orders.map(lambda order: order.cents, value=JSON).group_by(str, key=STRING, name="n")
+    assert_type(orders.flat_map(lambda order: [order], value=Avro(Order, registry="")), Stream[str, Order])
+    assert_type(
+        orders.map_pairs(lambda key, _: ((key, 1), {}), key=tuple[str, int], value=dict).records().map(repr),
+        Stream[tuple[str, int], str],
+    )
     # Each of these must be an error.
-    orders.map(lambda order: order.cents, value=str)  # type: ignore
-    orders.group_by(lambda order: order.user, key=int, name="n")  # type: ignore
-    orders.join(users, lambda order, _: order, value=serde)  # type: ignore
-    orders.group_by_key().aggregate(Total, lambda total, _: total, name="n", value=serde)  # type: ignore
-    orders.to("t", value=User)  # type: ignore
-    orders.to("t", key=int)  # type: ignore
+    orders.map(lambda order: order.cents, value=str)  # type: ignore[arg-type, return-value]
+    orders.group_by(lambda order: order.user, key=int, name="n")  # type: ignore[arg-type, return-value]
+    orders.join(users, lambda order, _: order, value=serde)  # type: ignore[arg-type, return-value]
+    orders.group_by_key().aggregate(Total, lambda total, _: total, name="n", value=serde)  # type: ignore[arg-type]
+    orders.to("t", value=User)  # type: ignore[arg-type]
+    orders.to("t", key=int)  # type: ignore[arg-type]
 
 
 def windows(orders: Stream[str, Order]) -> None:

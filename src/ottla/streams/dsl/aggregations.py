@@ -50,7 +50,7 @@ class ReadyAggregations(Generic[R, V]):
         return self._reduce_values(self._selected(function, _number, serde_or(value)), operator.add, name, ttl)
 
     @overload
-    def mean(
+    def mean(  # type: ignore[overload-overlap]  # only for a function that always returns None
         self, function: Callable[[V], Decimal | None], *, name: str, value: Kind[Decimal] = None, ttl: Expiry = None
     ) -> Table[R, Decimal]: ...
     @overload

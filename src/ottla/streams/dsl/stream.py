@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
+from types import UnionType
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from ottla.formats.serdes import JSON, Serde, serde_of
@@ -55,9 +56,9 @@ class Stream(Flow[K, V]):
     # Values
 
     @overload
-    def map(self, function: Callable[[V], W], *, value: Kind[W] = None) -> Stream[K, W]: ...
+    def map(self, function: Callable[[V], W], *, value: UnionType | None = None) -> Stream[K, W]: ...
     @overload
-    def map(self, function: Callable[[V], W | None], *, value: Kind[W]) -> Stream[K, W | None]: ...
+    def map(self, function: Callable[[V], W | None], *, value: type[W] | Serde[W]) -> Stream[K, W]: ...
     def map(self, function: Callable[[V], Any], *, value: Any = None) -> Stream[K, Any]:
         """Replace each value."""
         return self._next(self._step("map", stateless.map_values, synchronous(function, "value")), serde_or(value))

@@ -139,9 +139,9 @@ class Table(Flow[K, V]):
         self, function: Callable[[V], X | None], *, key: Kind[X], name: str, value: Kind[V] = None
     ) -> GroupedTable[X, V]:
         """Group the rows by a function of their value, repartitioning through the topic ``APP-NAME-repartition``."""
-        synchronous(function, "value")
+        group_of: Callable[[V], Any] = synchronous(function, "value")
         value = serde_or(value, self.value_serde)
-        return self.group_by_pairs(lambda _, row: (function(row), row), key=key, name=name, value=value)
+        return self.group_by_pairs(lambda _, row: (group_of(row), row), key=key, name=name, value=value)
 
     def group_by_pairs(
         self, function: Callable[[K, V], tuple[X, W]], *, key: Kind[X], name: str, value: Kind[W] = None

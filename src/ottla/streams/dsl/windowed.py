@@ -5,7 +5,7 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, overload
 
 from msgspec.structs import replace
 
@@ -112,6 +112,17 @@ class CountWindowed(_UnmergedWindows[Counted[K], V]):
 class SessionWindowed(_WindowedStream[Windowed[K], V]):
     """A grouped stream in session windows."""
 
+    @overload  # mypy cannot infer the total from ``set`` and ``set.union``, which are both generic.
+    def aggregate(
+        self,
+        initial: type[set[Any]],
+        add: Callable[[set[Any], V], set[Any]],
+        merge: Callable[[set[Any], set[Any]], set[Any]],
+        *,
+        name: str,
+        value: Kind[set[Any]] = None,
+    ) -> Table[Windowed[K], set[Any]]: ...
+    @overload
     def aggregate(
         self,
         initial: Initial[W],
@@ -120,7 +131,10 @@ class SessionWindowed(_WindowedStream[Windowed[K], V]):
         *,
         name: str,
         value: Kind[W] = None,
-    ) -> Table[Windowed[K], W]:
+    ) -> Table[Windowed[K], W]: ...
+    def aggregate(
+        self, initial: Callable[[], Any], add: Add, merge: Add, *, name: str, value: Any = None
+    ) -> Table[Windowed[K], Any]:
         """Aggregate per key and session. ``merge`` combines two totals; ``initial()`` must be neutral for it."""
         members = [(self._stream, synchronous(add, "total", "value"))]
         return _aggregated(members, self._windows, initial, aggregate_serde(value, initial), name, merge=merge)

@@ -114,7 +114,7 @@ def _check_whole(item: Any, kind: Any) -> None:
 def _fields_of(value: Any) -> dict[str, Any]:
     if isinstance(value, dict):
         return value
-    names = _field_names(type(value))
+    names = _field_names(value.__class__)
     if names is None:
         return {VALUE: value}
     return {name: getattr(value, name) for name in names}
@@ -126,7 +126,7 @@ def _plain(item: Any) -> Any:
         return item
     if isinstance(item, list | tuple):
         return list(map(_plain, item))
-    if isinstance(item, dict) or _field_names(type(item)) is not None:
+    if isinstance(item, dict) or _field_names(item.__class__) is not None:
         return {name: _plain(part) for name, part in _fields_of(item).items()}
     return item
 
