@@ -224,14 +224,14 @@ def test_a_row_follows_the_delete_of_its_key_in_another_unit(database: CdcDataba
         ("varchar(3)", "varchar(9)", "a", ""),
     ],
 )
-def test_a_wider_key_column_causes_a_backfill_only_if_its_keys_are_written_differently(
+def test_a_wider_column_causes_a_backfill_only_if_its_values_are_written_differently(
     database: CdcDatabase, before: str, after: str, value: str, operations: str
 ) -> None:
     database.sql(f"CREATE TABLE t (id {before} PRIMARY KEY, other {before})")
     database.sql(f"INSERT INTO t VALUES ('{value}', '{value}')")
     source = start(database, partitions=1)
     database.sql(f"ALTER TABLE t ALTER other TYPE {after}")
-    assert not changes(database.drain(source))
+    assert "".join(operation for operation, _ in changes(database.drain(source))) == operations[:1]
     database.sql(f"ALTER TABLE t ALTER id TYPE {after}")
     assert "".join(operation for operation, _ in changes(database.drain(source))) == operations
 

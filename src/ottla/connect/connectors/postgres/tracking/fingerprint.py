@@ -29,7 +29,7 @@ class Column(Struct, frozen=True, array_like=True):
     collation: int = 0
     modifier: int = -1
     notation: str = ""
-    """How events write its values. Only key columns have this and the modifier."""
+    """How events write its values. In older offsets, only key columns have this and the modifier."""
 
 
 class Part(Struct, frozen=True, array_like=True):
@@ -232,8 +232,9 @@ def _changed_columns(stored: Fingerprint, current: Fingerprint) -> Iterator[Diff
             # A backfill that went on from its last key in another order has left out rows, and deleted their keys.
             yield Difference(f"the collation of the key column {column.name} has changed")
         elif old.notation and old.modifier != column.modifier and old.notation != column.notation:
-            # A higher precision rewrites no row, but the topic has each key in the old notation.
-            yield Difference(f"the precision of the key column {column.name} has changed")
+            # A higher precision rewrites no row, but the topic has each value in the old notation, and a consumer
+            # without schemas cannot tell milliseconds from microseconds.
+            yield _in_column(current, column.name, f"the precision of the column {column.name} has changed")
 
 
 def _added_columns(stored: Fingerprint, table: InspectedTable) -> Iterator[Difference]:

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.postgres.catalog import FIRST_USER_OID, KEY, Attribute
@@ -181,6 +180,8 @@ class _Inspection:
         self._labels: dict[int, dict[str, int]] = defaultdict(dict)
         self._inner_types: dict[int, list[int]] = defaultdict(list)
         self._composites: dict[int, tuple[int, int]] = {}
+        self._notations: dict[tuple[int, int], str] = {}
+        """By type and modifier."""
         self._known_types: dict[int, bool] = {}
         self._defaulted: dict[int, set[str]] = defaultdict(set)
         self._collations: dict[int, dict[int, int]] = defaultdict(dict)
@@ -243,7 +244,7 @@ class _Inspection:
         if is_published:
             problems += [_lacks_key(table.id, part.id, key) for part in unlogged_keys[:1]]
             problems += [_is_not_logged(table.id, part) for part in tree if part.kind == "f" or not part.is_logged]
-        columns = (self._column(table, attribute, is_key=attribute.name in key) for attribute in attributes)
+        columns = (self._column(table, attribute) for attribute in attributes)
         types = [oid for column in attributes for oid in self._inner_types.get(column.type_oid, [column.type_oid])]
         fingerprint = Fingerprint(
             oid=table.oid,
@@ -278,12 +279,20 @@ class _Inspection:
             problems=() if is_shadowed else tuple(problems),
         )
 
-    def _column(self, table: _Table, attribute: Attribute, *, is_key: bool) -> Column:
+    def _column(self, table: _Table, attribute: Attribute) -> Column:
         collation = self._collations[table.oid][attribute.number]
-        column = Column(attribute.number, attribute.name, attribute.type_oid, collation)
-        if is_key and (in_events := self._database.column(attribute)) is not None:
-            return replace(column, modifier=attribute.modifier, notation=notation(in_events))
-        return column
+        sql_type = attribute.type_oid, attribute.modifier
+        if sql_type not in self._notations:
+            in_events = self._database.column(attribute)
+            self._notations[sql_type] = "" if in_events is None else notation(in_events)
+        return Column(
+            attribute.number,
+            attribute.name,
+            attribute.type_oid,
+            collation,
+            attribute.modifier,
+            self._notations[sql_type],
+        )
 
     def _event_columns(self, table: _Table, problems: list[str]) -> _EventColumns:
         """Return what the events of a table have. Add to ``problems`` what is left out unasked."""
