@@ -466,6 +466,15 @@ def test_keys_in_the_formats_of_the_registry_are_kept_and_deleted(
     assert status(source) == ""
 
 
+def test_the_status_names_tables_whose_topics_have_the_same_name(database: CdcDatabase) -> None:
+    database.sql("".join(f'CREATE TABLE "{name}" (id int PRIMARY KEY);' for name in ("顧客", "注文", "order items")))
+    source = start(database)
+    assert status(source).startswith("the tables public.注文 and public.顧客 share the topic shop.public.__, ")
+    source.restart({"topic.naming.strategy": "io.debezium.schema.SchemaUnicodeTopicNamingStrategy"})
+    database.drain(source)
+    assert status(source) == ""
+
+
 def test_the_status_names_null_values_and_invalid_signals(database: CdcDatabase) -> None:
     database.sql(f"CREATE TABLE t (id int PRIMARY KEY, price numeric(5, 2)); {SIGNALS}")
     source = start(database, WITH_SIGNALS)

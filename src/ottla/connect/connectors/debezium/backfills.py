@@ -162,9 +162,9 @@ class Backfills:
         elif self._output.has_transforms or self._output.skips_bad_records:
             self._check_rows_arrive()
 
-    def inspect_dropped(self) -> None:
+    def inspect_dropped(self, existing: set[TableId]) -> None:
         """Find the tables that no longer exist. Only ``leftovers`` names them from now on."""
-        dropped = self._queue.known - set(self._tables())
+        dropped = self._queue.known - existing
         for table in self._queue.stale.keys() & dropped:
             del self._queue.stale[table]
             self._queue.save(table)

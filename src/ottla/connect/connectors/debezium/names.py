@@ -1,6 +1,8 @@
 """The names of topics, schemas and fields."""
 
 import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from typing import Final, Literal, Self
 
 from msgspec import Struct
@@ -45,14 +47,29 @@ class Names(Struct, frozen=True, kw_only=True):
         )
 
     def topic(self, table: TableId) -> str:
-        parts = (self.prefix, table.name) if self.omits_namespace else (self.prefix, *table)
-        return _replace(self.delimiter.join(parts), _NOT_IN_TOPIC, escape=self.escapes_topics)
+        return _replace(self.delimiter.join(self._parts(table)), _NOT_IN_TOPIC, escape=self.escapes_topics)
+
+    def collisions(self, tables: Iterable[TableId]) -> Iterator[str]:
+        """Yield a problem for each topic that tables share because characters of their names were replaced."""
+        by_topic = defaultdict(list)
+        for table in tables:
+            by_topic[self.topic(table)].append(table)
+        for topic, sharing in by_topic.items():
+            if len({self.delimiter.join(self._parts(table)) for table in sharing}) > 1:
+                yield (
+                    f"the tables {' and '.join(map(str, sorted(sharing)))} share the topic {topic}, where their rows "
+                    "replace each other: set topic.naming.strategy=io.debezium.schema.SchemaUnicodeTopicNamingStrategy "
+                    "and reset the offsets, or exclude tables"
+                )
 
     def schema(self, name: str) -> str:
         return adjusted_schema_name(name, self.schema_mode)
 
     def field(self, column: str) -> str:
         return adjusted_field_name(column, self.field_mode)
+
+    def _parts(self, table: TableId) -> tuple[str, ...]:
+        return (self.prefix, table.name) if self.omits_namespace else (self.prefix, *table)
 
 
 def adjusted_schema_name(name: str, mode: str) -> str:

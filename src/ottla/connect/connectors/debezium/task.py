@@ -233,8 +233,9 @@ class CaptureLoop:
         self._context.waiting(self._status())
 
     def _inspect(self) -> None:
-        self._backfills.inspect_dropped()
-        findings = [*self._database.inspect(), *self._backfills.leftovers]
+        tables = set(self._database.captured())
+        self._backfills.inspect_dropped(tables)
+        findings = [*self._database.inspect(), *self._events.names.collisions(tables), *self._backfills.leftovers]
         for finding in findings:
             if finding not in self._findings:
                 _log.warning(finding, connector=self._context.name)
