@@ -74,7 +74,7 @@ class KeySchemas:
     def _record(self, table: TableId, current: DataType) -> list[EarlierSchema]:
         history = msgspec.json.decode(self._queue.key_schemas.get(table, "[]"))
         described = to_envelope_schema(current, JsonStyle())
-        found = []
+        found: list[EarlierSchema] = []
         for stored in history:
             if stored == described:
                 return found
