@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Callable
 from random import Random
@@ -9,6 +10,7 @@ from random import Random
 import pytest
 
 from harness.clusters import Cluster
+from harness.processes import free_port
 from harness.streams import create, read_counts, run, send_lines, until
 from ottla.client import Admin, Producer
 from ottla.streams import App, TopologyError
@@ -66,9 +68,18 @@ def test_a_task_goes_on_under_a_leader_that_lacks_one_of_its_topics(cluster: Clu
     async def main() -> None:
         await create(bootstrap, {f"{name}-a": 4, f"{name}-counts": 1})
         async with Producer(bootstrap) as producer, counting(name, bootstrap).running() as current:
+            await current.ready()
+            counts = current.store("counts")  # It must outlive the first worker.
             await create(bootstrap, {f"{name}-b": 4})
             expected = await send_lines(producer, f"{name}-b", 50, rng)
             await read_counts(bootstrap, f"{name}-counts", expected)
+            word, count = expected.most_common(1)[0]
+            await current.ready()
+            entry = await counts.get(word)
+            while entry is None or entry.value < count:  # A store is written after its commit.
+                await asyncio.sleep(0.02)
+                entry = await counts.get(word)
+            assert entry.value == count
             # What an outdated leader decides: the tasks stay, but without the new topic.
             assignor = current._worker._assignor
             narrow = counting(name, bootstrap).topology
@@ -88,5 +99,13 @@ def test_a_pattern_without_a_topic_ends_the_application(cluster: Cluster, name: 
         with pytest.raises(TopologyError, match="no input topic matches"):
             async with counting(name, cluster.bootstrap).running() as instance:
                 await instance.wait()
+
+    run(main())
+
+
+def test_an_application_that_has_not_reached_its_cluster_can_be_stopped() -> None:
+    async def main() -> None:
+        async with counting("patterns", f"127.0.0.1:{free_port()}").running() as instance:
+            assert instance.not_ready == "waiting to join the group"
 
     run(main())
