@@ -153,7 +153,9 @@ class WindowAggregate(Operator):
             return
         if indexes != list(range(len(batch))):
             batch = batch.chosen(indexes)
-        windows = [Windowed(key, update.start, update.end) for key, update in zip(batch.keys, updates, strict=True)]
+        starts = [update.start for update in updates]
+        ends = [update.end for update in updates]
+        windows = list(map(Windowed, batch.keys, starts, ends))
         aggregates = [update.aggregate for update in updates]
         timestamps = [update.timestamp for update in updates]
         old_values = None

@@ -18,6 +18,8 @@ class _Window(Struct, gc=False):
     end: int
     prefix: bytes
     suffix: bytes
+    is_observed: bool = False
+    """Whether the store knows that this window has an entry, which it needs to be told only once."""
 
 
 class FixedWindower(Windower):
@@ -34,6 +36,8 @@ class FixedWindower(Windower):
         self._late = late
         self._current: list[_Window] = []
         """The windows of the last record, oldest first. The next record mostly has the same ones."""
+        self._only: _Window | None = None
+        """That window, if there is exactly one."""
         self._current_from = 0
         self._current_until = 0
         """The timestamps that have these windows."""
@@ -41,10 +45,10 @@ class FixedWindower(Windower):
     def add(self, key: bytes, value: Any, timestamp: int, close_time: int) -> list[Update]:
         if not self._current_from <= timestamp < self._current_until:
             self._select_windows(timestamp)
-        if len(self._current) > 1:
+        window = self._only
+        if window is None:
             return self._add_to_all(escape(key), value, timestamp, close_time)
         # The common case of one window needs no staging of its writes.
-        window = self._current[0]
         if window.end <= close_time:
             self._late(close_time - window.end + 1)
             return []
@@ -55,7 +59,8 @@ class FixedWindower(Windower):
         if timestamp > newest:  # noqa: PLR1730 - max() is slower
             newest = timestamp
         store.write(local_key, store.encode(aggregate), newest)
-        if previous is None:
+        if not window.is_observed:
+            window.is_observed = True
             self._entries.observe(window.start)
         return [Update(window.start, window.end, aggregate, previous, newest)]
 
@@ -97,5 +102,6 @@ class FixedWindower(Windower):
         affixes = self._entries.spec.layout.affixes
         end_of = self._windows.end_of
         self._current = [_Window(start, end_of(start), *affixes(start, NO_SEQUENCE)) for start in starts]
+        self._only = self._current[0] if len(self._current) == 1 else None
         self._current_from = timestamps.start
         self._current_until = timestamps.stop
