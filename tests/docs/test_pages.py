@@ -63,7 +63,7 @@ def test_pages_are_found() -> None:
     named |= {"connect.md", "console.md", "csv.md", "registry.md", "schemas.md", "sql.md", "streams.md"}
     named |= {"migrating.md", "operations.md", "writing-connectors.md", "statements.md"}
     named |= {"aggregations.md", "joins.md", "queries.md", "transforms.md", "state.md", "windows.md"}
-    named |= {"extensions.md", "processors.md", "monitoring.md", "quotas.md", "tls.md", *OWN_TESTS}
+    named |= {"values.md", "extensions.md", "processors.md", "monitoring.md", "quotas.md", "tls.md", *OWN_TESTS}
     assert named == {page.name for page in PAGES}
 
 
