@@ -143,8 +143,13 @@ def test_all_column_types_are_equal_from_the_snapshot_and_from_the_stream(
         verifier.records(f"__debezium-heartbeat.{prefix}", 1)
         database.sql(column_types.insert_rows(1001))
         report = verifier.report(name)
-    assert report["verdict"] == "equal", report
+    assert differences(report) == {}, report
     assert all(table["rows"] for table in report["tables"])
+    # The topic has null for NaN, so it is not called equal.
+    (lossy,) = (table for table in report["tables"] if table["verdict"] != "equal")
+    assert lossy["verdict"] == "unknown"
+    assert all(reason.startswith("the connector writes null for a value of") for reason in lossy["reason"].split("; "))
+    assert "public.types.numeric: a decimal cannot be NaN" in lossy["reason"]
 
 
 @pytest.mark.parametrize(

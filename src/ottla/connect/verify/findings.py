@@ -16,6 +16,8 @@ class Findings:
         self.counts: Counter[Kind] = Counter()
         self.doubts: Counter[str] = Counter()
         """For each reason, the number of keys that cannot be judged."""
+        self.column_doubts: list[str] = []
+        """Why a column cannot be judged."""
         self.listed: list[Difference] = []
         self._limit = limit
 
@@ -59,10 +61,11 @@ class Findings:
     def _verdict(self, otherwise: Verdict) -> Verdict:
         if self.total:
             return "different"
-        return "unknown" if self.doubts else otherwise
+        return "unknown" if self.doubts or self.column_doubts else otherwise
 
     def _reasons(self) -> list[str]:
-        return [f"{_keys(count)} cannot be judged: {reason}" for reason, count in self.doubts.items()]
+        of_keys = [f"{_keys(count)} cannot be judged: {reason}" for reason, count in self.doubts.items()]
+        return of_keys + self.column_doubts
 
 
 def _keys(count: int) -> str:

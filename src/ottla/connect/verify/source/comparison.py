@@ -94,6 +94,11 @@ class Comparison:
         self._sides.control.progress = Progress(f"comparing {self.name}")
         self.findings = Findings(self._sides.control.request.limit)
         self.findings.rows = self._rows
+        self.findings.column_doubts = [
+            f"the connector writes null for a value of {table}.{column}: {reason}"
+            for (table, column), reason in self._sides.database.events.incidents.nulled.items()
+            if table in self.tables
+        ]
         self._stale_rows = {}
         self.mismatches = 0
         keys = set()
