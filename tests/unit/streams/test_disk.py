@@ -11,7 +11,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
 from hashlib import blake2b
 from pathlib import Path
 from random import Random
@@ -21,7 +21,8 @@ import pytest
 from msgspec import Struct
 
 from ottla.formats.serdes import serde_of
-from ottla.streams import StateError
+from ottla.runtime.limits import raise_open_files_limit
+from ottla.streams import StateError, StoreUnavailableError
 from ottla.streams.directories import TemporaryState
 from ottla.streams.stores import NO_CHANGE, Backend, Changes, MemoryBackend, Store, StoreSpec, disk
 from ottla.streams.stores.disk import DirectoryBackend
@@ -117,7 +118,11 @@ def test_a_write_that_fails_halfway_is_repeated_from_the_changelog(
     def write(count: int, offset: int) -> None:
         backend.write({b"%05d" % number: (bytes(100), 1) for number in range(count)}, offset, indivisible=indivisible)
 
-    monkeypatch.setattr(disk, "SIZE_MAX", 1 << 20)
+    def cannot_grow(_: DirectoryBackend) -> None:
+        raise OSError("no space left")
+
+    monkeypatch.setattr(disk, "MAP_BYTES_MIN", 1 << 20)
+    monkeypatch.setattr(DirectoryBackend, "_grow", cannot_grow)
     with closing(DirectoryBackend(tmp_path)) as backend:
         backend.begin("topic", 0, 0, DAY_MS)
         write(1_000, 10)
@@ -129,6 +134,40 @@ def test_a_write_that_fails_halfway_is_repeated_from_the_changelog(
     with closing(DirectoryBackend(tmp_path)) as backend:
         backend.begin("topic", 0, 20, DAY_MS)
         assert backend.offset == offset
+
+
+def test_a_store_outgrows_its_memory_map(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def write(start: int, end: int) -> None:
+        backend.write({b"%05d" % number: (bytes(1_000), 1) for number in range(start, end)}, end)
+
+    monkeypatch.setattr(disk, "MAP_BYTES_MIN", 1 << 20)
+    with closing(DirectoryBackend(tmp_path)) as backend:
+        for start in range(0, 3_000, 100):
+            write(start, start + 50)
+            with backend.snapshot() as snapshot:
+                write(start + 50, start + 100)
+                assert sum(1 for _ in snapshot.scan()) == start + 50, "the map grows while no snapshot is open"
+        with backend.snapshot() as snapshot:
+            entries = snapshot.scan()
+            next(entries)
+            write(3_000, 20_000)
+            for read in (lambda: snapshot.get(b"00000"), lambda: next(entries)):
+                with pytest.raises(StoreUnavailableError, match="outgrown its memory map"):
+                    read()
+    with closing(DirectoryBackend(tmp_path)) as backend:
+        assert (backend.offset, sum(1 for _ in backend.scan())) == (20_000, 20_000)
+
+
+@pytest.mark.slow
+def test_a_process_can_have_thousands_of_stores() -> None:
+    if raise_open_files_limit() < 8_000:
+        pytest.skip("each store needs three files")
+    with ExitStack() as stack:
+        for partition in range(2_200):
+            backend = stack.enter_context(closing(TemporaryState().open("counts", partition)))
+            assert isinstance(backend, DirectoryBackend)
+        backend.write({b"%d" % number: (b"", 1) for number in range(100)}, 1)
+        assert sum(1 for _ in backend.scan()) == 100
 
 
 def test_a_snapshot_does_not_see_later_writes(backend: Backend) -> None:

@@ -3,6 +3,9 @@
 A large write is split into several LMDB transactions, because LMDB keeps the dirty pages of one in memory. The offset
 is in the last of them: after a crash in between, the changelog is read from the previous offset, which repeats the
 write. Snapshots begin between writes only.
+
+A store's memory map takes address space, of which a process has 128 TiB at most. So it starts small, and is replaced by
+a larger one as the store grows. That ends the open snapshots, so it is done early, at a moment when there are none.
 """
 
 import errno
@@ -10,25 +13,31 @@ import os
 import struct
 import time
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from threading import RLock
-from typing import Final
+from typing import Final, TypeVar
 
 import lmdb
 
-from ottla.streams.errors import StateError
+from ottla.streams.errors import StateError, StoreUnavailableError
 from ottla.streams.stores import key_tree
 from ottla.streams.stores.backend import NO_CHANGE, Change, Changes, Entry, Snapshot
 from ottla.streams.stores.key_tree import ROOT, SHORT_KEY_BYTES_MAX
 from ottla.streams.stores.mapped_pages import ACCESS_BYTES, MAPPED_PAGES
 
-SIZE_MAX: Final = 1 << 36
-"""How large a store may grow; the file is as large as its contents."""
+T = TypeVar("T")
+
+MAP_BYTES_MIN: Final = 1 << 30
+"""The file is only as large as its contents."""
 TRANSACTION_KEYS_MAX: Final = 512
 """Each key may dirty a page of its own, and LMDB keeps that memory until the store is closed."""
+TRANSACTION_KEYS_MIN: Final = 8
+PROCESS_TRANSACTION_KEYS_MAX: Final = 16_384
+"""The sum over all stores of the process: 64 MiB of pages."""
 READERS_MAX: Final = 126
 
 _SOURCE: Final = b"\x00source"
@@ -60,10 +69,11 @@ class DirectoryBackend:
         """The changelog's offset from which on the state is complete."""
         self._lock = RLock()
         """Held by writes, by ``close`` and by each read of a snapshot."""
+        self._snapshots: set[_SharedReader] = set()
         try:
             directory.mkdir(parents=True, exist_ok=True)
             self._environment = lmdb.open(
-                str(directory), map_size=SIZE_MAX, metasync=False, sync=False, max_readers=READERS_MAX
+                str(directory), map_size=_map_bytes_for(directory), metasync=False, sync=False, max_readers=READERS_MAX
             )
             self._reader = _Reader(self._environment, directory)
             """Serves all reads until the next write."""
@@ -76,7 +86,8 @@ class DirectoryBackend:
 
     def begin(self, changelog: str, start: int, end: int, delete_retention_ms: int) -> None:
         self._complete_at = end
-        with self._writing(), self._environment.begin(write=True) as transaction:
+
+        def discard_if_unusable(transaction: "lmdb.Transaction[bytes]") -> None:
             known = transaction.get(_SOURCE) == changelog.encode() and start <= self.offset <= end
             age_ms = 1000 * (time.time() - int(transaction.get(_TIME, b"0")))
             if not known or (self.offset < end and age_ms >= delete_retention_ms):
@@ -84,6 +95,9 @@ class DirectoryBackend:
                 transaction.put(_SOURCE, changelog.encode())
                 transaction.put(_TIME, b"%d" % time.time())
                 self._put_offset(transaction, start)
+
+        with self._writing():
+            self._transact(discard_if_unusable)
 
     def get(self, key: bytes) -> Change:
         return self._reader.get(key)
@@ -94,34 +108,39 @@ class DirectoryBackend:
     def write(self, changes: Changes, offset: int, expired_below: bytes = b"", *, indivisible: bool = False) -> None:
         keys = sorted(changes)
         del keys[: bisect_left(keys, expired_below)]
+        keys_max = _transaction_keys_max()
+        source = None
+
+        def write_from(start: int, transaction: "lmdb.Transaction[bytes]") -> None:
+            _apply(transaction, keys[start : start + keys_max], changes)
+            if start + keys_max >= len(keys):
+                self._put_offset(transaction, offset)
+                if source is not None:
+                    transaction.put(_SOURCE, source)
+
         with self._writing():
-            source = None
-            if indivisible and (expired_below or len(keys) > TRANSACTION_KEYS_MAX):
-                with self._environment.begin(write=True) as transaction:
-                    source = transaction.pop(_SOURCE)
-            if expired_below:
-                self._delete_below(expired_below)
-            for start in range(0, len(keys) or 1, TRANSACTION_KEYS_MAX):
-                end = start + TRANSACTION_KEYS_MAX
-                with self._environment.begin(write=True) as transaction:
-                    _apply(transaction, keys[start:end], changes)
-                    if end >= len(keys):
-                        self._put_offset(transaction, offset)
-                        if source is not None:
-                            transaction.put(_SOURCE, source)
+            self._grow_early()
+            if indivisible and (expired_below or len(keys) > keys_max):
+                source = self._transact(lambda transaction: transaction.pop(_SOURCE))
+            while expired_below and self._transact(partial(_delete_below, expired_below, keys_max)):
+                pass
+            for start in range(0, len(keys) or 1, keys_max):
+                self._transact(partial(write_from, start))
 
     @contextmanager
     def snapshot(self) -> Iterator[Snapshot]:
         with self._lock:
             try:
-                reader = _Reader(self._environment, self._directory)
+                snapshot = _SharedReader(_Reader(self._environment, self._directory), self._lock)
             except _ERRORS as error:
                 raise _failure(self._directory, "read", error) from error
+            self._snapshots.add(snapshot)
         try:
-            yield _SharedReader(reader, self._lock)
+            yield snapshot
         finally:
             with self._lock:
-                reader.transaction.abort()
+                self._snapshots.discard(snapshot)
+                snapshot.end()
 
     def close(self) -> None:
         with self._lock:
@@ -147,17 +166,29 @@ class DirectoryBackend:
             except _ERRORS as error:
                 raise _failure(self._directory, "written", error) from error
 
-    def _delete_below(self, end: bytes) -> None:
+    def _transact(self, change: Callable[["lmdb.Transaction[bytes]"], T]) -> T:
+        """Call a function in a write transaction, and again in a larger map if its changes do not fit."""
         while True:
-            with self._environment.begin(write=True) as transaction:
-                expired = []
-                for key, _ in islice(key_tree.walk(transaction, None, reverse=False), TRANSACTION_KEYS_MAX):
-                    if key >= end:
-                        break
-                    expired.append(key)
-                _apply(transaction, expired, dict.fromkeys(expired, NO_CHANGE))
-            if len(expired) < TRANSACTION_KEYS_MAX:
-                return
+            try:
+                with self._environment.begin(write=True) as transaction:
+                    return change(transaction)
+            except lmdb.MapFullError:
+                self._grow()
+
+    def _grow_early(self) -> None:
+        if self._snapshots:
+            return
+        info = self._environment.info()
+        if 2 * info["last_pgno"] * self._environment.stat()["psize"] > info["map_size"]:
+            self._grow()
+
+    def _grow(self) -> None:
+        """Replace the map by one of twice the size. No transaction may point into the old one."""
+        for snapshot in self._snapshots:
+            snapshot.end()
+        MAPPED_PAGES.forget(self)
+        self._environment.set_mapsize(2 * self._environment.info()["map_size"])
+        MAPPED_PAGES.watch(self, self._directory / "data.mdb")
 
     def _put_offset(self, transaction: "lmdb.Transaction[bytes]", offset: int) -> None:
         transaction.put(_OFFSET, b"%d" % offset)
@@ -167,18 +198,16 @@ class DirectoryBackend:
     def _migrate(self) -> None:
         """Move the long keys of the first format, which are stored under their digest, into the key tree."""
         with self._writing():
-            while True:
-                with self._environment.begin(write=True) as transaction:
-                    if not _migrate_long_keys(transaction):
-                        transaction.put(_SOURCE, transaction.pop(_V1_SOURCE) or b"")
-                        return
+            while self._transact(_migrate_long_keys):
+                pass
+            self._transact(lambda transaction: transaction.put(_SOURCE, transaction.pop(_V1_SOURCE) or b""))
 
 
 @contextmanager
 def foreign_snapshot(directory: Path) -> Iterator[Snapshot]:
     """Read a store that another process has open. It may be in the middle of a write. Raises ``StateError``."""
     try:
-        with lmdb.open(str(directory), map_size=SIZE_MAX, readonly=True, create=False) as environment:
+        with lmdb.open(str(directory), map_size=_map_bytes_for(directory), readonly=True, create=False) as environment:
             yield _Reader(environment, directory)
     except _ERRORS as error:
         raise _failure(directory, "read", error) from error
@@ -223,19 +252,54 @@ class _SharedReader:
         self.offset = reader.offset
         self._reader = reader
         self._lock = lock
+        self._has_ended = False
 
     def get(self, key: bytes) -> Change:
         with self._lock:
+            self._check_open()
             return self._reader.get(key)
 
     def scan(self, start: bytes = b"", end: bytes | None = None, *, reverse: bool = False) -> Iterator[Entry]:
         entries = self._reader.scan(start, end, reverse=reverse)
         while True:
             with self._lock:
+                self._check_open()
                 entry = next(entries, None)
             if entry is None:
                 return
             yield entry
+
+    def end(self) -> None:
+        """End the transaction. The caller holds the lock."""
+        if not self._has_ended:
+            self._has_ended = True
+            self._reader.transaction.abort()
+
+    def _check_open(self) -> None:
+        if self._has_ended:
+            raise StoreUnavailableError("the store has outgrown its memory map during this query")
+
+
+def _map_bytes_for(directory: Path) -> int:
+    """Return the size of a map that leaves the store in a directory room to grow."""
+    file = directory / "data.mdb"
+    return max(MAP_BYTES_MIN, 4 * file.stat().st_size) if file.exists() else MAP_BYTES_MIN
+
+
+def _transaction_keys_max() -> int:
+    share = PROCESS_TRANSACTION_KEYS_MAX // max(1, MAPPED_PAGES.count)
+    return min(TRANSACTION_KEYS_MAX, max(TRANSACTION_KEYS_MIN, share))
+
+
+def _delete_below(end: bytes, keys_max: int, transaction: "lmdb.Transaction[bytes]") -> bool:
+    """Delete the first keys below ``end``. Return True if there may be more."""
+    expired = []
+    for key, _ in islice(key_tree.walk(transaction, None, reverse=False), keys_max):
+        if key >= end:
+            break
+        expired.append(key)
+    _apply(transaction, expired, dict.fromkeys(expired, NO_CHANGE))
+    return len(expired) == keys_max
 
 
 def _apply(transaction: "lmdb.Transaction[bytes]", keys: list[bytes], changes: Changes) -> None:
@@ -272,4 +336,9 @@ def _failure(directory: Path, action: str, error: Exception) -> StateError:
         message += ". Delete it: it is restored from the changelog"
     elif os.strerror(errno.EMFILE) in str(error):  # LMDB's errors have no errno.
         message += ". Each store of each task needs three files: raise the hard limit (ulimit -Hn)"
+    elif os.strerror(errno.ENOMEM) in str(error):
+        message += (
+            ". Each store of each task needs two memory maps and at least 1 GiB of address space: raise "
+            "vm.max_map_count or ulimit -v, or run more processes"
+        )
     return StateError(message)

@@ -24,31 +24,30 @@ class MappedPages:
 
     def __init__(self) -> None:
         self.budget_bytes = BUDGET_BYTES
+        self._files: dict[object, bytes] = {}
+        """The name of each mapped file, by its owner. The reference keeps the map from being collected."""
         self._maps: dict[object, tuple[int, int]] = {}
-        """The address and length of each map, by its owner. The reference keeps the map from being collected."""
+        """The address and length of each map. They are looked up on first use, as that reads a list of all maps."""
         self._lock = Lock()
         self._unchecked_bytes = 0
         self._other_bytes = sys.maxsize
         """The resident file pages that belong to no store, such as those of libraries."""
 
+    @property
+    def count(self) -> int:
+        """The number of open stores."""
+        return len(self._files)
+
     def watch(self, owner: object, file: Path) -> None:
         """Count the map of a file, until ``forget``."""
-        name = b" " + os.fsencode(file.resolve()).replace(b"\n", rb"\012")
-        try:
-            lines = Path("/proc/self/maps").read_bytes().split(b"\n")
-        except OSError:
-            return
-        for line in lines:
-            if line.endswith(name):
-                start, end = (int(address, 16) for address in line.split()[0].split(b"-"))
-                with self._lock:
-                    self._maps[owner] = start, end - start
-                    self._other_bytes = min(self._other_bytes, _resident_file_bytes())
-                return
+        with self._lock:
+            self._files[owner] = os.fsencode(file.resolve()).replace(b"\n", rb"\012")
+            self._other_bytes = min(self._other_bytes, _resident_file_bytes())
 
     def forget(self, owner: object) -> None:
         """Call this before the map is closed: its addresses may be reused for memory that must not be discarded."""
         with self._lock:
+            self._files.pop(owner, None)
             self._maps.pop(owner, None)
 
     def charge(self, size_bytes: int) -> None:
@@ -60,22 +59,41 @@ class MappedPages:
     def _check(self) -> None:
         with self._lock:
             self._unchecked_bytes = 0
-            if not self._maps:
+            if not self._files:
                 return
             resident = _resident_file_bytes()
             if resident - self._other_bytes > self.budget_bytes - self.budget_bytes // CHECKS_PER_BUDGET:
+                self._find_maps()
                 for address, length in self._maps.values():
                     _madvise()(address, length, mmap.MADV_DONTNEED)
                 self._other_bytes = _resident_file_bytes()
             else:
                 self._other_bytes = min(self._other_bytes, resident)
 
+    def _find_maps(self) -> None:
+        if len(self._maps) == len(self._files):
+            return
+        found: dict[bytes, tuple[int, int]] = {}
+        for line in Path("/proc/self/maps").read_bytes().split(b"\n"):
+            if b"/data.mdb" in line:
+                addresses, *_, name = line.split(maxsplit=5)
+                start, end = (int(address, 16) for address in addresses.split(b"-"))
+                found[name] = start, end - start
+        for owner, name in self._files.items():
+            if owner not in self._maps:
+                # The file of a temporary store is unlinked.
+                self._maps[owner] = found.get(name) or found.get(name + b" (deleted)", (0, 0))
+
 
 MAPPED_PAGES: Final = MappedPages()
 
 
 def _resident_file_bytes() -> int:
-    descriptor = os.open("/proc/self/statm", os.O_RDONLY | os.O_CLOEXEC)
+    """Return the size of the file pages in the resident set; 0 without /proc, or without a free file descriptor."""
+    try:
+        descriptor = os.open("/proc/self/statm", os.O_RDONLY)
+    except OSError:
+        return 0
     try:
         return int(os.read(descriptor, 200).split()[2]) * mmap.PAGESIZE
     finally:
