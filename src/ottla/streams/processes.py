@@ -29,6 +29,7 @@ from ottla.services.errors import describe
 from ottla.streams import runner
 from ottla.streams.app import App
 from ottla.streams.directories import PROCESSES_MAX
+from ottla.streams.runtime.limits import stopping
 
 log = get_logger(__name__)
 
@@ -38,7 +39,6 @@ STOP_SECONDS: Final = 20.0
 """How long a child may take to stop after another has failed, or after its supervisor was killed."""
 _WAKE_SECONDS: Final = 0.1
 _ADDRESS: Final = re.compile(r"(?P<host>[^/]*:)?(?P<port>[1-9][0-9]{0,4})(?P<path>/.*)?")
-_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 
 
 def supervise(app: App, processes: int) -> None:
@@ -111,10 +111,12 @@ class _Supervisor:
 
     def _stop(self) -> None:
         self._stopping = True
+        self._kill_at = min(self._kill_at, time.monotonic() + stopping.EXIT_SECONDS)
 
     def _fail(self, error: BaseException) -> None:
         if self._error is None:
-            self._error, self._kill_at = error, time.monotonic() + STOP_SECONDS
+            self._error = error
+            self._kill_at = min(self._kill_at, time.monotonic() + STOP_SECONDS)
         self._stop()
 
     def _start_due(self) -> None:
@@ -129,7 +131,7 @@ class _Supervisor:
         child.report, report = self._context.Pipe(duplex=False)
         process = self._context.Process(target=self._run_child, args=(child.number, report, os.getpid()))
         # Until the child has dropped the supervisor's handlers, they would swallow its signals.
-        mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, stopping.SIGNALS)
         try:
             with report:
                 process.start()
@@ -173,9 +175,9 @@ class _Supervisor:
             threading.Thread(target=_stop_at_end, args=arguments, name="lifeline", daemon=True).start()
 
         self._lifeline.close()
-        for signal_number in _SIGNALS:
+        for signal_number in stopping.SIGNALS:
             signal.signal(signal_number, signal.SIG_DFL)
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, _SIGNALS)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, stopping.SIGNALS)
         try:
             specialize(self._app, number)
             runner.run(self._app, watch_lifeline)

@@ -20,6 +20,7 @@ from ottla.streams.patterns import PatternFollower
 from ottla.streams.queries.router import Router
 from ottla.streams.queries.status import Status, TaskStatus
 from ottla.streams.queries.views import Stores
+from ottla.streams.runtime.limits.stopping import SIGNALS, exit_deadline
 from ottla.streams.runtime.processing import ProcessingThread
 from ottla.streams.worker import Worker
 
@@ -166,11 +167,12 @@ class Instance:
 
 
 def run(app: "App", on_start: Callable[[Instance], None] = lambda _: None) -> None:
-    """Run an application until SIGTERM or SIGINT. A second signal interrupts a function that does not end."""
-    instance = Instance(app, ProcessingThread())
+    """Run an application until SIGTERM or SIGINT. A second signal, or a deadline, interrupts a function."""
+    processing = ProcessingThread()
+    instance = Instance(app, processing)
     instance._start()
     garbage_collector.relax()  # Batches are many young objects without cycles.
-    with stopping_on_signals(instance.stop):
+    with exit_deadline(instance.stop, lambda: processing.is_busy) as stop, stopping_on_signals(stop):
         on_start(instance)
         instance._process()
     instance._ended.result()
@@ -220,7 +222,7 @@ def stopping_on_signals(stop: Callable[[], None]) -> Iterator[None]:
         elif time.monotonic() - first_at[0] > SAME_SIGNAL_SECONDS:
             raise KeyboardInterrupt
 
-    numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
+    numbers = SIGNALS if threading.current_thread() is threading.main_thread() else ()
     previous = {number: signal.signal(number, handle) for number in numbers}
     try:
         yield

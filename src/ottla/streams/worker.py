@@ -38,6 +38,7 @@ from ottla.streams.runtime.global_stores import GlobalStore
 from ottla.streams.runtime.health import Health
 from ottla.streams.runtime.idleness import confirm_end_offsets
 from ottla.streams.runtime.intake import input_of
+from ottla.streams.runtime.limits.stopping import stop_deadline
 from ottla.streams.runtime.partitioner_check import PartitionerCheck
 from ottla.streams.runtime.poller import Poller
 from ottla.streams.runtime.processing import Inline, Processing
@@ -150,7 +151,7 @@ class Worker(RebalanceListener):
         return self._assignor.assignment
 
     def stop(self) -> None:
-        """Commit, then end ``run``."""
+        """Commit, then end ``run``. If that takes too long, it ends without the commit."""
         self._stopping.set()
         self._poller.wake()
         connecting, self._connecting = self._connecting, None
@@ -159,6 +160,18 @@ class Worker(RebalanceListener):
 
     async def run(self) -> None:
         """Run until ``stop``. Raises errors that end the application."""
+        async with stop_deadline(self._stopping, self._give_up_commit):
+            await self._connect_and_run()
+
+    def _give_up_commit(self) -> None:
+        self._rewind_due = True
+        reason = "a function has not returned" if self._processing.is_busy else "the cluster has not answered"
+        log.warning("stopping without a commit", app=self._app.name, reason=reason)
+        if self._processing.is_busy:
+            self._tasks.abandon()
+            self._state.pop_all()
+
+    async def _connect_and_run(self) -> None:
         app = self._app
         if not self._parts:
             raise TopologyError("the application has no input topic")
@@ -181,8 +194,7 @@ class Worker(RebalanceListener):
                     supervisor.spawn(self._observer.run(), "observe upstream tasks")
                 await self._run(supervisor)
         finally:
-            await supervisor.stop()
-            await self._close()
+            await self._close(supervisor)
 
     def _make_inspector(self) -> Inspector:
         return Inspector(
@@ -203,12 +215,13 @@ class Worker(RebalanceListener):
         """Return the group if this worker is outside it: it loads global tables, or has missed its poll interval."""
         return [self._app.name] if self._consumer.group_metadata().generation_id < 0 else []
 
-    async def _close(self) -> None:
-        try:
-            await self._tasks.close(list(self._tasks.stores))
-        finally:
-            await self._writer.close()
-            self._state.close()
+    async def _close(self, supervisor: Supervisor) -> None:
+        """Take each of these steps, from the last to the first, even if the one before fails or is cancelled."""
+        async with AsyncExitStack() as stack:
+            stack.callback(self._state.close)
+            stack.push_async_callback(self._writer.close)
+            stack.push_async_callback(lambda: self._tasks.close(list(self._tasks.stores)))
+            await supervisor.stop()
 
     def _open_state(self) -> str:
         """Open the state directory and the global stores. Return the name of this instance."""

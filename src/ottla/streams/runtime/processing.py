@@ -18,6 +18,11 @@ T = TypeVar("T")
 class Processing(Protocol):
     """Runs the calls of a worker's tasks, one at a time."""
 
+    is_concurrent: bool = False
+    """Whether the event loop keeps running during a call."""
+    is_busy: bool = False
+    """Whether a call is in progress on another thread."""
+
     async def call(self, function: Callable[[], T]) -> T: ...
 
     def wait(self, function: Callable[[], Awaitable[Any]]) -> Any:
@@ -25,7 +30,7 @@ class Processing(Protocol):
         ...
 
 
-class Inline:
+class Inline(Processing):
     """Calls functions on the event loop. For tasks that never block, such as those of SQL queries."""
 
     async def call(self, function: Callable[[], T]) -> T:
@@ -35,11 +40,13 @@ class Inline:
         raise TopologyError("asynchronous functions need a processing thread: use App.run or App.running")
 
 
-class ProcessingThread:
+class ProcessingThread(Processing):
     """Calls functions on the thread that runs ``serve``.
 
     Asynchronous functions run on ``loop``, which defaults to the worker's.
     """
+
+    is_concurrent = True
 
     def __init__(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
         self._loop = loop
@@ -68,7 +75,7 @@ class ProcessingThread:
                 function, result = call
                 if result.set_running_or_notify_cancel():
                     try:
-                        result.set_result(function())
+                        result.set_result(self._run(function))
                     except Exception as error:
                         result.set_exception(error)
         except BaseException:
@@ -77,3 +84,10 @@ class ProcessingThread:
 
     def close(self) -> None:
         self._calls.put(None)
+
+    def _run(self, function: Callable[[], T]) -> T:
+        self.is_busy = True
+        try:
+            return function()
+        finally:
+            self.is_busy = False

@@ -119,6 +119,12 @@ class AssignedTasks:
             for task_id, stores in closed.items():
                 self._standbys.give_back(task_id, stores)
 
+    def abandon(self) -> None:
+        """Forget all tasks without closing their stores, which a function that does not return may still use."""
+        self.stores.clear()
+        self.running.clear()
+        self._stopped.clear()
+
     def _restore(self, task_id: TaskId, stores: dict[str, Store]) -> None:
         self.stores[task_id] = stores
         with _LOCK:
