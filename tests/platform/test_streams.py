@@ -22,8 +22,9 @@ from harness.clusters import Cluster
 from harness.processes import end, spawn
 from harness.streams import SECONDS, WORDS, counting, create, look_up, read_counts, run, running, send_lines
 from ottla.client import Admin, Consumer, ErrorCode, KafkaError, OffsetAndMetadata, Producer, TopicPartition
-from ottla.streams import App, RecordError, TopologyError, worker
+from ottla.streams import App, RecordError, TopologyError
 from ottla.streams.runtime import topics
+from ottla.streams.runtime.limits import steps
 from ottla.streams.runtime.writer import Writer
 from ottla.streams.worker import Worker
 
@@ -230,7 +231,7 @@ def test_records_of_repartition_topics_are_deleted_when_they_are_processed(
 def test_a_group_has_no_lag_behind_the_marks_of_transactions(
     cluster: Cluster, name: str, monkeypatch: pytest.MonkeyPatch, exactly_once: bool
 ) -> None:
-    monkeypatch.setattr(worker, "STEP_RECORDS", (1, 1))
+    monkeypatch.setattr(steps, "STEP_RECORDS", (1, 1))
     done = 0
 
     def slow(value: bytes) -> bytes:

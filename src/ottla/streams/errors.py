@@ -39,6 +39,10 @@ class UnavailableError(ConnectionError):
     """
 
 
+class StepTimeoutError(TimeoutError):
+    """A step was interrupted at its deadline. Its records are processed again, one at a time."""
+
+
 class QueryError(ValueError):
     """An interactive query is not valid."""
 

@@ -12,10 +12,11 @@ After any exception, drop the task and roll back its stores.
 import time
 from bisect import insort
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from math import inf
 from typing import Any, Final, NoReturn
 
 from ottla.streams.batch import Batch, Input, Output, concatenated
-from ottla.streams.errors import RecordError, TopologyError, UnavailableError
+from ottla.streams.errors import RecordError, StepTimeoutError, TopologyError, UnavailableError
 from ottla.streams.event_time.ordering import TaskOrdering
 from ottla.streams.event_time.reorder import Cursor, is_cursor_mark
 from ottla.streams.event_time.stamps import stamp
@@ -24,6 +25,7 @@ from ottla.streams.failures import Dropped
 from ottla.streams.losses import Losses, escalate
 from ottla.streams.operators.context import Context, Forward, Wait
 from ottla.streams.operators.graph import build_graph
+from ottla.streams.operators.interruption import Interrupted
 from ottla.streams.queues import Head, InputQueue
 from ottla.streams.stores import Store
 from ottla.streams.timestamps import FutureTimestamps
@@ -54,7 +56,8 @@ class Task:
     ``failed`` gets the error of each record that cannot be processed. It raises, or the record is skipped from the
     failing operator on, and written to ``dead_letter_topic`` if there is one. ``on_dropped`` gets the records that
     are late or lack a key, and late ones are written to ``late_topic`` if there is one. Without ``ordering``, the
-    caller delivers the records of repartition topics in order.
+    caller delivers the records of repartition topics in order. ``splits_work``: the caller can commit between steps,
+    so that results which are due all at once may take several.
     """
 
     def __init__(
@@ -73,6 +76,7 @@ class Task:
         wait: Wait = _cannot_wait,
         ordering: TaskOrdering | None = None,
         future: FutureTimestamps | None = None,
+        splits_work: bool = False,
     ) -> None:
         self.topology = topology
         self.partition = partition
@@ -83,6 +87,8 @@ class Task:
         self.positions: dict[str, int] = {}
         """The offset after the last processed record, by topic, of topics that were read since the last commit."""
         self.processed = 0
+        self.work_done = 0
+        """The processed records, and the results that were emitted in steps of their own."""
         self.future: Final = future
         self._losses = Losses(failed, dead_letter_topic, on_dropped, late_topic)
         self._queues = {
@@ -111,8 +117,16 @@ class Task:
         self._graph = build_graph(topology, self._context)
         self._observers = [operator for operator in self._graph.operators if operator.observes_stream_time]
         self.observes_idleness: Final = any(operator.observes_idleness for operator in self._graph.operators)
-        self.step_records_min: Final = max((operator.step_records_min for operator in self._graph.operators), default=1)
-        """The smallest ``records_max`` with which ``process`` uses the concurrency of its operators."""
+        self.concurrency: Final = max((operator.concurrency for operator in self._graph.operators), default=1)
+        """The smallest batch that uses the concurrency of its operators."""
+        self.interruption: Final = self._context.interruption
+        # The rest of a batch overtakes the results that wait. That must make no difference to any operator.
+        self._splits_work = splits_work and not self._observers and not self._graph.has_conflicts
+
+    @property
+    def has_unfinished_work(self) -> bool:
+        """True if results of processed records are still to be emitted, by ``process``."""
+        return bool(self._context.unfinished)
 
     @property
     def holds_until_ms(self) -> int:
@@ -159,26 +173,40 @@ class Task:
         return self._queues[topic].size_bytes
 
     def can_process(self, awaited: Collection[str] = ()) -> bool:
-        """Return True if a record is queued, and each of the ``awaited`` topics has one."""
+        """Return True if a record is queued, and each of the ``awaited`` topics has one, or if work is left."""
+        if self._context.unfinished:
+            return True
         return not self.is_held_back and any(map(self.queued, self._queues)) and all(map(self.has_next, awaited))
 
     def process(
-        self, records_max: int | None = None, awaited: Collection[str] = (), *, lags: bool = False
+        self,
+        records_max: int | None = None,
+        awaited: Collection[str] = (),
+        *,
+        lags: bool = False,
+        batch_records_max: int | None = None,
+        ends_at: float = inf,
     ) -> list[Output]:
         """Process queued records, oldest first, up to a number. Return the records to write.
 
         Stop when the queue of an ``awaited`` topic is empty: its next record may be older than those of the others.
-        ``lags``: the inputs have more records than are queued.
+        ``lags``: the inputs have more records than are queued. No batch but the first begins after the monotonic time
+        ``ends_at``.
 
-        Raises the exceptions of ``failed``, ``UnavailableError``, and fatal errors such as ``StateError``.
+        Raises the exceptions of ``failed``, ``UnavailableError``, ``StepTimeoutError``, and fatal
+        errors such as ``StateError``.
         """
         left = records_max if records_max is not None else sum(map(self.queued, self._queues))
-        while left > 0 and self.can_process(awaited):
-            count = self._process_merged(left, awaited)
-            self.is_held_back = not count
-            left -= count
-        if not lags and not self.can_process():
-            self._catch_up()
+        try:
+            while left > 0 and self.can_process(awaited):
+                left -= self._work(min(left, batch_records_max or left), awaited)
+                if time.monotonic() >= ends_at:
+                    break
+            if not lags and not self.can_process():
+                self._catch_up()
+        except Interrupted:
+            topics = ", ".join(f"{topic}-{self.partition}" for topic in self._queues)
+            raise StepTimeoutError(f"a batch of {topics} has taken too long: going on record by record") from None
         return self._take_outputs()
 
     def process_queue(self, queue: InputQueue, partition: int, rival: Head | None, count_max: int) -> list[Output]:
@@ -190,9 +218,14 @@ class Task:
         self._process_next(queue, rival, count_max)
         return self._take_outputs()
 
-    def advance(self, *, caught_up: bool) -> list[Output]:
-        """Let operators react to the wall clock. ``caught_up``: no input has records that are not processed yet."""
+    def advance(self, *, caught_up: bool, ends_at: float = inf) -> list[Output]:
+        """Let operators react to the wall clock. ``caught_up``: no input has records that are not processed yet.
+
+        Timers that are still due at the monotonic time ``ends_at`` wait for the next call.
+        """
         self._losses.origin = None
+        self._context.tick_ends_at = ends_at
+        self._limit_pieces(1)  # Only the steps of ``process`` have a deadline.
         now_ms = self._context.clock()
         for operator in self._graph.operators:
             operator.advance_wall_clock(now_ms, caught_up=caught_up)
@@ -212,6 +245,22 @@ class Task:
         for operator in self._graph.operators:
             operator.close()
 
+    def _work(self, count_max: int, awaited: Collection[str]) -> int:
+        """Emit results that wait, or else process records. Return how many."""
+        self._limit_pieces(count_max)
+        if self._context.unfinished:
+            self._losses.origin = None
+            count = next(iter(self._context.unfinished.values()))()
+        else:
+            count = self._process_merged(count_max, awaited)
+            self.is_held_back = not count
+        self.work_done += count
+        return count
+
+    def _limit_pieces(self, records_max: int) -> None:
+        if self._splits_work:
+            self._context.piece_records_max = records_max
+
     def _process_merged(self, count_max: int, awaited: Collection[str]) -> int:
         """Process records up to the watermark, or until an awaited or ordered input runs empty. Return how many."""
         heads = self._heads()
@@ -219,7 +268,8 @@ class Task:
             barrier = self.watermark.release()
             heads = sorted(self._heads() + ([] if barrier is None else [barrier]))
         left = count_max
-        while left > 0 and heads:
+        unfinished = self._context.unfinished
+        while left > 0 and heads and not unfinished:
             if (queue := self._queues.get(heads.pop(0)[2])) is None:
                 break  # The barrier is next.
             left -= self._process_next(queue, heads[0] if heads else None, left)

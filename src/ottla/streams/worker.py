@@ -6,6 +6,7 @@ do: it aborts, backs off, brings its state up to date, and resumes from the comm
 
 import asyncio
 import time
+from collections import deque
 from collections.abc import Callable, Collection
 from contextlib import AsyncExitStack, ExitStack, nullcontext
 from functools import partial
@@ -31,13 +32,15 @@ from ottla.streams.directories import StateDirectory, TemporaryState
 from ottla.streams.embedding import NoListener, Pacing, WorkerListener
 from ottla.streams.errors import TopologyError
 from ottla.streams.queries.inspector import Inspector
-from ottla.streams.runtime.assignor import GroupAssignment, TaskAssignor
+from ottla.streams.runtime.assignor import GroupAssignment, TaskAssignor, TaskId
 from ottla.streams.runtime.commit_schedule import CommitSchedule
 from ottla.streams.runtime.committer import Committer
 from ottla.streams.runtime.global_stores import GlobalStore
 from ottla.streams.runtime.health import Health
 from ottla.streams.runtime.idleness import confirm_end_offsets
-from ottla.streams.runtime.intake import input_of
+from ottla.streams.runtime.intake import Intake, input_of
+from ottla.streams.runtime.limits import steps
+from ottla.streams.runtime.limits.steps import StepPlanner
 from ottla.streams.runtime.limits.stopping import stop_deadline
 from ottla.streams.runtime.partitioner_check import PartitionerCheck
 from ottla.streams.runtime.poller import Poller
@@ -58,10 +61,6 @@ TICK_SECONDS: Final = 0.05
 """The shortest time between two readings of the wall clock by the tasks."""
 TURN_SECONDS: Final = 1.0
 """How long queued records are processed before the next poll."""
-STEP_SECONDS: Final = 0.1
-"""How long one call of a task should take: commits and rebalances happen in between."""
-STEP_RECORDS: Final = (16, 16_384)
-"""How many records a task processes in its first call, and at most in one."""
 BACKOFF_SECONDS: Final = (0.5, 10.0)
 """The first and the longest delay after a retriable error."""
 MISSING_SECONDS: Final = 2.0
@@ -80,8 +79,10 @@ class Worker(RebalanceListener):
         self._settings = settings_of(app)
         self._processing = processing or Inline()
         self._parts = app.topology.split()
-        self._steps: dict[int, int] = {}
-        """How many records a task of each sub-topology processes in one call."""
+        self._planners: dict[int, StepPlanner] = {}
+        """By sub-topology."""
+        self._round: deque[TaskId] = deque()
+        """The tasks that have not had their step in the current round, which may take several turns."""
         self._first_offsets: dict[TopicPartition, int] = {}
         """Of each input, the first record that was consumed: where to rewind to if nothing is committed."""
         self._joined = False
@@ -332,7 +333,7 @@ class Worker(RebalanceListener):
         busy = True
         while busy and not self._stopping.is_set() and not self._rewind_due and time.monotonic() < ends_at:
             async with self._lock:
-                busy = await self._process()
+                busy = await self._process(ends_at)
                 if time.monotonic() - self._ticked_at >= TICK_SECONDS:
                     await self._tick()
                 if self._seconds_to_commit() <= 0 or self._tasks.exceeds_cache():
@@ -390,33 +391,69 @@ class Worker(RebalanceListener):
             seconds += delay_ms / 1000
         return seconds
 
-    async def _process(self) -> bool:
-        """Process some records of each task. Return whether there are more."""
-        for (part, _), intake in list(self._running.items()):
-            task, began = intake.task, time.monotonic()
-            awaited = intake.awaited(began)
-            if not intake.is_too_fast and task.can_process(awaited):
-                step, before = max(self._steps.get(part, STEP_RECORDS[0]), task.step_records_min), task.processed
-                records_max = min(step, self._settings.consumer.get("max_poll_records", step))
-                outputs = await self._call(partial(task.process, records_max, awaited, lags=intake.lags()))
-                share = (time.monotonic() - began) / min(STEP_SECONDS, self.listener.step_seconds_max())
-                self._steps[part] = _next_step(step, task.processed - before, share)
-                await self._writer.write(outputs)
-                # One round over many tasks may outlast the transaction, or outgrow the write buffers.
-                if self._seconds_to_commit() < -TURN_SECONDS or self._tasks.exceeds_cache():
-                    await self._commit()
+    async def _process(self, ends_at: float) -> bool:
+        """Give each task a step, until the turn ends. Return whether there is more work."""
+        if not self._round:
+            self._round.extend(self._running)
+        while self._round:
+            task_id = self._round.popleft()
+            intake = self._running.get(task_id)
+            if intake is None or not intake.is_ready(time.monotonic()):
+                continue
+            await self._step(self._planner_of(task_id, intake), intake)
+            # One round over many tasks may outlast the transaction, or outgrow the write buffers.
+            if time.monotonic() >= ends_at or self._stopping.is_set() or self._tasks.exceeds_cache():
+                break
         return self._has_work()
+
+    def _planner_of(self, task_id: TaskId, intake: Intake) -> StepPlanner:
+        part, _ = task_id
+        if part not in self._planners:
+            timeout_ms = self._settings.producer["transaction_timeout_ms"] if self._app.exactly_once else 0
+            deadline_seconds = max(steps.DEADLINE_SECONDS, timeout_ms / 1000)
+            can_interrupt = self._processing.is_concurrent
+            self._planners[part] = StepPlanner(intake.task.concurrency, deadline_seconds if can_interrupt else None)
+        return self._planners[part]
+
+    async def _step(self, planner: StepPlanner, intake: Intake) -> None:
+        """Process some records of a task, and write the results."""
+        task = intake.task
+        step = planner.plan(time.monotonic())
+        if step.is_risky and self._app.exactly_once and self._writer.open:
+            await self._commit()
+        if self._rewind_due:
+            return
+        began = time.monotonic()
+        work_before = task.work_done
+        process = partial(
+            task.process,
+            min(step.records_max, self._settings.consumer.get("max_poll_records", step.records_max)),
+            intake.awaited(began),
+            lags=intake.lags(),
+            batch_records_max=step.batch_records_max,
+            ends_at=step.ends_at,
+        )
+        try:
+            with steps.interrupting(task.interruption, step.deadline_seconds):
+                outputs = await self._call(process)
+        finally:
+            planner.observe(task.work_done - work_before, time.monotonic() - began, self.listener.step_seconds_max())
+        await self._writer.write(outputs)
 
     async def _tick(self) -> None:
         """Let the tasks react to the wall clock."""
         self._ticked_at = now = time.monotonic()
+        ends_at = now + TURN_SECONDS
         await self._run_steps(
-            [partial(intake.task.advance, caught_up=intake.has_no_backlog(now)) for intake in self._running.values()]
+            [
+                partial(intake.task.advance, caught_up=intake.has_no_backlog(now), ends_at=ends_at)
+                for intake in self._running.values()
+            ]
         )
 
-    async def _run_steps(self, steps: Collection[Callable[[], list[Output]]]) -> None:
+    async def _run_steps(self, calls: Collection[Callable[[], list[Output]]]) -> None:
         """Run a step of each task, and write what they return."""
-        if steps and (outputs := await self._call(lambda: [output for step in steps for output in step()])):
+        if calls and (outputs := await self._call(lambda: [output for call in calls for output in call()])):
             await self._writer.write(outputs)
 
     async def _call(self, step: Callable[[], list[Output]]) -> list[Output]:
@@ -536,9 +573,3 @@ class Worker(RebalanceListener):
             for topic in self._parts[part].topics:
                 self._first_offsets.pop(TopicPartition(topic, number), None)
         await self._tasks.close(task_ids)
-
-
-def _next_step(step: int, processed: int, share: float) -> int:
-    """Return how many records to process in the next call, if the last one took this share of its time for so many."""
-    fitting = int(processed / max(share, 1e-5))
-    return max(1, min(fitting, max(step, 2 * processed), STEP_RECORDS[1]))

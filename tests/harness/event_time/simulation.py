@@ -58,7 +58,9 @@ class Instance:
         metadata = {partition.topic: offset.metadata for partition, offset in committed.items() if offset is not None}
         stores = {spec.name: Store(spec, self._simulation.backends[spec.name, number]) for spec in part.stores}
         marks = checkpoints.decode_task_marks(metadata)
-        task = Task(part, number, stores, marks=marks, ordering=self._ordering.of(part), clock=lambda: 0)
+        task = Task(
+            part, number, stores, marks=marks, ordering=self._ordering.of(part), clock=lambda: 0, splits_work=True
+        )
         for partition, offset in committed.items():
             self._consumer.positions[partition] = 0 if offset is None else offset.offset
         self._consumer.pause(*inputs)

@@ -59,7 +59,9 @@ class Aggregate(Operator):
         timestamps: list[int] = []
         previous: list[bytes | None] = []
         failed: list[int] = []
-        for key, value, timestamp in zip(keys, batch.values, batch.timestamps, strict=True):
+        for key, value, timestamp in zip(
+            self._context.interruption.guard(keys), batch.values, batch.timestamps, strict=True
+        ):
             data, newest = changes.get(key) or store.read(key)
             if timestamp > newest or data is None:
                 newest = timestamp

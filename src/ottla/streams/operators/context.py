@@ -7,12 +7,14 @@ continues with the next.
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Mapping, Sequence
+from math import inf
 from types import CoroutineType
 from typing import Any, Protocol
 
 from ottla.formats.serdes import Serde
 from ottla.streams.batch import Batch, Output
 from ottla.streams.errors import TopologyError, serialization_error
+from ottla.streams.operators.interruption import Interruption
 from ottla.streams.stores import Store
 from ottla.streams.timestamps import FutureTimestamps
 
@@ -27,8 +29,8 @@ class Operator(Protocol):
 
     observes_stream_time: bool = False
     """Whether it needs ``advance_stream_time``. The task then cuts batches wherever its stream time advances."""
-    step_records_min: int = 1
-    """How many records the task should be given at a time, however long they take."""
+    concurrency: int = 1
+    """How many records it works on at a time. A smaller batch takes just as long."""
     holds_until_ms: int = 0
     """The wall-clock time at which it will finish the work that ``flush`` would cut short; 0 if there is none."""
     observes_idleness: bool = False
@@ -108,10 +110,21 @@ class Context:
         "stale response" or "error"."""
         self.shared: dict[Hashable, Any] = {}
         """In-memory state that several operators share, such as the two sides of a join, by store name or by join."""
+        self.interruption = Interruption()
+        """A loop that calls a user's function for each record must take one column from its ``guard``."""
+        self.tick_ends_at = inf
+        """The monotonic time from which ``advance_wall_clock`` should leave further work to its next call."""
+        self.piece_records_max: int | None = None
+        """How many results an operator should emit now if it has many, as when windows close. None: all of them."""
+        self.unfinished: dict[str, Callable[[], int]] = {}
+        """By store, what emits the next piece and returns its size. The task takes no input while there is any."""
 
-    def apply(self, function: Callable[..., Any], batch: Batch, *columns: list[Any]) -> tuple[Batch, list[Any]]:
-        """Call a function with each row of ``columns``. Return the records for which it succeeded, and its results."""
-        calls, count = map(function, *columns), len(batch.keys)
+    def apply(
+        self, function: Callable[..., Any], batch: Batch, column: list[Any], *others: list[Any]
+    ) -> tuple[Batch, list[Any]]:
+        """Call a function with each row of the columns. Return the records for which it succeeded, and its results."""
+        calls = map(function, self.interruption.guard(column), *others)
+        count = len(batch.keys)
         results: list[Any] = []
         failed: list[int] = []
         while True:

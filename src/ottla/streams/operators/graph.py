@@ -41,6 +41,8 @@ class Graph(Struct, frozen=True):
     operators: list[Operator]
     inputs: dict[str, Forward]
     gates: dict[str, _Gate]
+    has_conflicts: bool
+    """Whether the order of the calls of some operators matters."""
 
     def run_ahead(self, topic: str, batch: Batch) -> Forward:
         """Run a topic's leading stateless operators over a whole batch. Return what processes its parts from there.
@@ -86,6 +88,7 @@ def build_graph(topology: SubTopology, context: Context) -> Graph:
     reach: dict[Node, _Access] = {}
     ends = {source: _last_stateless(source) for source in topology.sources if source.build is None}
     gates: dict[Node, _Gate] = {}
+    has_conflicts = False
     for node in reversed(list(walk(topology.sources))):
         branches = [reach[child] for child in node.children]
         own, downstream = _access(node), _Access()
@@ -95,6 +98,7 @@ def build_graph(topology: SubTopology, context: Context) -> Graph:
         entry = _fan_out(_isolated(node.children, entries))
         if any(first.conflicts(second) for first, second in combinations(branches, 2)):
             entry = _one_at_a_time(entry)
+            has_conflicts = True
         if node.is_stateless and node in ends.values():
             entry = gates[node] = _Gate(entry)
         if node.build is not None:
@@ -102,10 +106,13 @@ def build_graph(topology: SubTopology, context: Context) -> Graph:
             entry = operators[-1].process
         if context.future is not None and leads_to_windows(node, context.future.windowed_topics):
             entry = _without_future_records(entry, context, context.future)
-        entries[node] = _one_at_a_time(entry) if own.conflicts(downstream) else entry
+        if own.conflicts(downstream):
+            entry = _one_at_a_time(entry)
+            has_conflicts = True
+        entries[node] = entry
     inputs = {topic: entries[source] for source in topology.sources for topic in source.topics}
     gated = {topic: gates[end] for source, end in ends.items() if end in gates for topic in source.topics}
-    return Graph(operators[::-1], inputs, gated)
+    return Graph(operators[::-1], inputs, gated, has_conflicts)
 
 
 def _last_stateless(node: Node) -> Node:

@@ -18,8 +18,6 @@ from ottla.streams.batch import Batch
 from ottla.streams.errors import TopologyError
 from ottla.streams.operators.context import Context, Forward, Operator
 
-CALLS_PER_SLOT: Final = 4
-"""The smallest step, per unit of concurrency. Slots are idle while the last calls of a batch finish."""
 BACKOFF_SECONDS: Final = (0.025, 1.0)
 """The delay before the second retry of a call, and the longest. The first has none: its whole batch would wait."""
 
@@ -39,9 +37,8 @@ class MapAsync(Operator):
     def __init__(
         self, function: Callable[[Any], Awaitable[Any]], limits: CallLimits, context: Context, forward: Forward
     ) -> None:
-        self.step_records_min = CALLS_PER_SLOT * limits.concurrency
+        self.concurrency = limits.concurrency
         self._function = function
-        self._concurrency = limits.concurrency
         self._timeout_ms = limits.timeout_ms
         self._retries = limits.retries
         self._context = context
@@ -49,6 +46,7 @@ class MapAsync(Operator):
 
     def process(self, batch: Batch) -> None:
         results, errors = self._context.wait(lambda: self._call_all(batch.values))
+        self._context.interruption.check()
         for index in sorted(errors):
             self._context.fail(batch, index, errors[index])
         self._forward(batch.with_values(results).without(errors))
@@ -76,7 +74,7 @@ class MapAsync(Operator):
 
         async def call_pending() -> None:
             nonlocal has_failed
-            while pending and not has_failed:
+            while pending and not has_failed and not self._context.interruption.is_requested:
                 index = pending.popleft()
                 try:
                     results[index] = await call_with_retries(values[index])
@@ -85,7 +83,7 @@ class MapAsync(Operator):
                     has_failed = has_failed or not (self._context.skips_errors and is_bad_record(error))
 
         async with asyncio.TaskGroup() as group:
-            for _ in range(min(self._concurrency, len(values))):
+            for _ in range(min(self.concurrency, len(values))):
                 group.create_task(call_pending())
         return results, errors
 

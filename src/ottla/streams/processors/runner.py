@@ -4,9 +4,11 @@ Forwarded records are collected, and passed on when the user's code has returned
 exceptions of downstream operators, and these get whole batches.
 """
 
+import time
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from inspect import iscoroutinefunction, isgeneratorfunction
+from math import inf
 from operator import attrgetter
 from typing import Any, Final, TypeVar, cast
 
@@ -170,7 +172,7 @@ class RunProcessor(Operator):
     def process(self, batch: Batch) -> None:
         context, task, process = self._context, self._task, self._processor.process
         timers, punctuations = context.timers.get("stream"), context.punctuations["stream"]
-        for index, record in enumerate(batch.records(task.topic, task.partition)):
+        for index, record in enumerate(task.interruption.guard(batch.records(task.topic, task.partition))):
             context.current, scheduled = record, len(punctuations)
             try:
                 process(record)
@@ -193,7 +195,7 @@ class RunProcessor(Operator):
 
     def advance_wall_clock(self, now_ms: int, *, caught_up: bool) -> None:
         self._punctuate("wall", now_ms)
-        self._fire_timers("wall", now_ms)
+        self._fire_timers("wall", now_ms, self._task.tick_ends_at)
         self._fire_timers("stream", self._task.stream_time)
 
     def close(self) -> None:
@@ -213,12 +215,14 @@ class RunProcessor(Operator):
                 punctuations.remove(punctuation)
         return bool(due)
 
-    def _fire_timers(self, clock: Clock, now_ms: int) -> None:
+    def _fire_timers(self, clock: Clock, now_ms: int, ends_at: float = inf) -> None:
         context = self._context
         for key, time_ms in context.timers[clock].take_due(now_ms) if context.timers else ():
             context.firing = timer = Timer(self._key.deserialize(key), time_ms, clock)
             self._call(self._processor.on_timer, timer, Record(timer.key, None, time_ms))
             context.firing = None
+            if ends_at < inf and time.monotonic() >= ends_at:
+                return  # The others stay due.
 
     def _call(self, function: Callable[[Any], object], argument: object, record: Record[Any, Any]) -> None:
         """Call a function that no input record accounts for. ``record`` stands in for one."""

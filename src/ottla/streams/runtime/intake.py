@@ -83,7 +83,7 @@ class Intake:
 
     def needs_turns(self) -> bool:
         """Return True if the task may have work to do without a new record."""
-        return self.task.observes_idleness or any(self.task.queued(place.topic) for place in self.inputs)
+        return self.task.observes_idleness or self._holds_work()
 
     def has_backlog(self) -> bool:
         """Return True if there are records to fetch or to process. Those that wait for the watermark do not count."""
@@ -114,7 +114,7 @@ class Intake:
 
     def is_caught_up(self) -> bool:
         """Return True if the task has processed all records of its inputs, as of the last fetch."""
-        return not self.lags() and not any(self.task.queued(place.topic) for place in self.inputs)
+        return not self.lags() and not self._holds_work()
 
     def lags(self) -> bool:
         """Return True if an input has records that are not queued yet."""
@@ -170,6 +170,9 @@ class Intake:
             if position >= 0:
                 positions[place] = position
         return positions
+
+    def _holds_work(self) -> bool:
+        return self.task.has_unfinished_work or any(self.task.queued(place.topic) for place in self.inputs)
 
     def _is_awaited(self, place: TopicPartition, now: float) -> bool:
         # For an ordered input, the watermark decides that.

@@ -37,6 +37,7 @@ from ottla.streams.runtime.topics import retentions_of
 from ottla.streams.stores import Backend, Changes, Store
 from ottla.streams.stores.store import ENTRY_OVERHEAD_BYTES
 from ottla.streams.topology import TopologyError
+from ottla.streams.windows.closing import lowest_needed_key
 
 log = get_logger(__name__)
 
@@ -68,6 +69,17 @@ class Replica(Struct, kw_only=True, eq=False):
     """How many offsets follow the position, as of the last fetch."""
     buffer: Changes = {}
     buffered_bytes: int = 0
+    needed_from: bytes | None = None
+    """The local key from which the task needs the entries, even if newer ones have let them expire."""
+
+    def has_lost_needed_entries(self) -> bool:
+        """Return True if the backend may have dropped such entries, as it does while it is a standby replica."""
+        backend, needed = self.store.backend, self.needed_from
+        highest = next(backend.scan(reverse=True), None)
+        if needed is None or highest is None or self.store.spec.expired_below(highest[0]) <= needed:
+            return False
+        lowest, _, _ = next(backend.scan())
+        return lowest[: len(needed)] > needed
 
     def collect(self, batch: RecordBatch) -> None:
         keys, values = [key or b"" for key in batch.keys], batch.values
@@ -85,6 +97,8 @@ class Replica(Struct, kw_only=True, eq=False):
             return
         keys = sorted(buffer)
         expired_below = self.store.spec.expired_below(keys[-1]) if keys else b""  # Expiry logs no tombstones.
+        if self.needed_from is not None:
+            expired_below = min(expired_below, self.needed_from)
         for start in range(0, len(keys) or 1, WRITE_KEYS_MAX):
             end = start + WRITE_KEYS_MAX
             offset = self.position if end >= len(keys) else backend.offset
@@ -160,7 +174,7 @@ class Restorer:
     async def _begin(self, admin: Admin, reader: Consumer, new: Mapping[TopicPartition, Replica]) -> None:
         """Check the new changelogs against their checkpoints, and read them too. Raises ``ChangelogLostError``."""
         # Checkpoints first: one that is committed after the end offsets were read would be beyond them.
-        committed = await self._committed_checkpoints(admin, new)
+        committed = await self._committed_metadata(admin, new)
         topics = await self._describe(admin, new)
         retentions = await retentions_of(admin, topics)
         starts, ends = await extents_of(admin, new)
@@ -169,11 +183,17 @@ class Restorer:
                 topic_id, retention = topics[changelog.topic].topic_id, retentions[changelog.topic]
                 start, end = starts[changelog], ends[changelog]
                 extent = Checkpoint(topic_id=topic_id, start_offset=start, end_offset=end)
-                for checkpoint in committed[changelog]:
+                decoded = (checkpoints.decode(metadata, changelog.topic) for metadata in committed[changelog])
+                for checkpoint in filter(None, decoded):
                     if loss := checkpoints.find_loss(checkpoint, extent, may_expire=retention.may_expire):
                         raise ChangelogLostError(self._application, changelog, loss)
                 if self._replicas.get(changelog) is replica:
                     kept_offset = replica.store.backend.offset
+                    if not replica.is_standby:
+                        marks = checkpoints.decode_marks(committed[changelog])
+                        replica.needed_from = lowest_needed_key(replica.store.spec, marks)
+                    if replica.has_lost_needed_entries():
+                        replica.store.begin("", 0, 0, 0)  # No changelog has this name, so the state is discarded.
                     replica.store.begin(str(topic_id), start, end, retention.delete_retention_ms)
                     if replica.store.backend.offset != kept_offset:
                         self.complete.discard(replica.store.backend)
@@ -238,19 +258,14 @@ class Restorer:
     def _exceeds_buffer(self) -> bool:
         return sum(replica.buffered_bytes for replica in self._replicas.values()) > BUFFER_BYTES_MAX
 
-    async def _committed_checkpoints(
+    async def _committed_metadata(
         self, admin: Admin, replicas: Mapping[TopicPartition, Replica]
-    ) -> dict[TopicPartition, list[Checkpoint]]:
-        """Return the checkpoints of each changelog: one from each input of its task that has any."""
+    ) -> dict[TopicPartition, list[str]]:
+        """Return for each changelog the metadata of its task's committed offsets, which has checkpoints and marks."""
         inputs = {partition for replica in replicas.values() for partition in replica.inputs}
         offsets = _raise_errors(await admin.group_offsets(self._application, inputs))
         return {
-            changelog: [
-                checkpoint
-                for partition in replica.inputs
-                if partition in offsets
-                and (checkpoint := checkpoints.decode(offsets[partition].metadata, changelog.topic))
-            ]
+            changelog: [offsets[partition].metadata for partition in replica.inputs if partition in offsets]
             for changelog, replica in replicas.items()
         }
 

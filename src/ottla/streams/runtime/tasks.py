@@ -157,6 +157,7 @@ class AssignedTasks:
                 self._settings.timestamp_ahead_ms_max, wall_clock_ms, self.ordering.windowed_topics
             ),
             ordering=self.ordering.of(self._parts[task_id[0]]),
+            splits_work=True,
         )
         task = await self._processing.call(make_task)
         inputs = self.inputs([task_id])

@@ -220,14 +220,21 @@ class SegmentedStore:
         ]
         return iter(merge(*runs, reverse=reverse))
 
-    def by_time(self, first: int, last: int, *, reverse: bool = False) -> Iterator[Row]:
-        """Yield the entries of all keys in the order of time. Without an index, it sorts each segment in memory."""
+    def by_time(self, first: int, last: int, *, reverse: bool = False, after: Row | None = None) -> Iterator[Row]:
+        """Yield the entries of all keys in the order of time. Without an index, it sorts each segment in memory.
+
+        ``after`` continues an earlier scan behind one of its rows.
+        """
+        floor = b""
+        if after is not None:
+            first = after[1]
+            floor = self._ordered_key(*after[:3]) + b"\x00"
         first, last, split = max(first, 0), min(last, TIMESTAMP_MAX), self._layout.split
         if self._indexed:
             for segment in self._segments(first, last, reverse=reverse):
                 prefix = pack_time(segment) + _INDEX
                 start, end = prefix + pack_time(first), prefix + pack_time(last + 1)
-                for index_key, _, _ in self.store.scan(start, end, reverse=reverse):
+                for index_key, _, _ in self.store.scan(max(start, floor), end, reverse=reverse):
                     key, time, tail = split(index_key)
                     value, timestamp = self.read(key, time, tail)
                     if value is not None:  # Unless the caller has deleted it during the scan.
@@ -237,9 +244,17 @@ class SegmentedStore:
                 rows = self.of_keys(None, None, max(first, segment * size), min(last, (segment + 1) * size - 1))
                 yield from sorted(rows, key=itemgetter(1, 2, 0), reverse=reverse)
         elif first <= last:
-            for local_key, value, timestamp in self.store.scan(pack_time(first), pack_time(last + 1), reverse=reverse):
+            start = max(pack_time(first), floor)
+            for local_key, value, timestamp in self.store.scan(start, pack_time(last + 1), reverse=reverse):
                 key, time, tail = split(local_key)
                 yield key, time, tail, value, timestamp
+
+    def _ordered_key(self, key: bytes, time: int, tail: bytes) -> bytes:
+        """Return the local key by which ``by_time`` finds an entry."""
+        if self._indexed:
+            return _index_key(self._layout.segment_ms, key, time, tail)
+        assert self._layout.segment_ms == 1, "other layouts have no order of time"
+        return self._layout.local_key(key, time, tail)
 
     def _segments(self, first: int, last: int, *, reverse: bool) -> Iterator[int]:
         """Yield the segments that may have entries in a range of time, seeking past long runs of empty ones."""

@@ -5,7 +5,6 @@ close time and the new one. The close time is a mark with the store's name, as i
 """
 
 from collections.abc import Callable
-from itertools import islice
 from math import inf
 from typing import Final
 
@@ -17,6 +16,7 @@ from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.tables import View
 from ottla.streams.stores import StoreSpec
 from ottla.streams.stores.segmented import Row, SegmentedSpec, SegmentedStore
+from ottla.streams.windows.closing import FORWARD_RECORDS_MAX, ClosedWindows
 from ottla.streams.windows.definitions import Windows
 from ottla.streams.windows.finals import FinalResults
 from ottla.streams.windows.idle import IdleClock
@@ -24,8 +24,6 @@ from ottla.streams.windows.keys import Windowed
 from ottla.streams.windows.late import LateRecords
 from ottla.streams.windows.windower import Late, Update, Windower
 
-FORWARD_RECORDS_MAX: Final = 10_000
-"""Bounds the deserialized results in memory when records have many windows, or many windows close at once."""
 _CLOSE_TIME: Final = "close-time"
 
 
@@ -60,8 +58,8 @@ class WindowAggregate(Operator):
         self._idle_closings = None if aggregation.idle_store is None else context.stores[aggregation.idle_store.name]
         self._close_time = self._resumed_close_time()
         context.marks[self._name] = self._close_time
-        self._emitted_until = self._close_time
-        """The close time up to which final results were emitted."""
+        open_from = self._windower.open_from(self._close_time)
+        self._closed = ClosedWindows(self._entries, context, self._emit_final, open_from)
         self._open_past_end_ms = 1 if self._windower.inclusive else 0
         """A window is closed when the close time is so far past its end."""
         self._first_end = self._find_first_end()
@@ -106,7 +104,8 @@ class WindowAggregate(Operator):
         late = self._late
         updates: list[Update] = []
         indexes: list[int] = []  # For each update, the record that has caused it.
-        for index, (key, value, timestamp) in enumerate(zip(keys, batch.values, batch.timestamps, strict=True)):
+        records = zip(self._context.interruption.guard(keys), batch.values, batch.timestamps, strict=True)
+        for index, (key, value, timestamp) in enumerate(records):
             next_close_time = timestamp - delay_ms
             if next_close_time < close_time:  # noqa: PLR1730
                 next_close_time = close_time
@@ -167,18 +166,17 @@ class WindowAggregate(Operator):
     def _close_windows(self) -> None:
         """Emit the windows that have closed since the last call, and find the next one to close."""
         if self._forward_final is not None:
-            was_open_from = self._windower.open_from(self._emitted_until)
-            open_from = self._windower.open_from(self._close_time)
-            closed = self._entries.by_time(was_open_from, open_from - 1)
-            while rows := list(islice(closed, FORWARD_RECORDS_MAX)):
-                self._forward_final(self._final_results(rows))
-        self._emitted_until = self._close_time
+            self._closed.close_below(self._windower.open_from(self._close_time))
         self._first_end = self._find_first_end()
 
     def _find_first_end(self) -> float:
         open_rows = self._entries.by_time(self._windower.open_from(self._close_time), self._entries.newest)
         first = next(open_rows, None)
         return inf if first is None else self._windower.window_of(first).end
+
+    def _emit_final(self, rows: list[Row]) -> None:
+        if self._forward_final is not None:  # An earlier version of the application may have begun the run.
+            self._forward_final(self._final_results(rows))
 
     def _final_results(self, rows: list[Row]) -> Batch:
         read_key = self._entries.inner_key.deserialize
@@ -196,4 +194,7 @@ class WindowAggregate(Operator):
 
     def _expire(self) -> None:
         # Retention alone could drop windows that are still open, or that a new window would copy.
-        self._entries.expire(min(self._entries.retained_from, self._windower.needed_from(self._close_time)))
+        needed_from = min(self._entries.retained_from, self._windower.needed_from(self._close_time))
+        if self._name in self._context.unfinished:
+            needed_from = min(needed_from, self._closed.needed_from)
+        self._entries.expire(needed_from)

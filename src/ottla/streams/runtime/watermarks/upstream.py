@@ -20,6 +20,7 @@ from ottla.streams.event_time.stamps import order_mark
 from ottla.streams.runtime import checkpoints
 from ottla.streams.runtime.placement import TaskId
 from ottla.streams.topology import SubTopology
+from ottla.streams.windows.closing import has_unfinished_run
 
 WAITING_RECORDS_MAX: Final = 1_000_000
 WAITING_RECORDS_PER_WRITER: Final = 100_000
@@ -95,11 +96,12 @@ class Upstream:
         self._begin_round(lookup)
         known_until: dict[float, Mapping[TopicPartition, int]] = {}
         order_times = self._order_times(lookup)
+        unfinished = self._unfinished(lookup)
         oldest_behind: dict[TaskId, TopicPartition] = {}
         caught_up_at = -inf
         for index in reversed(range(len(self._rounds))):
             current = self._rounds[index]
-            behind = self._behind(current, lookup)
+            behind = self._behind(current, lookup, unfinished)
             times = {task: time for task, time in order_times.items() if task in behind}
             # Of the rounds that allow the same time, the newest knows the most records.
             known_until.setdefault(min(times.values(), default=inf), current.known_until)
@@ -132,7 +134,16 @@ class Upstream:
         is_congested = self._is_congested(lookup)
         self.too_fast = {task for task in order_times if is_congested and order_times[task] > time}
 
-    def _behind(self, current: _Round, lookup: Lookup) -> dict[TaskId, TopicPartition]:
+    def _unfinished(self, lookup: Lookup) -> set[TaskId]:
+        """Return the tasks that have committed input, but not yet all windows that it has closed."""
+        return {
+            task
+            for stage in self._stages
+            for task in self._tasks_of(stage)
+            if has_unfinished_run(_marks_of(stage, task, lookup))
+        }
+
+    def _behind(self, current: _Round, lookup: Lookup, unfinished: set[TaskId]) -> dict[TaskId, TopicPartition]:
         """Return the tasks that are behind a round, each with a partition whose backlog is the reason."""
         behind: dict[TaskId, TopicPartition] = {}
         for stage in self._stages:
@@ -145,7 +156,7 @@ class Upstream:
                         behind.setdefault(task, causes[0])
                         continue
                     target = current.targets.setdefault(partition, lookup.ends[partition])
-                    if lookup.committed_offset(partition) < target:
+                    if lookup.committed_offset(partition) < target or task in unfinished:
                         behind.setdefault(task, partition)
         return behind
 
@@ -165,16 +176,19 @@ class Upstream:
 
     def _order_time(self, topic: str, writer: TaskId, lookup: Lookup) -> int:
         """Return the last order time that a task has committed for a topic."""
-        _, number = writer
-        offsets = (lookup.committed.get(TopicPartition(source, number)) for source in self._writers[topic].topics)
-        marks = checkpoints.decode_marks(offset.metadata for offset in offsets if offset is not None)
-        return marks.get(order_mark(topic), NO_TIME)
+        return _marks_of(self._writers[topic], writer, lookup).get(order_mark(topic), NO_TIME)
 
     def _tasks_of(self, part: SubTopology) -> list[TaskId]:
         return [(part.number, number) for number in range(max(self._counts[topic] for topic in part.topics))]
 
     def _partitions_of(self, topic: str) -> list[TopicPartition]:
         return [TopicPartition(topic, number) for number in range(self._counts[topic])]
+
+
+def _marks_of(part: SubTopology, task: TaskId, lookup: Lookup) -> dict[str, int]:
+    _, number = task
+    offsets = (lookup.committed.get(TopicPartition(topic, number)) for topic in part.topics)
+    return checkpoints.decode_marks(offset.metadata for offset in offsets if offset is not None)
 
 
 def _power_of_two(limit: int) -> int:
