@@ -29,6 +29,8 @@ MERGED_BYTES: Final = 512 * 1024
 UNDATED_RECORDS_MAX: Final = 20_000
 UNDATED_BYTES_MAX: Final = 4 * 1024 * 1024
 """How many tombstones in a row wait for the next record. It is less than what pauses an input."""
+RECORD_OVERHEAD_BYTES: Final = 200
+"""What Python needs for a queued record besides its key and value."""
 _FIRST: Final = -(2**63)
 
 
@@ -62,6 +64,11 @@ class InputQueue:
     def has_final_head(self) -> bool:
         """True if there is a next record, and no record that is still to be added can change its rank."""
         return self.size > self.undated or self.size >= UNDATED_RECORDS_MAX or self.size_bytes >= UNDATED_BYTES_MAX
+
+    @property
+    def memory_bytes(self) -> int:
+        """About how much memory the records take before they are deserialized."""
+        return self.size_bytes + (self.size + self._taken) * RECORD_OVERHEAD_BYTES
 
     @property
     def first(self) -> Input:

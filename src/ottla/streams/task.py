@@ -172,6 +172,10 @@ class Task:
         """Return the size of the keys and values of a topic that the task holds."""
         return self._queues[topic].size_bytes
 
+    def held_bytes(self, topic: str) -> int:
+        """Return the memory of a topic's queue. Records that wait for the watermark have a budget of their own."""
+        return self._queues[topic].memory_bytes
+
     def can_process(self, awaited: Collection[str] = ()) -> bool:
         """Return True if a record is queued, and each of the ``awaited`` topics has one, or if work is left."""
         if self._context.unfinished:

@@ -40,6 +40,7 @@ from ottla.streams.runtime.health import Health
 from ottla.streams.runtime.idleness import confirm_end_offsets
 from ottla.streams.runtime.intake import Intake, input_of
 from ottla.streams.runtime.limits import steps
+from ottla.streams.runtime.limits.queues import QueueBudget
 from ottla.streams.runtime.limits.steps import StepPlanner
 from ottla.streams.runtime.limits.stopping import stop_deadline
 from ottla.streams.runtime.partitioner_check import PartitionerCheck
@@ -85,6 +86,7 @@ class Worker(RebalanceListener):
         """The tasks that have not had their step in the current round, which may take several turns."""
         self._first_offsets: dict[TopicPartition, int] = {}
         """Of each input, the first record that was consumed: where to rewind to if nothing is committed."""
+        self._queue_budget = QueueBudget(self._settings.queued_bytes_max)
         self._joined = False
         self._stopping = asyncio.Event()
         self._connecting: asyncio.Timeout | None = None
@@ -219,6 +221,7 @@ class Worker(RebalanceListener):
     async def _close(self, supervisor: Supervisor) -> None:
         """Take each of these steps, from the last to the first, even if the one before fails or is cancelled."""
         async with AsyncExitStack() as stack:
+            stack.callback(self._queue_budget.release)
             stack.callback(self._state.close)
             stack.push_async_callback(self._writer.close)
             stack.push_async_callback(lambda: self._tasks.close(list(self._tasks.stores)))
@@ -469,12 +472,13 @@ class Worker(RebalanceListener):
 
     async def _regulate_inputs(self) -> None:
         """Pause the inputs whose queues are full, and resume those that have room."""
+        denied = self._queue_budget.denied(self._running.values(), time.monotonic())
         for intake in self._running.values():
-            intake.pause_full()
+            intake.pause_full(denied)
         resumable = [
             (task_id, intake, partition)
             for task_id, intake in self._running.items()
-            for partition in intake.resumable()
+            for partition in intake.resumable(denied)
         ]
         ends = await self._consumer.end_offsets([partition for _, _, partition in resumable]) if resumable else {}
         for task_id, intake, partition in resumable:

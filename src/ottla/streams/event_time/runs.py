@@ -8,6 +8,7 @@ from bisect import bisect_left
 from heapq import heappop, heappush
 from operator import attrgetter, itemgetter
 from typing import Final
+from weakref import WeakSet
 
 from msgspec import msgpack
 
@@ -20,6 +21,8 @@ Rank = tuple[float, int]
 
 MEMORY_BYTES_MAX: Final = 4 * 1024 * 1024
 """Of one partition."""
+PROCESS_BYTES_MAX: Final = 64 * 1024 * 1024
+"""The partitions of a process have equal shares of this."""
 ROW_OVERHEAD_BYTES: Final = 250
 RUN_ROWS: Final = 1024
 RUN_BYTES: Final = 1024 * 1024
@@ -31,6 +34,7 @@ FILE_BYTES: Final = 64 * 1024 * 1024
 
 _offset_of: Final = itemgetter(1)
 _decode_rows: Final = msgpack.Decoder(list[Row]).decode
+_OPEN: Final["WeakSet[SortedRuns]"] = WeakSet()
 
 
 class _SpillFile:
@@ -85,13 +89,14 @@ class SortedRuns:
         self._file: _SpillFile | None = None
         self._unsorted: list[Row] = []
         self._unsorted_bytes = 0
+        _OPEN.add(self)
 
     def add(self, rows: list[Row], payload_bytes: int) -> None:
         """Add rows whose keys and values have this size."""
         self.size += len(rows)
         self._unsorted += rows
         self._unsorted_bytes += payload_bytes + len(rows) * ROW_OVERHEAD_BYTES
-        if len(self._unsorted) >= RUN_ROWS or self._unsorted_bytes >= RUN_BYTES:
+        if len(self._unsorted) >= RUN_ROWS or self._unsorted_bytes >= min(RUN_BYTES, _share_bytes() // 4):
             self._finish_run()
 
     def take(self, before: float) -> list[Row]:
@@ -100,6 +105,7 @@ class SortedRuns:
         end: Rank = (before, -1)
         taken: list[Row] = []
         taken_bytes = 0.0
+        take_bytes = min(TAKE_BYTES, _share_bytes() // 4)
         while self._heap and self._heap[0].first < end:
             run = heappop(self._heap)
             rows = self._load(run)
@@ -108,7 +114,7 @@ class SortedRuns:
             taken_bytes += count * run.row_bytes
             rest = rows[count:]
             row_bytes = run.row_bytes
-            if taken_bytes > 2 * TAKE_BYTES and len(taken) > 1:
+            if taken_bytes > 2 * take_bytes and len(taken) > 1:
                 # Later runs may still have earlier rows, so only the end can move. The excess sorts before the rest.
                 taken.sort()
                 row_bytes = max(row_bytes, taken_bytes / len(taken))
@@ -130,6 +136,7 @@ class SortedRuns:
         return min(offsets, default=None)
 
     def close(self) -> None:
+        _OPEN.discard(self)
         for run in self._heap:
             if run.spilled is not None:
                 run.spilled[0].file.close()
@@ -144,11 +151,12 @@ class SortedRuns:
     def _push(self, run: _Run) -> None:
         heappush(self._heap, run)
         self._memory_bytes += run.size_bytes
-        if self._memory_bytes <= MEMORY_BYTES_MAX:
+        share_bytes = _share_bytes()
+        if self._memory_bytes <= share_bytes:
             return
         # The runs that are needed last go first, and enough of them that this search is rare.
         in_memory = sorted((run for run in self._heap if run.spilled is None), key=attrgetter("first"))
-        while in_memory and self._memory_bytes > MEMORY_BYTES_MAX * 3 // 4:
+        while in_memory and self._memory_bytes > share_bytes * 3 // 4:
             self._spill(in_memory.pop())
 
     def _spill(self, run: _Run) -> None:
@@ -166,3 +174,8 @@ class SortedRuns:
             return run.rows
         file, position, size_bytes = run.spilled
         return _decode_rows(file.take(position, size_bytes))
+
+
+def _share_bytes() -> int:
+    """Return how much memory the rows of one partition may take."""
+    return min(MEMORY_BYTES_MAX, PROCESS_BYTES_MAX // max(1, len(_OPEN)))

@@ -138,16 +138,25 @@ class Intake:
         self._has_lapsed |= -inf < self._confirmed_until < asked_at
         self._confirmed_ends, self._confirmed_until = ends, asked_at + CONFIRMATION_SECONDS
 
-    def pause_full(self) -> None:
-        """Pause the inputs whose queues are full."""
+    def starving(self) -> list[TopicPartition]:
+        """Return the inputs whose next records the task may need before it can go on."""
+        return [place for place in self.inputs if not self.task.has_next(place.topic) or self._is_held_back(place)]
+
+    def awaits_fetch(self) -> bool:
+        """Return True if a fetch is known to bring records that the task needs."""
+        # The records of an ordered input are of no use until upstream tasks let the watermark advance.
+        return any(self._lags(place) for place in self.starving() if place.topic not in self.task.ordering.inputs)
+
+    def pause_full(self, denied: Collection[TopicPartition] = ()) -> None:
+        """Pause the inputs whose queues are full, and those for which the process has no memory."""
         for place in self.inputs:
-            if place not in self._paused and self._fill(place) > 1:
+            if place not in self._paused and (place in denied or self._fill(place) > 1):
                 self._paused.add(place)
                 self._consumer.pause(place)
 
-    def resumable(self) -> list[TopicPartition]:
+    def resumable(self, denied: Collection[TopicPartition] = ()) -> list[TopicPartition]:
         """Return the paused inputs whose queues have room."""
-        return [place for place in self._paused if self._fill(place) < 0.5]
+        return [place for place in self._paused if place not in denied and self._fill(place) < 0.5]
 
     def resume(self, place: TopicPartition, ends: Mapping[TopicPartition, int]) -> None:
         """Fetch an input again. ``ends`` must have been looked up while it was paused."""
@@ -189,10 +198,13 @@ class Intake:
         consumer = self._consumer
         return place in self._paused or consumer.position(place) < self._ends[place] or consumer.lag(place) > 0
 
+    def _is_held_back(self, place: TopicPartition) -> bool:
+        return place.topic in self.task.ordering.inputs and self.task.is_held_back
+
     def _fill(self, place: TopicPartition) -> float:
         """Return how full the queue of an input is; 1 is the limit."""
         task = self.task
-        if place.topic in task.ordering.inputs and task.is_held_back:
+        if self._is_held_back(place):
             return 0.0  # The records that it waits for lie further on.
         return max(task.queued(place.topic) / QUEUED_RECORDS_MAX, task.queued_bytes(place.topic) / QUEUED_BYTES_MAX)
 

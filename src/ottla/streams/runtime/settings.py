@@ -109,6 +109,12 @@ SETTINGS: Final = Definition(
         default=None,
         minimum=1 << 20,
     ),
+    _number(
+        "input.buffer.max.bytes",
+        "The memory of the records that wait in the tasks of a process; beyond it inputs are paused.",
+        default=64 * 1024 * 1024,
+        minimum=0,
+    ),
     STANDBYS,
     _number(
         "acceptable.recovery.lag",
@@ -200,6 +206,8 @@ class Settings(Struct, frozen=True, kw_only=True):
     """The budget for the write buffers of all stores in the process."""
     mapped_bytes_max: int | None
     """The budget for the mapped pages of all stores in the process, if the application sets one."""
+    queued_bytes_max: int
+    """The budget for the input queues of all tasks in the process."""
     replication: Replication
     application_server: str | None
 
@@ -234,6 +242,7 @@ def settings_of(app: Program) -> Settings:
         timestamp_ahead_ms_max=values[TIMESTAMP_AHEAD.name],
         cache_bytes_max=values[CACHE.name],
         mapped_bytes_max=values["statestore.mapped.max.bytes"],
+        queued_bytes_max=values["input.buffer.max.bytes"],
         replication=Replication(
             standbys=values[STANDBYS.name],
             warmups_max=values["max.warmup.replicas"],
