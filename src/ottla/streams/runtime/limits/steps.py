@@ -94,6 +94,9 @@ def interrupting(interruption: Interruption, seconds: float | None) -> Iterator[
     timer = asyncio.get_running_loop().call_later(seconds, interruption.request)
     try:
         yield
+    except BaseException:
+        interruption.request()  # The task is dropped, but after a cancellation its thread may still be in the step.
+        raise
     finally:
         timer.cancel()
-        interruption.reset()
+    interruption.reset()
