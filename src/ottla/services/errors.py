@@ -67,7 +67,7 @@ def register_error(
     ``when`` limits the rule to the exceptions for which it is true. A rule outranks earlier ones, and the built-in
     rules for libraries. Raises ``TypeError`` and ``ValueError``.
     """
-    if not (isinstance(kind, type) and issubclass(kind, Exception)):
+    if not _is_exception_class(kind):
         raise TypeError(f"register_error takes an exception class, not {kind!r}")
     if error_class not in ("retriable", "fatal", "bad_record"):
         raise ValueError(f"the class of an error must be 'retriable', 'fatal' or 'bad_record', not {error_class!r}")
@@ -131,6 +131,10 @@ def causes(error: BaseException) -> Iterator[BaseException]:
 def describe(error: BaseException) -> str:
     """Return the type and the message of an exception, for a status or a log line."""
     return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+
+
+def _is_exception_class(kind: object) -> bool:
+    return isinstance(kind, type) and issubclass(kind, Exception)
 
 
 def _class_of(error: BaseException) -> ErrorClass | None:

@@ -58,13 +58,16 @@ class MapAsync(Operator):
         pending = deque(range(len(values)))
         has_failed = False
 
+        def is_abandoned() -> bool:
+            return has_failed or self._context.interruption.is_requested
+
         async def call_with_retries(value: Any) -> Any:
             backoff = None
             for _ in range(self._retries):
                 try:
                     return await self._call(value)
                 except Exception as error:
-                    if has_failed or not is_retriable(error):
+                    if is_abandoned() or not is_retriable(error):
                         raise
                 if backoff is None:
                     backoff = Backoff(*BACKOFF_SECONDS)
@@ -74,13 +77,14 @@ class MapAsync(Operator):
 
         async def call_pending() -> None:
             nonlocal has_failed
-            while pending and not has_failed and not self._context.interruption.is_requested:
+            while pending and not is_abandoned():
                 index = pending.popleft()
                 try:
                     results[index] = await call_with_retries(values[index])
                 except Exception as error:
                     errors[index] = error
-                    has_failed = has_failed or not (self._context.skips_errors and is_bad_record(error))
+                    if not (self._context.skips_errors and is_bad_record(error)):
+                        has_failed = True
 
         async with asyncio.TaskGroup() as group:
             for _ in range(min(self.concurrency, len(values))):
