@@ -162,7 +162,7 @@ class CountAggregate(Operator):
         batch, keys = self._context.keyed(self._store.spec.key, batch)
         updates: list[_Result] = []
         finals: list[_Result] = []
-        for index, key in enumerate(keys):
+        for index, key in enumerate(self._context.interruption.guard(keys)):
             data, _ = self._store.read(key)
             try:
                 entry = self._entry_of(data)
