@@ -13,6 +13,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+import lmdb
 import pytest
 
 from ottla.formats.serdes import serde_of
@@ -210,7 +211,11 @@ def test_a_damaged_store_is_not_blamed_on_the_record_that_reads_it(tmp_path: Pat
 
 
 def test_a_store_that_is_full_says_so_and_keeps_what_it_had(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(disk, "SIZE_MAX", 1 << 17)
+    def cannot_grow(_: DirectoryBackend) -> None:
+        raise lmdb.MapFullError("MDB_MAP_FULL")
+
+    monkeypatch.setattr(disk, "MAP_BYTES_MIN", 1 << 17)
+    monkeypatch.setattr(DirectoryBackend, "_grow", cannot_grow)
     backend = DirectoryBackend(tmp_path)
     backend.write({b"a": (b"1", 1)}, 10)
     with pytest.raises(StateError, match="cannot be written: "):

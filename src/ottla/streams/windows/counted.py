@@ -21,7 +21,7 @@ from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.copies import copied
 from ottla.streams.operators.tables import Lookup, View
 from ottla.streams.stores import StoreSpec
-from ottla.streams.windows.aggregate import FORWARD_RECORDS_MAX
+from ottla.streams.windows.closing import FORWARD_RECORDS_MAX
 from ottla.streams.windows.finals import FinalResults
 
 K = TypeVar("K")

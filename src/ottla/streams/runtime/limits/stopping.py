@@ -19,6 +19,8 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import cache
 from typing import Final
 
+from ottla.runtime.supervisor import Supervisor
+
 FUNCTION_SECONDS: Final = 18.0
 COMMIT_SECONDS: Final = 20.0
 CLOSE_SECONDS: Final = 2.0
@@ -44,16 +46,17 @@ async def stop_deadline(stopping: asyncio.Event, on_expiry: Callable[[], object]
             task.cancel()
             await asyncio.sleep(CLOSE_SECONDS)
 
-    enforcing = asyncio.create_task(enforce(), name="stop deadline")
+    supervisor = Supervisor()
+    supervisor.spawn(enforce(), "stop deadline")
     try:
         yield
     except asyncio.CancelledError:
         if not cancellations or task.cancelling() > cancellations:
             raise
     finally:
-        enforcing.cancel()
         for _ in range(cancellations):
             task.uncancel()
+        await supervisor.stop()
 
 
 @contextmanager
@@ -67,6 +70,7 @@ def exit_deadline(stop: Callable[[], None], is_in_function: Callable[[], bool]) 
     if threading.current_thread() is not threading.main_thread():
         yield stop
         return
+    pid = os.getpid()
     has_ended = threading.Event()
     receiver, sender = socket.socketpair()
 
@@ -78,6 +82,8 @@ def exit_deadline(stop: Callable[[], None], is_in_function: Callable[[], bool]) 
             _enforce_exit(has_ended, is_in_function)
 
     def on_signal() -> None:
+        if os.getpid() != pid:  # A function's child process has inherited the handler.
+            return
         stop()
         with suppress(OSError):
             sender.send(bytes([signal.SIGTERM]))
