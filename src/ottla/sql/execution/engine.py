@@ -107,10 +107,10 @@ class Engine:
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(self.cluster.admin)
             await stack.enter_async_context(self._producer)
-            if self._needs_state_directory:
-                await self._choose_state_directory(stack)
             await self._driver.start()
             stack.push_async_callback(self._driver.stop)
+            if self._needs_state_directory:
+                await self._choose_state_directory(stack)
             self.queries = PersistentQueries(f"{PREFIX}query_", self.cluster, self._pool, self._config)
             stack.push_async_callback(self.queries.stop)
             # Pull queries that arrive now must find the persistent queries, to wait for their state.
