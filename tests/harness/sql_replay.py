@@ -107,9 +107,15 @@ class Replay:
         self._settle()
         if step.error is None:
             assert len(self._sql.rows(step.text)) == step.rows
-        else:
-            with pytest.raises(Refused, match=re.escape(step.error)):
-                self._sql.rows(step.text)
+            return
+        with pytest.raises(Refused, match=re.escape(step.error)):
+            self._raise_error_of(step.text)
+
+    def _raise_error_of(self, query: str) -> None:
+        """Raise ``Refused`` also if a query fails after its response has begun: the error is then its last line."""
+        lines: list[Any] = self._sql.rows(query)
+        if lines and isinstance(lines[-1], dict):
+            raise Refused(200, lines[-1])
 
     def _produce(self, step: Input) -> None:
         if self._producer is None:

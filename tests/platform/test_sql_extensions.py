@@ -77,7 +77,11 @@ def test_the_client_is_told_of_the_records_that_do_not_fit_the_sampled_columns(s
     assert f"3 records were skipped, the last at {name}-0, offset 603" in shown.stderr
     assert "column PRICE: 2.75 is not a BIGINT" in shown.stderr
     server.run(f"CREATE STREAM {name} (price BIGINT) WITH (VALUE_FORMAT='JSON');")
-    assert server.rows(f"SELECT COUNT(price) FROM {name};") == [[1_199]]
+    # A declared column takes 2.75 as 2, but neither the text nor the number beyond its range.
+    assert server.rows(f"SELECT COUNT(price) FROM {name};") == [[1_198]]
+    warnings = shell(server, "-e", f"SELECT COUNT(price) FROM {name};").stderr
+    assert "2 records were skipped" in warnings
+    assert "column PRICE: numbers lose their fractions in a BIGINT" in warnings
 
 
 def test_a_debezium_table_needs_no_store_and_the_shell_shows_its_deletions(server: Server, name: str) -> None:
