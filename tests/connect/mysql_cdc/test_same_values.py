@@ -10,12 +10,12 @@ from harness.mysql_cdc.database import CdcDatabase, changes, started
 SERVERS_IN_CI = ("mariadb", "mysql-8.4")
 
 
-def assert_same(database: CdcDatabase, table: str, insert: str) -> list[dict[str, Any]]:
+def assert_same(database: CdcDatabase, table: str, *inserts: str) -> list[dict[str, Any]]:
     """Compare a connector that reads the definition, one that sees its DDL, and a snapshot. Return the rows."""
     from_ddl = started(database.source())
     database.sql("SET sql_mode = ''", table)
     from_catalog = started(database.source())
-    database.sql(insert)
+    database.sql(*inserts)
     [(count,)] = database.sql("SELECT count(*) FROM t")
     snapshot = database.source().read(count)
     rows = [row for _, row in changes(snapshot)]
@@ -49,6 +49,20 @@ def test_fractions_of_timestamps(database: CdcDatabase) -> None:
     assert assert_same(database, table, insert) == [
         {"at": f"1970-01-01T00:01:00.{digits}Z"} for digits in ("000", "500")
     ]
+
+
+@pytest.mark.servers("mariadb")
+def test_compressed_columns(database: CdcDatabase) -> None:
+    columns = (
+        "a varchar(255) COMPRESSED CHARSET latin1, b varchar(999) COMPRESSED, c text COMPRESSED=zlib, d blob COMPRESSED"
+    )
+    texts = ("''", "'short'", "repeat('é', 255)", "NULL", "repeat('ab', 99)")
+    first, *others = (
+        f"INSERT INTO t VALUES ({number}, {text}, {text}, {text}, {text})" for number, text in enumerate(texts)
+    )
+    inserts = (first, *others[:-1], "SET column_compression_zlib_wrap = ON", others[-1])
+    rows = assert_same(database, f"CREATE TABLE t (id int KEY, {columns})", *inserts)
+    assert [row["a"] for row in rows] == ["", "short", "é" * 255, None, "ab" * 99]
 
 
 @pytest.mark.servers("mariadb")

@@ -4,6 +4,7 @@ import itertools
 
 import pytest
 
+from harness.mysql_cdc.copies import TABLES, Copy, table
 from harness.mysql_cdc.database import CdcDatabase, read_until, started
 from harness.mysql_cdc.servers import binlog_server, execute, replica_of
 from harness.processes import wait_until
@@ -109,6 +110,8 @@ def test_the_ddl_of_mariadb_that_changes_rows(database: CdcDatabase, backfills: 
     assert backfills.after(source, "ALTER TABLE t CONVERT TABLE u TO PARTITION q VALUES LESS THAN (99)") == "t"
     assert backfills.after(source, "CREATE OR REPLACE TABLE t (id int PRIMARY KEY, n int)") == "t"
     assert backfills.after(source, "ALTER IGNORE TABLE t ADD UNIQUE (n)") == "t"
+    hashed = "ALTER TABLE t ADD a text UNIQUE, ADD b varchar(999) UNIQUE; INSERT INTO t (id) VALUES (1)"
+    assert backfills.after(source, f"{hashed}; ALTER TABLE t ADD c int") == ""
 
 
 def test_a_table_from_another_database_is_read_although_the_connector_lags(database: CdcDatabase) -> None:
@@ -138,6 +141,18 @@ def test_a_statement_that_writes_through_a_view_causes_backfills(database: CdcDa
     source = started(database.source())
     statements = "SET binlog_format = STATEMENT; INSERT INTO v VALUES (1); SET binlog_format = ROW"
     assert backfills.after(source, statements) == "marks t"
+
+
+@pytest.mark.servers("mariadb")
+def test_rows_that_were_logged_before_a_rollback_to_a_savepoint(database: CdcDatabase) -> None:
+    """With GTIDs, MySQL refuses such a transaction."""
+    database.sql(*TABLES, "CREATE TABLE plain (id int) ENGINE MyISAM")
+    copy = Copy(database)
+    database.sql("BEGIN", "UPDATE t SET v = 1 WHERE id = 1", "SAVEPOINT s", "INSERT INTO plain VALUES (1)")
+    database.sql("DELETE FROM t WHERE id = 2", "INSERT INTO t VALUES (50, 0)", "ROLLBACK TO s", "COMMIT")
+    copy.settle()
+    assert ("c", {"id": 50, "v": 0}) in copy.events()
+    assert copy.rows() == table(database)
 
 
 def test_a_hidden_table_is_named_and_read_once_it_is_granted(database: CdcDatabase) -> None:

@@ -280,12 +280,18 @@ class Stream:
             self.cascades.rows(*parent, event, self._marks(transaction))
         if (table := self._mapped(event)) is None:
             return
-        operation = OPERATIONS[event.kind]
+        operation = logged_operation = OPERATIONS[event.kind]
         rows = table.reader.rows(event)
+        is_versioned = table.reader.is_versioned
         database, name = table.schema.id
         source = self._source(event, db=database, table=name, thread=transaction.thread, query=transaction.query)
-        for index, values in enumerate(rows):
-            new_values = next(rows) if operation == "u" else values
+        for index, logged_values in enumerate(rows):
+            values = logged_values
+            new_values = next(rows) if logged_operation == "u" else values
+            if is_versioned:
+                if (change := table.reader.current_change(logged_operation, values, new_values)) is None:
+                    continue
+                operation, values, new_values = change
             if not transaction.is_new(table.name):
                 continue
             if operation == "c" and table.name in self._options.signal_tables:
@@ -346,13 +352,19 @@ class Stream:
         if query.sql.startswith((b"XA COMMIT", b"XA ROLLBACK")):
             self._end_prepared(event, query)
         elif query.sql.startswith(b"ROLLBACK"):
-            _log.warning("changes that were rolled back may have been captured", binlog=str(self._coordinates(event)))
+            self._roll_back(transaction)
         if query.sql in (b"COMMIT", b"ROLLBACK"):
             transaction.is_open = False
         elif not transaction.start.is_void and transaction.is_new(_STATEMENTS):
             yield from self._statement(event, query)
         if not transaction.is_open:
             self._commit(event)
+
+    def _roll_back(self, transaction: _Transaction) -> None:
+        """The server only logs a rollback, after the rows that it undoes, if a non-transactional table was written."""
+        for table in transaction.tables.values():
+            if table is not None and table.is_captured:
+                self._marks(transaction).mark(table.schema.id, "changes to it were rolled back after they were logged")
 
     def _statement(self, event: Event, query: Query) -> Iterator[bool]:
         capture = self._capture

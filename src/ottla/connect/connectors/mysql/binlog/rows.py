@@ -34,7 +34,11 @@ _METADATA_BYTES: Final = {
     **dict.fromkeys((values.FLOAT, values.DOUBLE, values.BLOB, values.GEOMETRY, values.JSON, values.VECTOR), 1),
     **dict.fromkeys((values.TIME2, values.DATETIME2, values.TIMESTAMP2), 1),
     **dict.fromkeys((values.VARCHAR, values.BIT, values.DECIMAL, values.STRING), 2),
+    values.BLOB_COMPRESSED: 1,
+    values.VARCHAR_COMPRESSED: 2,
 }
+_CURRENT_ROW_ENDS: Final = (2**31 * 10**6 - 1, 2**32 * 10**6 - 1)
+"""The greatest TIMESTAMP, before and from MariaDB 11.5. In a system-versioned table it marks the current rows."""
 _FIXED_BYTES: Final = {"uuid": 16, "inet4": 4, "inet6": 16}
 _LOGGED_TYPES: Final = {
     **dict(zip(INTEGER_BYTES, (values.TINY, values.SHORT, values.INT24, values.LONG, values.LONGLONG), strict=True)),
@@ -116,13 +120,24 @@ class RowReader:
         self._count = len(definition.columns)
         logged = table_map.columns[: self._count]
         hidden = table_map.columns[self._count :]
-        if len(logged) < self._count or len(hidden) > definition.hash_columns:
+        hidden_readers = [values.integer_reader(8)] * definition.hash_columns
+        self.is_versioned = definition.is_versioned
+        """If so, ``current_change`` must be applied to the rows."""
+        self._kept = self._count
+        self._row_end = next((index for index, column in enumerate(definition.columns) if column.is_row_end), None)
+        if self.is_versioned and self._row_end is None:
+            if [column.type for column in hidden[:2]] != [values.TIMESTAMP2] * 2:
+                raise MismatchError("its rows lack the columns of system versioning")
+            hidden_readers[:0] = [values.timestamp_reader(6)] * 2
+            self._kept += 2
+            self._row_end = self._kept - 1
+        if len(logged) < self._count or len(hidden) > len(hidden_readers):
             raise MismatchError(f"its rows have {len(table_map.columns)} columns instead of {self._count}")
         for name, column in zip(table_map.names, definition.columns, strict=False):
             if name.lower() != column.name.lower():
                 raise MismatchError(f"its rows have the column {name} in place of {column.name}")
         self._readers = [_reader(*pair, charsets) for pair in zip(definition.columns, logged, strict=True)]
-        self._readers += [values.integer_reader(8)] * len(hidden)
+        self._readers += hidden_readers[: len(hidden)]
 
     def rows(self, event: Event) -> Iterator[list[Any]]:
         """Yield the values of each row. Those of an update alternate between before and after."""
@@ -154,7 +169,19 @@ class RowReader:
                 nulls >>= 1
             if at > len(data):
                 raise PermanentError(f"a row of {self._table} in the binlog is longer than its event")
-            yield row[: self._count]
+            yield row[: self._kept]
+
+    def current_change(self, operation: str, old: list[Any], new: list[Any]) -> tuple[str, list[Any], list[Any]] | None:
+        """Return what a logged change does to the current rows of a system-versioned table, if anything.
+
+        The table also holds the history: an update inserts the former version, and a delete only sets the row's end.
+        """
+        assert self._row_end is not None
+        if old[self._row_end] not in _CURRENT_ROW_ENDS:
+            return None
+        if new[self._row_end] not in _CURRENT_ROW_ENDS:
+            operation = "d"
+        return operation, old[: self._count], new[: self._count]
 
 
 def mapped_table(body: bytes) -> tuple[TableId, int]:
@@ -207,6 +234,24 @@ def _inet6(data: bytes) -> str:
 
 
 def _reader(column: ColumnDefinition, logged: LoggedColumn, charsets: Charsets) -> Reader:
+    _check(column, _uncompressed(logged), charsets)
+    if column.type in INTEGER_BYTES:
+        return values.integer_reader(INTEGER_BYTES[column.type], signed=not column.unsigned)
+    plain_type = _uncompressed(logged).type
+    read = _READERS[plain_type](logged.metadata)
+    return read if plain_type == logged.type else values.compressed_reader(read)
+
+
+def _uncompressed(logged: LoggedColumn) -> LoggedColumn:
+    """Return how a column would be logged without MariaDB's attribute COMPRESSED."""
+    if logged.type == values.BLOB_COMPRESSED:
+        return logged._replace(type=values.BLOB)
+    if logged.type == values.VARCHAR_COMPRESSED:  # Its length includes a header byte.
+        return logged._replace(type=values.VARCHAR, metadata=logged.metadata - 1)
+    return logged
+
+
+def _check(column: ColumnDefinition, logged: LoggedColumn, charsets: Charsets) -> None:
     if logged.type in (values.TIME, values.DATETIME, values.TIMESTAMP):
         raise MismatchError(f"the column {column.name} has the format of MySQL 5.5, which ALTER TABLE FORCE upgrades")
     is_mariadb_vector = (column.type, logged.type) == ("vector", values.VARCHAR)
@@ -219,9 +264,6 @@ def _reader(column: ColumnDefinition, logged: LoggedColumn, charsets: Charsets) 
     # Whether a TIMESTAMP is nullable by default depends on the session.
     if logged.nullable != column.nullable and (logged.nullable or column.type != "timestamp"):
         raise MismatchError(f"the column {column.name} is {'' if logged.nullable else 'not '}nullable in its rows")
-    if column.type in INTEGER_BYTES:
-        return values.integer_reader(INTEGER_BYTES[column.type], signed=not column.unsigned)
-    return _READERS[logged.type](logged.metadata)
 
 
 def _expected_metadata(column: ColumnDefinition, charsets: Charsets) -> int | None:

@@ -4,6 +4,7 @@ The values have the forms that ``column_types`` describes.
 """
 
 import struct
+import zlib
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -14,7 +15,10 @@ Reader = Callable[[bytes, int], tuple[Any, int]]
 TINY, SHORT, LONG, FLOAT, DOUBLE = 1, 2, 3, 4, 5
 TIMESTAMP, LONGLONG, INT24, DATE, TIME, DATETIME, YEAR = 7, 8, 9, 10, 11, 12, 13
 VARCHAR, BIT, TIMESTAMP2, DATETIME2, TIME2 = 15, 16, 17, 18, 19
+BLOB_COMPRESSED, VARCHAR_COMPRESSED = 140, 141
 VECTOR, JSON, DECIMAL, ENUM, SET, BLOB, STRING, GEOMETRY = 242, 245, 246, 247, 248, 252, 254, 255
+_NOT_COMPRESSED: Final = 0
+_WITHOUT_ZLIB_WRAPPER: Final = 8
 _DIGIT_BYTES: Final = (0, 1, 1, 2, 2, 3, 3, 4, 4, 4)
 _FRACTION_MICROS: Final = (0, 10_000, 100, 1)
 """The unit of a fraction of a second, by its bytes."""
@@ -38,6 +42,20 @@ def bytes_reader(length_bytes: int) -> Reader:
         start = at + length_bytes
         end = start + int.from_bytes(data[at:start], "little")
         return data[start:end], end
+
+    return read
+
+
+def compressed_reader(read_bytes: Reader) -> Reader:
+    """Read a COMPRESSED column of MariaDB. A header byte has the method, and the size of the length that follows it."""
+
+    def read(data: bytes, at: int) -> tuple[bytes, int]:
+        stored, end = read_bytes(data, at)
+        if not stored or stored[0] == _NOT_COMPRESSED:
+            return stored[1:], end
+        start = 1 + (stored[0] & 7)
+        window_bits = -zlib.MAX_WBITS if stored[0] & _WITHOUT_ZLIB_WRAPPER else zlib.MAX_WBITS
+        return zlib.decompressobj(window_bits).decompress(stored[start:], int.from_bytes(stored[1:start])), end
 
     return read
 

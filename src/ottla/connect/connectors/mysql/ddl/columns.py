@@ -57,6 +57,8 @@ class ColumnClause:
         self.has_default = False
         """It has one other than NULL, which may be an expression."""
         self.is_declared_null = False
+        self.is_versioned = False
+        """It makes its table system-versioned."""
         self.foreign_key: ForeignKey | None = None
         self._parse_table = parse_table
         if is_mariadb and self.column.type == "json":
@@ -71,6 +73,13 @@ class ColumnClause:
             column.charset = column.charset or charset
         elif tokens.accept("NOT NULL"):
             column.nullable = False
+        elif tokens.accept("WITH SYSTEM VERSIONING"):
+            self.is_versioned = True
+        elif tokens.accept("AS ROW END"):
+            if column.type != "timestamp":
+                raise DdlError("system versioning by transaction IDs is not supported")
+            column.is_row_end = True
+            self.is_generated = True
         elif tokens.accept("SERIAL DEFAULT VALUE"):
             column.nullable = False
             column.auto_increment = True

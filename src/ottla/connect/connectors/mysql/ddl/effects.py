@@ -10,7 +10,7 @@ _CAPACITIES: Final = {
     **dict.fromkeys(("mediumtext", "mediumblob"), 1 << 24),
     **dict.fromkeys(("longtext", "longblob"), 1 << 32),
 }
-_CHARACTER_BYTES_MAX: Final = 4
+CHARACTER_BYTES_MAX: Final = 4
 
 
 def keeps_values(old: ColumnDefinition, new: ColumnDefinition, *, is_strict: bool) -> bool:
@@ -51,7 +51,7 @@ def _holds_text(old: ColumnDefinition, new: ColumnDefinition, *, is_strict: bool
     needed = _capacity(old)
     counts_bytes = new.type in _CAPACITIES
     if counts_bytes and not is_strict and (old.type not in _CAPACITIES or old.charset != new.charset):
-        needed *= _CHARACTER_BYTES_MAX
+        needed *= CHARACTER_BYTES_MAX
     return _capacity(new) >= needed
 
 

@@ -40,6 +40,8 @@ class ColumnDefinition(Struct, kw_only=True, omit_defaults=True):
     """A literal without its quotes. For the current time it is the epoch."""
     default_kind: Literal["text", "hex", "bits", "now"] = "text"
     auto_increment: bool = False
+    is_row_end: bool = False
+    """It is declared AS ROW END, for system versioning."""
     comment: str | None = None
 
     @property
@@ -65,6 +67,8 @@ class TableDefinition(Struct, kw_only=True, omit_defaults=True):
     """Columns by the name of the index, which is ``PRIMARY`` for the primary key."""
     hash_columns: int = 0
     """MariaDB appends a hidden column for each unique key that is too long for an index."""
+    is_versioned: bool = False
+    """MariaDB's system versioning. Unless the start and the end of a row are declared, they are two hidden columns."""
     comment: str | None = None
     foreign_keys: list[ForeignKey] | None = None
     """None in the definitions that earlier releases stored."""

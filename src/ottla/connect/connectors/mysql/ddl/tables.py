@@ -7,7 +7,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.connect.connectors.mysql.ddl.columns import ColumnClause, accept_charset, parse_default
-from ottla.connect.connectors.mysql.ddl.effects import keeps_values
+from ottla.connect.connectors.mysql.ddl.effects import CHARACTER_BYTES_MAX, keeps_values
 from ottla.connect.connectors.mysql.ddl.foreign_keys import TableParser, next_name, parse_references, without_key
 from ottla.connect.connectors.mysql.ddl.model import (
     BINARIES,
@@ -21,6 +21,7 @@ from ottla.connect.connectors.mysql.ddl.tokens import DdlError, Tokens
 
 _OTHER_ELEMENTS: Final = ("INDEX", "KEY", "FULLTEXT", "SPATIAL", "CHECK", "PARTITION", "PERIOD FOR")
 _KEY_WORDS: Final = ("PRIMARY", "UNIQUE", "FOREIGN", "CHECK")
+_INDEX_BYTES_MAX: Final = 3072
 
 
 class Dialect(Struct, frozen=True, kw_only=True):
@@ -70,7 +71,7 @@ class TableEditor:
         elif tokens.accept("FOREIGN KEY"):
             self._add_foreign_key(name, tokens)
         elif tokens.accept("SYSTEM VERSIONING"):
-            raise DdlError("system-versioned tables are not supported")
+            self._table.is_versioned = True
         elif not tokens.accept(*_OTHER_ELEMENTS, "VECTOR KEY", "VECTOR INDEX"):
             tokens.accept("COLUMN")
             is_optional = tokens.accept("IF NOT EXISTS")
@@ -122,7 +123,7 @@ class TableEditor:
             elif tokens.accept("COMMENT =", "COMMENT"):
                 self._table.comment = tokens.string()
             elif tokens.accept("SYSTEM VERSIONING"):
-                raise DdlError("system-versioned tables are not supported")
+                self._table.is_versioned = True
             elif tokens.take().keyword == "SELECT":
                 raise DdlError("the columns come from a query")
 
@@ -147,10 +148,16 @@ class TableEditor:
         for name, key in self._keys:
             if unknown := [part for part in key if part.lower() not in columns]:
                 raise DdlError(f"the key column {unknown[0]} is unknown")
-            names = [columns[part.lower()].name for part in key]
+            # The server adds the row's end to each key. The current rows are unique without it.
+            names = [columns[part.lower()].name for part in key if not columns[part.lower()].is_row_end]
+            if not names:
+                continue
             table.unique_keys.setdefault(name or self._key_name(names[0]), names)
         for name in table.unique_keys.get(PRIMARY, ()):
             columns[name.lower()].nullable = False
+        if self._dialect.is_mariadb:  # It also hashes a long key that does not say USING HASH.
+            keys = ([columns[name.lower()] for name in key] for key in table.unique_keys.values())
+            table.hash_columns = max(table.hash_columns, sum(map(_may_be_hashed, keys)))
         self._finish_foreign_keys()
         added = (*table.added_columns, *(clause.column.name.lower() for clause in self._added))
         table.added_columns = [name for name in added if name in columns] if self._before.columns else []
@@ -229,6 +236,7 @@ class TableEditor:
 
     def _clause(self, tokens: Tokens) -> ColumnClause:
         clause = ColumnClause(tokens, self._parse_table, is_mariadb=self._dialect.is_mariadb)
+        self._table.is_versioned |= clause.is_versioned
         if clause.is_generated:
             self._generated.append(clause.column)
         if clause.foreign_key is not None and self._dialect.has_inline_references:
@@ -256,6 +264,8 @@ class TableEditor:
     def _drop(self, tokens: Tokens) -> None:
         if tokens.accept("PRIMARY KEY"):
             self.drop_key(PRIMARY)
+        elif tokens.accept("SYSTEM VERSIONING"):
+            self._table.is_versioned = False
         elif subject := tokens.accept("INDEX", "KEY", "CONSTRAINT", "FOREIGN KEY"):
             tokens.accept("IF EXISTS")
             name = tokens.name()
@@ -278,6 +288,13 @@ class TableEditor:
             return
         if tokens.accept("SET DEFAULT", "DROP DEFAULT"):
             parse_default(self._new[old], tokens)
+
+
+def _may_be_hashed(key: list[ColumnDefinition]) -> bool:
+    """Return True if a unique key may be too long for an index."""
+    if any(column.type.endswith(("text", "blob")) for column in key):
+        return True
+    return sum(column.length or 0 for column in key) * CHARACTER_BYTES_MAX > _INDEX_BYTES_MAX
 
 
 def _key_type(column: ColumnDefinition) -> object:

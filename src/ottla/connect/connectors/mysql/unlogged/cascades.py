@@ -46,9 +46,9 @@ class Cascades:
         operation = OPERATIONS[event.kind]
         if operation == "c" or event.body[6] & _WITHOUT_FOREIGN_KEY_CHECKS:
             return
-        if operation == "d":
+        if operation == "d" or self._deletes_by_update(parent, table_map, event):
             self._mark(parent, self._after_delete(parent, set()), marks)
-        elif any(self._is_fresh(table, marks) for table in self._after_update(parent, None, set())):
+        if operation == "u" and any(self._is_fresh(table, marks) for table in self._after_update(parent, None, set())):
             columns = self._changed_columns(parent, table_map, event)
             self._mark(parent, self._after_update(parent, columns, set()), marks)
 
@@ -100,13 +100,30 @@ class Cascades:
         names = (column.name.lower() for column in definition.columns)
         watched = [(index, name) for index, name in enumerate(names) if name in referenced]
         try:
-            if parent not in self._readers or self._readers[parent][0] != table_map:
-                self._readers[parent] = table_map, RowReader(TableMap(table_map), definition, self._capture.charsets)
-            rows = self._readers[parent][1].rows(event)
+            rows = self._reader(parent, table_map).rows(event)
             images = zip(rows, rows, strict=True)
             return {name for before, after in images for index, name in watched if before[index] != after[index]}
         except (MismatchError, PermanentError):
             return None
+
+    def _deletes_by_update(self, parent: TableId, table_map: bytes, event: Event) -> bool:
+        """Return True if an update may end a row of a system-versioned table, which is how its deletes are logged."""
+        definition = self._definitions.get(parent)
+        if definition is None or not definition.is_versioned:
+            return False
+        try:
+            reader = self._reader(parent, table_map)
+            rows = reader.rows(event)
+            changes = (reader.current_change("u", old, new) for old, new in zip(rows, rows, strict=True))
+            return any(operation == "d" for operation, _, _ in filter(None, changes))
+        except (MismatchError, PermanentError):
+            return True
+
+    def _reader(self, parent: TableId, table_map: bytes) -> RowReader:
+        if parent not in self._readers or self._readers[parent][0] != table_map:
+            reader = RowReader(TableMap(table_map), self._definitions[parent], self._capture.charsets)
+            self._readers[parent] = table_map, reader
+        return self._readers[parent][1]
 
     def _find_children(self) -> dict[TableId, list[tuple[TableId, ForeignKey]]]:
         """Walk up from the captured tables. Parents that the history lacks are taken as the server has them now."""
