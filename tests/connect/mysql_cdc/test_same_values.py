@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from harness.mysql_cdc.database import CdcDatabase, changes, started
+from harness.mysql_cdc import scenario
+from harness.mysql_cdc.database import CdcDatabase, changes, read_until, started
 
 SERVERS_IN_CI = ("mariadb", "mysql-8.4")
 
@@ -49,6 +50,21 @@ def test_fractions_of_timestamps(database: CdcDatabase) -> None:
     assert assert_same(database, table, insert) == [
         {"at": f"1970-01-01T00:01:00.{digits}Z"} for digits in ("000", "500")
     ]
+
+
+def test_the_delete_of_a_stale_key_has_a_value_for_each_required_column(database: CdcDatabase) -> None:
+    types = [name.removesuffix(" null") for name in scenario.COLUMNS if name not in ("uuid", "vector(2)")]
+    columns = ", ".join(f"c{index} {name} NOT NULL" for index, name in enumerate(types))
+    values = ", ".join(
+        values.split("; ")[0] for name, values in scenario.COLUMNS.items() if name.removesuffix(" null") in types
+    )
+    database.sql(scenario.SESSION, f"CREATE TABLE t (id int KEY, {columns})", f"INSERT INTO t VALUES (1, {values})")
+    source = database.source()
+    source.read(1)
+    database.sql("TRUNCATE t")
+    [(operation, row)] = changes(read_until(source, lambda record: record.value is None))
+    assert operation == "d"
+    assert [name for index, name in enumerate(types) if row[f"c{index}"] is None] == []
 
 
 @pytest.mark.servers("mariadb")

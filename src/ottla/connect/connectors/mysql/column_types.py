@@ -44,14 +44,14 @@ def _vector(data: bytes) -> list[float]:
 
 
 _PLAIN_TYPES: Final = {
-    **dict.fromkeys(GEOMETRIES, ValueType(GEOMETRY, _geometry)),
-    "point": ValueType(POINT, _point),
-    "double": ValueType(FLOAT64),
-    "year": ValueType(semantic("int32", "time.Year")),
+    **dict.fromkeys(GEOMETRIES, ValueType(GEOMETRY, _geometry, _geometry(b""))),
+    "point": ValueType(POINT, _point, _point(b"")),
+    "double": ValueType(FLOAT64, zero=0.0),
+    "year": ValueType(semantic("int32", "time.Year"), zero=0),
     "json": text_type("data.Json"),
     "uuid": text_type("data.Uuid"),
     "vector": ValueType(
-        replace(array_of(DataType("float32")), name="io.debezium.data.FloatVector", version=1), _vector
+        replace(array_of(DataType("float32")), name="io.debezium.data.FloatVector", version=1), _vector, []
     ),
 }
 
@@ -100,10 +100,10 @@ class ColumnTypes:
             **dict.fromkeys(INTEGER_BYTES, lambda: self._integer(column)),
             **dict.fromkeys(BINARIES, lambda: value_types.binary_type(self._options.binary_mode)),
             "decimal": lambda: value_types.decimal_type(self._options.decimal_mode, length, column.scale),
-            "float": lambda: ValueType(DataType("float32") if column.scale is None else FLOAT64, shortest_float32),
+            "float": lambda: ValueType(DataType("float32") if column.scale is None else FLOAT64, shortest_float32, 0.0),
             "bit": lambda: _bits(length),
-            "enum": lambda: ValueType(semantic("string", "data.Enum", allowed=allowed)),
-            "set": lambda: ValueType(semantic("string", "data.EnumSet", allowed=allowed)),
+            "enum": lambda: ValueType(semantic("string", "data.Enum", allowed=allowed), zero=""),
+            "set": lambda: ValueType(semantic("string", "data.EnumSet", allowed=allowed), zero=""),
             "date": lambda: temporal_types.date_type(mode),
             "time": self._time,
             "datetime": lambda: temporal_types.timestamp_type(mode, length),
@@ -126,7 +126,8 @@ class ColumnTypes:
 
 def _bits(length: int) -> ValueType:
     schema = semantic("bytes", "data.Bits", length=str(length))
-    return ValueType(schema, partial(int.to_bytes, length=(length + 7) // 8, byteorder="little"))
+    size = (length + 7) // 8
+    return ValueType(schema, partial(int.to_bytes, length=size, byteorder="little"), bytes(size))
 
 
 def _zoned_timestamp(digits: int) -> ValueType:
