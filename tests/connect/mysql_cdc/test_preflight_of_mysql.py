@@ -1,5 +1,7 @@
 """The SQL of the preflight check gives an account what the connector needs."""
 
+import pytest
+
 from harness.mysql_cdc.database import CdcDatabase, changes, read_until, started
 from harness.preflight import findings_of
 
@@ -45,3 +47,17 @@ def test_a_server_id_that_is_in_use_is_a_warning_except_for_the_connector_that_h
         ]
     [finding] = findings_of(config | {"database.server.id": "1"})
     assert finding.problem.startswith("the server itself has database.server.id=1")
+
+
+@pytest.mark.parametrize("privilege", ["SELECT (id)", "INSERT"])
+def test_a_table_that_is_listed_but_cannot_be_read(database: CdcDatabase, privilege: str) -> None:
+    user = f"partial_{database.name}"
+    account = f"{user}@'127.0.0.1'"
+    database.sql("CREATE TABLE t (id int PRIMARY KEY, v int)", f"CREATE USER {account} IDENTIFIED BY 'a password'")
+    database.sql(f"GRANT RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {account}")
+    database.sql(f"GRANT {privilege} ON t TO {account}")
+    settings = {"database.user": user, "database.password": "a password", "table.include.list": f"{database.name}.t"}
+    [finding] = findings_of(database.config(settings))
+    assert (finding.severity, finding.problem) == ("error", f"the account cannot read {database.name}.t")
+    database.sql(finding.sql or "")
+    assert findings_of(database.config(settings)) == []

@@ -5,10 +5,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from ottla.connect.api import Finding, SourceContext, Values
+from ottla.connect.connectors.debezium.snapshot_queue import Request
 from ottla.connect.connectors.mysql.binlog.replica_id import other_user
 from ottla.connect.connectors.mysql.capture import Capture
-from ottla.connect.connectors.mysql.connection import Connection, RefusedError
+from ottla.connect.connectors.mysql.connection import ACCESS_DENIED, Connection, RefusedError
 from ottla.connect.connectors.mysql.options import ConnectionOptions
+from ottla.connect.connectors.mysql.scan import Scan
 from ottla.connect.connectors.mysql.unlogged import checks
 
 _GLOBAL_GRANT: Final = re.compile(r"GRANT (.+?) ON \*\.\* TO ")
@@ -28,13 +30,15 @@ def preflight(config: Values, context: SourceContext, connector: str) -> Iterato
         yield from missing
         yield from _missing_lock(capture, granted)
         yield from _taken_server_id(capture)
+        unreadable = list(_unreadable_tables(capture))
+        yield from unreadable
         try:
-            yield from checks.server_findings(capture)
+            yield from (finding for finding in checks.server_findings(capture) if finding not in unreadable)
         except RefusedError:
             if not missing:
                 raise
             # The other checks need the missing privileges.
-            yield from checks.hidden_tables(capture)
+            yield from (finding for finding in checks.hidden_tables(capture) if finding not in unreadable)
         if not capture.captured():
             problem = "no table that the account can see matches the include and exclude lists"
             yield Finding(problem=problem, severity="warning")
@@ -55,6 +59,21 @@ def _missing_lock(capture: Capture, granted: set[str]) -> Iterator[Finding]:
             sql=f"GRANT RELOAD ON *.* TO {capture.server.account()};",
             severity="warning",
         )
+
+
+def _unreadable_tables(capture: Capture) -> Iterator[Finding]:
+    """The catalog also lists a table on which the account has other privileges, or SELECT on only some columns."""
+    for table in capture.captured():
+        try:
+            _, definition = capture.server.describe(table)
+            if capture.options.snapshot_mode != "no_data":
+                scan = Scan(capture, definition, Request(table, "blocking"), None)
+                capture.connection.query(f"{scan.select(ordered=False)} LIMIT 0")
+        except RefusedError as error:
+            if error.code in ACCESS_DENIED:
+                yield checks.missing_select(capture, table)
+        except ValueError as error:
+            yield Finding(problem=f"{table} cannot be captured, because {error}: exclude it")
 
 
 def _taken_server_id(capture: Capture) -> Iterator[Finding]:
