@@ -10,7 +10,7 @@ from harness.mysql_cdc.servers import SERVER_NAMES, Replica, ServerName, binlog_
 from harness.preflight import findings_of
 from ottla.connect.api import PermanentError
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(240)]  # Each test starts two servers.
 
 
 class Pair:
@@ -27,18 +27,13 @@ class Pair:
         copy.source.restart({"database.port": str(self.database.server.port)})
 
 
-@pytest.fixture(params=[pytest.param(name, marks=pytest.mark.soak) for name in SERVER_NAMES])
+@pytest.fixture(params=SERVER_NAMES)
 def pair(request: pytest.FixtureRequest) -> Iterator[Pair]:
     name: ServerName = request.param
     with binlog_server(name=name) as primary, replica_of(primary) as replica, CdcDatabase(primary) as database:
         yield Pair(database, replica)
 
 
-@pytest.mark.parametrize(
-    "pair",
-    ["mysql-8.4", *(pytest.param(name, marks=pytest.mark.soak) for name in ("mariadb", "mysql-9"))],
-    indirect=True,
-)
 def test_each_change_arrives_once_although_the_failover_is_amid_a_transaction(pair: Pair) -> None:
     database = pair.database
     copy = Copy(database)

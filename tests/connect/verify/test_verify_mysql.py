@@ -55,6 +55,7 @@ def test_all_column_types_are_equal_from_the_snapshot_and_from_the_stream(
     assert sorted(table["rows"] for table in report["tables"]) == [1, 2, 6, 12]
 
 
+@pytest.mark.soak
 def test_rows_are_repaired_whatever_the_types_of_their_keys(verifier: Verifier, database: CdcDatabase) -> None:
     prefix = unique("shop")
     names = [f"k{index}" for index in range(len(KEYS))]
