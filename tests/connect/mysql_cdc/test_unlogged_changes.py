@@ -22,7 +22,13 @@ STEPS = (
     ("ALTER TABLE t ADD plain int, ADD KEY (n), COMMENT 'x'", ""),
     ("ALTER TABLE t ALTER plain SET DEFAULT 1", "t"),
     ("ALTER TABLE t ALTER plain SET DEFAULT 2", ""),
-    ("ALTER TABLE t MODIFY n bigint NOT NULL, MODIFY s text CHARSET latin1, MODIFY d decimal(9,3)", ""),
+    ("ALTER TABLE t MODIFY n bigint NOT NULL, MODIFY s text CHARSET latin1, MODIFY d decimal(9,2)", ""),
+    ("ALTER TABLE t MODIFY d decimal(9,3)", "t"),
+    ("ALTER TABLE t ADD f float, ADD at datetime, ADD ts timestamp NULL", ""),
+    ("ALTER TABLE t MODIFY f double", "t"),
+    ("ALTER TABLE t MODIFY at datetime(3)", ""),
+    ("ALTER TABLE t MODIFY at datetime(6)", "t"),
+    ("ALTER TABLE t MODIFY ts timestamp(3) NULL", "t"),
     ("ALTER TABLE t MODIFY e enum('c', 'b', 'a')", ""),
     ("ALTER TABLE t CONVERT TO CHARACTER SET utf8mb4", ""),
     ("ALTER TABLE t CONVERT TO CHARACTER SET ascii", "t"),
@@ -144,11 +150,11 @@ def test_a_statement_that_writes_through_a_view_causes_backfills(database: CdcDa
 
 
 @pytest.mark.servers("mariadb")
-def test_rows_that_were_logged_before_a_rollback_to_a_savepoint(database: CdcDatabase) -> None:
-    """With GTIDs, MySQL refuses such a transaction."""
+@pytest.mark.parametrize("lasting", ["INSERT INTO plain VALUES (1)", "CREATE TEMPORARY TABLE scratch (id int)"])
+def test_rows_that_were_logged_before_a_rollback_to_a_savepoint(database: CdcDatabase, lasting: str) -> None:
     database.sql(*TABLES, "CREATE TABLE plain (id int) ENGINE MyISAM")
     copy = Copy(database)
-    database.sql("BEGIN", "UPDATE t SET v = 1 WHERE id = 1", "SAVEPOINT s", "INSERT INTO plain VALUES (1)")
+    database.sql("BEGIN", "UPDATE t SET v = 1 WHERE id = 1", "SAVEPOINT s", lasting)
     database.sql("DELETE FROM t WHERE id = 2", "INSERT INTO t VALUES (50, 0)", "ROLLBACK TO s", "COMMIT")
     copy.settle()
     assert ("c", {"id": 50, "v": 0}) in copy.events()

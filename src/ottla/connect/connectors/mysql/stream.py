@@ -361,7 +361,7 @@ class Stream:
             self._commit(event)
 
     def _roll_back(self, transaction: _Transaction) -> None:
-        """The server only logs a rollback, after the rows that it undoes, if a non-transactional table was written."""
+        """The server only logs a rollback, after the rows that it undoes, if something else cannot be undone."""
         for table in transaction.tables.values():
             if table is not None and table.is_captured:
                 self._marks(transaction).mark(table.schema.id, "changes to it were rolled back after they were logged")

@@ -11,6 +11,7 @@ _CAPACITIES: Final = {
     **dict.fromkeys(("longtext", "longblob"), 1 << 32),
 }
 CHARACTER_BYTES_MAX: Final = 4
+_MILLISECOND_DIGITS: Final = 3
 
 
 def keeps_values(old: ColumnDefinition, new: ColumnDefinition, *, is_strict: bool) -> bool:
@@ -33,6 +34,20 @@ def keeps_values(old: ColumnDefinition, new: ColumnDefinition, *, is_strict: boo
             return old.type == "binary" and old.length == new.length
         return is_strict or _capacity(new) >= _capacity(old)
     return old.type == new.type and _holds_same_type(old, new, is_strict=is_strict)
+
+
+def keeps_notation(old: ColumnDefinition, new: ColumnDefinition) -> bool:
+    """Return True if events write a value as before. A consumer without schemas could not tell two notations apart."""
+    old_digits = old.length or 0
+    new_digits = new.length or 0
+    match old.type:
+        case "decimal":  # It is an unscaled integer.
+            return old.scale == new.scale
+        case "datetime":
+            return (old_digits <= _MILLISECOND_DIGITS) == (new_digits <= _MILLISECOND_DIGITS)
+        case "timestamp":  # It is text with all digits.
+            return old_digits == new_digits
+    return True
 
 
 def _keeps_characters(old: str | None, new: str | None) -> bool:
