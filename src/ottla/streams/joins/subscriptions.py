@@ -1,7 +1,7 @@
 """The messages of a foreign-key join, in the formats of Kafka Streams (KIP-213).
 
 - Subscription: version, instruction, hash, primary key, 4 bytes of the left table's partition.
-- Response: version, hash, the right table's value. An empty value cannot be told from a missing one.
+- Response: version, hash, the right table's value. A bit of the version tells an empty value from a missing one.
 - Key of the subscription store: 4 bytes of length, foreign key, primary key.
 
 The hash is of the left table's serialized value. A deleted row has none, which the high bit of the version says.
@@ -18,6 +18,8 @@ from ottla.formats.serdes import Serde
 _SUBSCRIPTION_VERSION: Final = 1
 _RESPONSE_VERSION: Final = 0
 _NO_HASH: Final = 0x80
+_EMPTY_VALUE: Final = 0x40
+"""Marks a response whose right value has no bytes. Kafka Streams has no such flag, and takes that row for missing."""
 _HASH_BYTES: Final = 16
 _PARTITION_BYTES: Final = 4
 _HASH_SEED: Final = 104_729
@@ -84,12 +86,17 @@ def response_serde(value: Serde) -> Serde:
     """Return the serde of responses whose values have this serde."""
 
     def serialize(response: Response) -> bytes:
-        head = bytes([_version_byte(_RESPONSE_VERSION, response.value_hash)]) + response.value_hash
-        return head if response.value is None else head + value.serialize(response.value)
+        version = _version_byte(_RESPONSE_VERSION, response.value_hash)
+        data = None if response.value is None else value.serialize(response.value)
+        if data == b"":
+            version |= _EMPTY_VALUE
+        return bytes([version]) + response.value_hash + (data or b"")
 
     def deserialize(data: bytes) -> Response:
-        hash_end = 1 + _hash_size(data, _RESPONSE_VERSION, other_bytes=1)
-        right_value = value.deserialize(data[hash_end:]) if len(data) > hash_end else None
+        is_empty = bool(data) and data[0] & ~_NO_HASH == _RESPONSE_VERSION | _EMPTY_VALUE
+        version = _RESPONSE_VERSION | _EMPTY_VALUE if is_empty else _RESPONSE_VERSION
+        hash_end = 1 + _hash_size(data, version, other_bytes=1)
+        right_value = value.deserialize(data[hash_end:]) if is_empty or len(data) > hash_end else None
         return Response(data[1:hash_end], right_value)
 
     return Serde(f"subscription response of {value.name}", serialize, deserialize)

@@ -269,6 +269,11 @@ def test_values_without_a_declared_type_keep_their_classes(route: Route) -> None
 
 
 @pytest.mark.parametrize("route", ROUTES)
+def test_a_value_without_bytes_is_not_a_missing_one(route: Route) -> None:
+    assert_unchanged(route, ["", "a"], str)
+
+
+@pytest.mark.parametrize("route", ROUTES)
 def test_numpy_values_come_back_unchanged(route: Route) -> None:
     numpy = pytest.importorskip("numpy")
     values = [numpy.float32(0.1), numpy.float64("nan"), numpy.float64(1.5), numpy.int64(2**62), numpy.bool_(True)]
