@@ -76,4 +76,4 @@ def _has_plain_default(field: inspect.Field) -> bool:
     else:
         expected = _SCALAR_TYPES.get(type(field.default))
     options = field.type.types if isinstance(field.type, inspect.UnionType) else (field.type,)
-    return expected in map(type, options)
+    return expected is not None and any(isinstance(option, expected) for option in options)
