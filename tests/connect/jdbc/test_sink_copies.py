@@ -434,3 +434,19 @@ def test_a_decimal_key_in_sqlite_never_becomes_two_rows(sqlite: Db) -> None:
             sink.put([topics.write("t", id=(DataType("decimal", scale=2), Decimal(key)), n=(INT, number))])
         assert sqlite.rows() == [(1.5, 2)]
         assert len(sink.dead_letters) == 1
+
+
+def test_events_without_a_key_wait_until_their_table_has_one_and_stop_no_other(sqlite: Db) -> None:
+    topics = Topics()
+    keyless = [replace(topics.write("t", number, id=(INT, number)), key=None, timestamp_ms=5) for number in (0, 1)]
+    events = [*keyless, topics.write("other", id=(INT, 1))]
+    with sqlite.sink(EVOLVE | {"errors.tolerance": "none"}, DEBEZIUM_SINK) as sink:
+        for _ in range(2):
+            sink.restart()
+            sink.put(events)
+            assert "the change events in t have no key, and wait" in str(sink.waiting)
+            assert sink.offsets == {("t", 0): 0, ("t", 1): 0, ("other", 0): 1}
+        sink.put([replace(topics.write("t", id=(INT, key)), timestamp_ms=6) for key in (0, 1)])
+        assert "change events without a key in t were skipped" in str(sink.waiting)
+        assert sink.offsets == topics.ends
+    assert (sqlite.rows(), sqlite.rows("other")) == ([(0,), (1,)], [(1,)])

@@ -101,7 +101,7 @@ class Actions:
     def of(self, record: SinkRecord) -> Action | None:
         """Return a record's action, or None if it changes no document. Raises ``ValueError``."""
         layout = self._layout
-        ids = layout.ids_without_key if self._ignores("key", record.topic) else layout.ids
+        ids = self.ids(record.topic)
         # Any other destination is a log, which gets each event as it is.
         is_copy = ids == "record.key" and layout.data_streams is None
         event = read_event(record, envelopes=is_copy, markers=is_copy and self._deletes)
@@ -140,6 +140,10 @@ class Actions:
             unchanged=unchanged if is_copy else (),
             is_captured=event is not None and is_captured(record, event),
         )
+
+    def ids(self, topic: str) -> IdStrategy:
+        """Return how the documents of a topic are identified."""
+        return self._layout.ids_without_key if self._ignores("key", topic) else self._layout.ids
 
     def _skips(self, record: SinkRecord, event: ChangeEvent) -> bool:
         """Return True if the event of an envelope is not applied. Raises ``ValueError``."""

@@ -13,6 +13,7 @@ from ottla.connect.api import (
     TopicPartition,
     Values,
 )
+from ottla.connect.connectors.changes.keyless import KeylessEvents
 from ottla.connect.connectors.elasticsearch.actions import Action, Actions, Layout
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, Item, RequestError, UnavailableError
 from ottla.connect.connectors.elasticsearch.incomplete import MARKER, IncompleteDocuments
@@ -39,16 +40,19 @@ class BulkTask(ResumableTask[Action]):
         self._cluster = cluster
         self._actions = Actions(config, layout)
         self._indexes = Indexes(cluster, layout, compact_maps=config["compact.map.entries"])
+        skips_bad_records = config["drop.invalid.message"] or config["errors.tolerance"] == "all"
+        self._keyless = KeylessEvents(lambda topic: self._actions.ids(topic) == "record.key" and not skips_bad_records)
         can_replay = config["behavior.on.version.conflict"] in ("ignore", "warn")
         self._incomplete = IncompleteDocuments(cluster, can_replay=can_replay)
 
     def assigned(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
         self._incomplete.notices.release(offsets)
+        self._keyless.release(offsets)
         return offsets
 
     def plan(self, records: Sequence[SinkRecord]) -> Iterator[Action]:
         on_null = self._config["behavior.on.null.values"]
-        for record in records:
+        for record in self._keyless.others(records):
             if record.value is None and on_null != "delete":
                 if on_null == "fail":
                     self.report(
@@ -87,8 +91,8 @@ class BulkTask(ResumableTask[Action]):
         self._incomplete.check()
         notices = self._incomplete.notices
         lines = [*notices.lines, *self._indexes.narrow_fields.values(), *self._actions.skipped.values()]
-        self.context.waiting("; ".join(lines) or None)
-        return notices.committable(offsets)
+        self.context.waiting("; ".join(lines + self._keyless.lines) or None)
+        return self._keyless.committable(notices.committable(offsets))
 
     def close(self) -> None:
         self._cluster.close()

@@ -15,6 +15,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.connect.api import ConfigError, RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition
+from ottla.connect.connectors.changes.keyless import KeylessEvents
 from ottla.connect.connectors.jdbc.connection import connect
 from ottla.connect.connectors.jdbc.databases.address import Address
 from ottla.connect.connectors.jdbc.sink.alterations import TableBusyError
@@ -56,6 +57,8 @@ class JdbcSinkTask(SinkTask):
         self._options = options
         self._context = context
         self._reader = ChangeReader(options, context.partition_counts)
+        # With a dead letter queue, an event without a key goes there.
+        self._keyless = KeylessEvents(lambda _: options.key_mode == "record_key" and not options.is_tolerant)
         self._store = WaitingStore()
         self._is_idle = True
         """There has been no put since the last flush."""
@@ -75,12 +78,14 @@ class JdbcSinkTask(SinkTask):
 
     def assigned(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
         self._partitions.update(offsets)
+        self._keyless.release(offsets)
         self._holds = {partition: hold for partition, hold in self._holds.items() if partition not in offsets}
         for partition in offsets:
             self._store.release(partition)
         return offsets
 
     def put(self, records: Sequence[SinkRecord]) -> None:
+        records = self._keyless.others(records)
         reported: set[int] = set()
         self._is_idle = False
         if len(records) >= _BACKLOG_RECORDS:
@@ -108,7 +113,9 @@ class JdbcSinkTask(SinkTask):
                 self._resolve(session)
         self._is_idle = True
         self._show_status()
-        written = {**offsets, **{partition: hold.offset for partition, hold in self._holds.items()}}
+        written = self._keyless.committable(
+            {**offsets, **{partition: hold.offset for partition, hold in self._holds.items()}}
+        )
         for partition in written if self._store.counts() else ():
             if (first := self._store.first_offset(partition)) is not None:
                 written[partition] = min(first, written[partition])
@@ -153,7 +160,7 @@ class JdbcSinkTask(SinkTask):
             reasons.append(f"table {table}: {waiting}, {self._store.first_reason(table) or 'to be applied in turn'}")
         if self._store.counts() and self._context.task_count > 1:
             reasons.append("changes that depend on each other in a cycle need tasks.max=1")
-        self._context.waiting("; ".join([*reasons, *self._reader.skipped.values()]) or None)
+        self._context.waiting("; ".join([*reasons, *self._reader.skipped.values(), *self._keyless.lines]) or None)
 
     def _disconnect(self) -> None:
         if self._session is not None:
