@@ -373,3 +373,15 @@ def test_a_log_of_change_events_keeps_a_null_beside_a_default(lake: Lake) -> Non
     with lake.sink(UNWRAP) as sink:
         deliver(sink, source.records)
     assert lake.rows() == [{"id": 1, "note": None}]
+
+
+def test_a_name_that_no_table_can_have_stops_no_other_table(lake: Lake) -> None:
+    sources = [Source(name, id=INT) for name in ("100%", "Order", "order")]
+    for key, source in enumerate(sources):
+        source.emit("c", id=key)
+    with lake.recipe() as sink:
+        deliver(sink, [record for source in sources for record in source.records])
+        assert "cannot write lake.100%" in str(sink.waiting)
+        assert "the rows of shop.public.Order would be mixed with those of shop.public.order" in str(sink.waiting)
+        assert list(sink.offsets.values()).count(0) == 2
+    assert copy_of(lake, sources[2], "lake.order") == [{"id": 2}]

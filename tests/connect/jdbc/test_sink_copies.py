@@ -450,3 +450,15 @@ def test_events_without_a_key_wait_until_their_table_has_one_and_stop_no_other(s
         assert "change events without a key in t were skipped" in str(sink.waiting)
         assert sink.offsets == topics.ends
     assert (sqlite.rows(), sqlite.rows("other")) == ([(0,), (1,)], [(1,)])
+
+
+def test_tables_whose_names_differ_only_in_case_are_never_mixed(pg: Db) -> None:
+    topics = Topics()
+    events = [topics.write("T", id=(INT, 1), n=(INT, 1)), topics.write("t", id=(INT, 1), n=(INT, 2))]
+    with pg.sink(EVOLVE, DEBEZIUM_SINK) as sink:
+        sink.put(events)
+        assert "the rows of T would be mixed with those of t" in str(sink.waiting)
+        sink.restart({"quote.identifiers": "true"})
+        sink.put(events)
+        settle(sink)
+    assert (pg.rows('"T"'), pg.rows("t")) == ([(1, 1)], [(1, 2)])

@@ -13,6 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, SinkRecord, Values
+from ottla.connect.connectors.changes.case_twins import CaseTwins
 from ottla.connect.connectors.changes.events import ChangeEvent, is_captured, read_event
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.elasticsearch.mappings import document_writer
@@ -87,11 +88,12 @@ class Action(Struct, frozen=True, gc=False):
 class Actions:
     """Converts the records of one task."""
 
-    def __init__(self, config: Values, layout: Layout) -> None:
+    def __init__(self, config: Values, layout: Layout, topics: Collection[str]) -> None:
         self.skipped: dict[tuple[str, str], str] = {}
         """For the status: why the deletes or truncates of a topic were not applied."""
         self._config = config
         self._layout = layout
+        self._twins = CaseTwins(topics)
         self._upserts = config["write.method"] == "upsert"
         self._placeholders = Placeholders(config["unavailable.value.placeholder"])
         self._deletes = config["behavior.on.null.values"] == "delete"
@@ -114,6 +116,9 @@ class Actions:
                 record = replace(record, value=event.row, value_schema=event.schema)
         if record.value is None and (record.key is None or ids != "record.key"):
             return None
+        captured = event is not None and is_captured(record, event)
+        if captured and is_copy:
+            self._check_case(record)
         index, document_id = self._index(record.topic), _document_id(record, ids)
         target: dict[str, Any] = {"_index": index} if document_id is None else {"_index": index, "_id": document_id}
         if is_copy and not self._upserts:
@@ -138,7 +143,7 @@ class Actions:
             schema,
             is_ordered=self._upserts,
             unchanged=unchanged if is_copy else (),
-            is_captured=event is not None and is_captured(record, event),
+            is_captured=captured,
         )
 
     def ids(self, topic: str) -> IdStrategy:
@@ -160,6 +165,10 @@ class Actions:
         topic = record.topic_partition.topic
         self.skipped[topic, event.operation] = f"a {event.operation} in {topic} was skipped: {reason}"
         return True
+
+    def _check_case(self, record: SinkRecord) -> None:
+        if record.topic not in self._layout.names and (conflict := self._twins.conflict(record, record.topic)):
+            raise ValueError(f"{conflict}: give it an index of its own in topic.index.map")
 
     def _unchanged(self, record: SinkRecord) -> tuple[str, ...]:
         if not isinstance(record.value, dict):

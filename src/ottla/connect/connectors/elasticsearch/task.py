@@ -38,7 +38,7 @@ class BulkTask(ResumableTask[Action]):
         self.records_max = _REQUESTS_PER_PUT * config["batch.size"]
         self._config = config
         self._cluster = cluster
-        self._actions = Actions(config, layout)
+        self._actions = Actions(config, layout, context.partition_counts)
         self._indexes = Indexes(cluster, layout, compact_maps=config["compact.map.entries"])
         skips_bad_records = config["drop.invalid.message"] or config["errors.tolerance"] == "all"
         self._keyless = KeylessEvents(lambda topic: self._actions.ids(topic) == "record.key" and not skips_bad_records)

@@ -1,5 +1,6 @@
 """Which tables a record goes to, and what it does there."""
 
+from collections.abc import Collection
 from enum import Enum, auto
 from functools import lru_cache
 from typing import Any
@@ -7,6 +8,7 @@ from typing import Any
 from msgspec import Struct
 
 from ottla.connect.api import DataType, SinkRecord, Values
+from ottla.connect.connectors.changes.case_twins import CaseTwins
 from ottla.connect.connectors.changes.events import read_event
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.iceberg.cdc import CDC_STRUCT, TRUNCATE
@@ -27,6 +29,14 @@ from ottla.formats.types.conversion import Convert, with_defaults
 
 class UnfitRecordError(ValueError):
     """A record cannot become a row. Any other failure is the table's, and is not subject to the error policy."""
+
+
+class UnusableNameError(Exception):
+    """A captured table has a name that no Iceberg table can have. Its records wait, and other tables continue."""
+
+    def __init__(self, route: str, reason: str) -> None:
+        super().__init__(f"{reason}: write its topic with a connector of its own that names the table in {TABLES}")
+        self.route = route
 
 
 class Operation(Enum):
@@ -56,9 +66,10 @@ class Change(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Router:
-    """Reads the fields of a record that are instructions. Its methods raise ``UnfitRecordError``."""
+    """Reads the fields of a record that are instructions. Raises ``UnfitRecordError`` and ``UnusableNameError``."""
 
-    def __init__(self, config: Values) -> None:
+    def __init__(self, config: Values, topics: Collection[str]) -> None:
+        self._twins = CaseTwins(topics)
         self._config = config
         self._tables: list[str] = list(dict.fromkeys(config[TABLES]))
         self._patterns = {
@@ -78,11 +89,12 @@ class Router:
             raise UnfitRecordError(f"the value is {type(value).__name__}, not a struct or a JSON object")
         if self._replaces_rows:
             change = self._replacement(record)
-            return None if change is None else (change, self._tables_of(value))
+            return None if change is None else (change, self._tables_of(record, value, is_captured=change.is_captured))
         if _is_truncate(value):
             return None
         value = self._with_defaults(value, record.value_schema)
-        return Change(operation=Operation.INSERT, value=value, schema=record.value_schema), self._tables_of(value)
+        change = Change(operation=Operation.INSERT, value=value, schema=record.value_schema)
+        return change, self._tables_of(record, value, is_captured=False)
 
     def _tombstone(self, record: SinkRecord) -> tuple[Change, list[str]] | None:
         if self._config[ROUTE_FIELD]:
@@ -108,7 +120,7 @@ class Router:
         if event is None:
             return None
         if event.operation == "truncate" or _is_truncate(record.value):
-            return Change(operation=Operation.TRUNCATE)
+            return Change(operation=Operation.TRUNCATE, is_captured=True)
         row = event.row
         code = cdc_field and _text_at(record.value, cdc_field)
         if event.operation == "delete" or (code and code.lstrip().startswith(("D", "d"))):
@@ -138,7 +150,7 @@ class Router:
         is_captured = any(map(_is_debezium_row, schema.walk())) or schema.field(CDC_STRUCT) is not None
         return with_defaults(schema) if replaces_nulls(self._config, is_captured=is_captured) else None
 
-    def _tables_of(self, value: dict[str, Any]) -> list[str]:
+    def _tables_of(self, record: SinkRecord, value: dict[str, Any], *, is_captured: bool) -> list[str]:
         """Return the names of a record's tables. There are none if its route field is null or matches no pattern."""
         if not self._config[ROUTE_FIELD]:
             return self._tables
@@ -150,7 +162,11 @@ class Router:
         try:
             check_table_name(route.lower())
         except ValueError as error:
+            if is_captured:
+                raise UnusableNameError(route, str(error)) from None
             raise UnfitRecordError(f"field {self._config[ROUTE_FIELD]}: {error}") from None
+        if is_captured and (conflict := self._twins.conflict(record, route)):
+            raise UnusableNameError(route, conflict)
         return [route.lower()]
 
 

@@ -5,6 +5,7 @@ table skips the records that it has. A blocked table keeps its buffer and drops 
 the task restarts to read those.
 """
 
+import math
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -22,7 +23,7 @@ from ottla.connect.connectors.iceberg.destination import MissingTableError, Rewi
 from ottla.connect.connectors.iceberg.incomplete import IncompleteRows
 from ottla.connect.connectors.iceberg.keys import KeyHashes
 from ottla.connect.connectors.iceberg.offsets import Offsets
-from ottla.connect.connectors.iceberg.routing import Router, UnfitRecordError
+from ottla.connect.connectors.iceberg.routing import Router, UnfitRecordError, UnusableNameError
 from ottla.connect.connectors.iceberg.settings import DYNAMIC, INTERVAL, TABLES, table_options
 from ottla.connect.connectors.iceberg.table_writer import TableWriter, TaskResources, incomplete_rows
 from ottla.runtime.logging import get_logger
@@ -57,7 +58,7 @@ class IcebergSinkTask(SinkTask):
     def __init__(self, config: Values, context: SinkContext) -> None:
         self._config = config
         self._context = context
-        self._router = Router(config)
+        self._router = Router(config, context.partition_counts)
         self._catalog = open_catalog(config, context.directories)
         self._resources = TaskResources(
             connector=context.name,
@@ -119,14 +120,19 @@ class IcebergSinkTask(SinkTask):
 
     def _write(self, record: SinkRecord, missing: dict[str, UnfitRecordError]) -> UnfitRecordError | None:
         """Buffer a record for each of its tables, and return the first reason why it does not fit one."""
+        partition = self._partitions[record.topic_partition]
         try:
             routed = self._router.route(record)
+        except UnusableNameError as error:
+            blockage = self._blocked.get(error.route) or self._block(error.route, error)
+            blockage.retry_at = math.inf
+            blockage.dropped.setdefault(partition, record.offset)
+            return None
         except UnfitRecordError as error:
             return error
         if routed is None:
             return None
         change, tables = routed
-        partition = self._partitions[record.topic_partition]
         unfit = None
         for table in tables:
             if table in missing:

@@ -1,7 +1,7 @@
 """Destination tables: finding, creating, extending and altering them, and matching fields with their columns."""
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
@@ -9,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import astuple, replace
 
 from ottla.connect.api import Field
+from ottla.connect.connectors.changes.case_twins import CaseTwins
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.jdbc.databases.model import Column, Constraints, Database, find_column
 from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration, execute_ddl
@@ -58,8 +59,11 @@ class _MissingFieldError(MisfitError):
 class Destinations:
     """The tables of one connection."""
 
-    def __init__(self, database: Database, options: Options, *, waits: bool = True) -> None:
-        """Without ``waits``, change events are written like any other record."""
+    def __init__(
+        self, database: Database, options: Options, *, waits: bool = True, topics: Collection[str] = ()
+    ) -> None:
+        """Without ``waits``, change events are written like any other record. ``topics`` are the connector's."""
+        self._twins = CaseTwins(topics)
         self._waits = waits
         self._database = database
         self._options = options
@@ -76,6 +80,7 @@ class Destinations:
 
         Returns None if there is neither a table nor a row to create it for. Raises ``TableError``.
         """
+        self._check_case(name, changes)
         database, parts = self._database, self._parts(name)
         sql, columns = database.quote(*parts), database.columns(*parts)
         if not columns or time.monotonic() >= self._constraints_expiry:
@@ -154,6 +159,19 @@ class Destinations:
                 raise
             return self.prepare(name, changes)
         return self._table(name, parts, database.columns(*parts))
+
+    def _check_case(self, name: str, changes: Sequence[Change]) -> None:
+        """Raise ``TableError`` if the database takes the names of two captured tables for the same."""
+        if not changes or not changes[0].layout.is_captured:
+            return
+        if (conflict := self._twins.conflict(changes[0].record, name)) is None:
+            return
+        database = self._database
+        if database.dialect == "postgres":
+            if not self._options.quotes:
+                raise TableError(name, f"{conflict}: let the connector quote identifiers")
+        elif database.dialect == "sqlite" or database.execute("SELECT @@lower_case_table_names")[0][0]:
+            raise TableError(name, f"{conflict}: write one of them to another table with a connector of its own")
 
     def _parts(self, name: str) -> list[str]:
         database = self._database

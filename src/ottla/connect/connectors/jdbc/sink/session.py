@@ -7,7 +7,7 @@ Upserts and deletes that conflict with other rows go to the waiting store instea
 """
 
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import nullcontext
 from functools import cached_property
 from typing import Final
@@ -29,13 +29,15 @@ _KEYS_PER_FETCH: Final = 1000
 class Session:
     """A connection of a sink."""
 
-    def __init__(self, database: Database, options: Options, store: WaitingStore | None = None) -> None:
+    def __init__(
+        self, database: Database, options: Options, store: WaitingStore | None = None, topics: Collection[str] = ()
+    ) -> None:
         """Without a store, a row that conflicts with others is rejected."""
         self.database = database
         self._options = options
         self._optional_store = store
         self._waits = store is not None and options.mode == "upsert"
-        self._destinations = Destinations(database, options, waits=store is not None)
+        self._destinations = Destinations(database, options, waits=store is not None, topics=topics)
         self._transactions = Transactions(database)
         self._batches = merged if options.merges and options.mode != "insert" else in_order
 

@@ -207,7 +207,7 @@ class JdbcSinkTask(SinkTask):
     def _connect(self) -> Session:
         database = connect(self._address, self._context.directories)
         try:
-            self._session = Session(database, self._options, self._store)
+            self._session = Session(database, self._options, self._store, self._context.partition_counts)
         except BaseException:
             database.close()
             raise
