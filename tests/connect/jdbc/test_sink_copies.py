@@ -280,6 +280,7 @@ def test_columns_follow_the_source_while_old_schemas_still_arrive(target: Db) ->
     [
         ("numeric(5, 2)", DataType("decimal", scale=3), Decimal("1.005"), "NUMERIC"),
         ("real", DataType("float64"), 0.1234567890123, "DOUBLE PRECISION"),
+        ("real", DataType("float64"), 0.10000000149011612, "DOUBLE PRECISION"),
         ("timestamp(3)", DataType("int64", name="io.debezium.time.MicroTimestamp"), 1, r"TIMESTAMP\(6\)"),
         ("date", DataType("int64", name="io.debezium.time.MicroTimestamp"), 60_000_000, "TIMESTAMP"),
         ("varchar(1)", TEXT, "a ", "TEXT"),

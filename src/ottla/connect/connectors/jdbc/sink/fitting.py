@@ -41,6 +41,8 @@ _FRACTION: Final = re.compile(r":\d\d\.(\d*[1-9])")
 _TIME_OF_DAY: Final = re.compile(r" [0:.]*[1-9][\d.]*(?::|$)")
 _UNIT_DIGITS: Final = {"ms": 3, "us": 6, "ns": 6}
 _SINGLE_DIGITS_MAX: Final = 9
+_SINGLE_DIGITS_SHOWN: Final = 6
+"""MySQL returns no more digits of a FLOAT."""
 
 
 class MisfitError(ValueError):
@@ -144,9 +146,9 @@ class Fitting(Struct, frozen=True, kw_only=True):
         return number.adjusted() < column.precision - scale and (may_round or _scale_of(number) <= scale)
 
     def _fits_single(self, number: Decimal) -> bool:
-        """Return True if a 32-bit float has this value, or prints as it unless the source has a wider binary type.
+        """Return True if a 32-bit float has this value or prints as it. A double or an integer needs both.
 
-        The double 0.1 must not be stored as a real: it would be 0.10000000149 after the column is widened.
+        As a real, the double 0.1 would become 0.10000000149 when the column is widened, and that would be read as 0.1.
         """
         double = float(number)
         try:
@@ -156,7 +158,7 @@ class Fitting(Struct, frozen=True, kw_only=True):
         if not math.isfinite(single):
             return False
         if self.field.kind in ("float64", *INTEGER_BITS):
-            return bool(single == double) and is_exact_double(number)
+            return bool(single == double) and Decimal(f"{single:.{_SINGLE_DIGITS_SHOWN}g}") == number
         prints = (Decimal(f"{single:.{digits}g}") for digits in range(1, _SINGLE_DIGITS_MAX + 1))
         return single == double or number in prints
 
