@@ -12,7 +12,7 @@ import msgspec
 from ottla.connect.connectors.iceberg.keys import Key
 
 ROWS_MAX: Final = 150
-"""For each column. Hive's metastore limits a property to 4,000 characters."""
+"""For all columns together. Hive's metastore limits a property to 4,000 characters."""
 _OTHERS: Final = "others"
 """Stands for the rows beyond that limit, whose repair cannot be noticed."""
 
@@ -32,7 +32,7 @@ class IncompleteRows:
         rows = self._rows.setdefault(column, set())
         digest = _digest(key)
         if digest not in rows:
-            rows.add(digest if len(rows) < ROWS_MAX else _OTHERS)
+            rows.add(digest if sum(map(len, self._rows.values())) < ROWS_MAX else _OTHERS)
 
     def remove(self, column: str, keys: Iterable[Key]) -> None:
         self._rows[column].difference_update(map(_digest, keys))
