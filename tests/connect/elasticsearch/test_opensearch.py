@@ -9,7 +9,7 @@ from decimal import Decimal
 import pytest
 
 from harness.opensearch import OpenSearch, opensearch_server, prefix
-from ottla.connect.api import BadRecordError, DataType, Default, SinkRecord, array_of, map_of, struct_of
+from ottla.connect.api import DataType, Default, SinkRecord, array_of, map_of, struct_of
 from ottla.connect.connectors.elasticsearch import incomplete
 from ottla.connect.connectors.elasticsearch.cluster import RequestError
 from ottla.connect.testing import SinkTester
@@ -122,11 +122,6 @@ def envelopes_are_applied(server: OpenSearch) -> None:
         tester.put(records("envelopes", *changes, (None, {"op": "t", "source": {}, "after": None})))
         assert "a truncate in envelopes was skipped" in str(tester.waiting)
     assert server.documents("envelopes") == {"1": {"n": 3}}
-    with sink(server, {}) as tester, pytest.raises(BadRecordError, match=r"delete event: set behavior\.on\.null"):
-        tester.put(records("envelopes", *changes))
-    with sink(server, {"behavior.on.null.values": "ignore"}) as tester:
-        tester.put(records("envelopes", *changes))
-        assert "a delete in envelopes was skipped" in str(tester.waiting)
     with sink(server, {"key.ignore": "true"}) as tester:
         tester.put(records("audit", *changes))
     assert sorted(document["op"] for document in server.documents("audit").values()) == ["c", "d", "r", "u"]

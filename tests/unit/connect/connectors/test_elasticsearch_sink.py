@@ -25,6 +25,7 @@ from ottla.connect.testing import SinkTester
 CONFIG = {"connector.class": "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector", "topics": "t"}
 AIVEN = {"connector.class": "io.aiven.kafka.connect.opensearch.OpenSearchSinkConnector"}
 TOLERANT = {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"}
+COPY = {"behavior.on.null.values": "delete"}
 
 
 def respond(request: Request) -> Reply:
@@ -168,7 +169,7 @@ def test_bad_records_fail_unless_their_setting_skips_them(
 
 def test_a_change_event_without_a_key_waits_until_its_table_has_one(server: Stub) -> None:
     event = {"op": "c", "source": {}, "after": {"id": 1}}
-    with sink(server) as tester:
+    with sink(server, COPY) as tester:
         tester.send("t", event)
         assert "the change events in t have no key" in str(tester.waiting)
         assert list(tester.offsets.values()) == [0]
@@ -179,12 +180,24 @@ def test_a_change_event_without_a_key_waits_until_its_table_has_one(server: Stub
 
 def test_captured_tables_whose_names_differ_only_in_case_need_two_indexes(server: Stub) -> None:
     events = [SinkRecord(topic=topic, key=1, value={"op": "c", "source": {}, "after": {}}) for topic in ("t", "T")]
-    with sink(server) as tester:
+    with sink(server, COPY) as tester:
         with pytest.raises(BadRecordError, match="the rows of T would be mixed with those of t"):
             tester.put(events)
         tester.restart({"topic.index.map": "T:upper"})
         tester.put(events)
     assert [line["index"]["_index"] for line in bulks(server)[0][::2]] == ["t", "upper"]
+
+
+@pytest.mark.parametrize("has_events", [False, True])
+def test_events_stay_whole_without_deletes_or_in_an_index_that_has_them(server: Stub, has_events: bool) -> None:
+    event = {"op": "d", "source": {"connector": "postgresql"}, "before": {"id": 1}}
+    if has_events:
+        fields = {"op": {}, "source": {"properties": {"connector": {}}}}
+        server.script.append(Reply(200, {"t": {"mappings": {"properties": fields}}}))
+    with sink(server, COPY if has_events else {}) as tester:
+        tester.send("t", event, key=1)
+        assert "the change events in t are stored whole" in str(tester.waiting)
+    assert bulks(server)[0][1] == event
 
 
 def test_a_task_stays_failed_if_restarts_would_duplicate_documents(server: Stub) -> None:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from ottla.connect.api import DataType, SinkRecord, Values
 from ottla.connect.connectors.changes.case_twins import CaseTwins
-from ottla.connect.connectors.changes.events import ChangeEvent, is_captured, read_event
+from ottla.connect.connectors.changes.events import ChangeEvent, is_captured, is_envelope, read_event
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.elasticsearch.mappings import document_writer
 from ottla.connect.connectors.elasticsearch.semantic_fields import converted_fields
@@ -67,6 +67,8 @@ class Action(Struct, frozen=True, gc=False):
     """The fields that the document lacks, because only the stored one has their values."""
     is_captured: bool = False
     """The document is a row of a captured table."""
+    envelope: SinkRecord | None = None
+    """The change event from which the row was taken."""
 
     def with_logical_values(self, names: Collection[str]) -> "Action":
         """Return the action with dates and numbers in these semantic fields."""
@@ -89,8 +91,8 @@ class Actions:
     """Converts the records of one task."""
 
     def __init__(self, config: Values, layout: Layout, topics: Collection[str]) -> None:
-        self.skipped: dict[tuple[str, str], str] = {}
-        """For the status: why the deletes or truncates of a topic were not applied."""
+        self.unapplied: dict[str, str] = {}
+        """For the status: why change events of a topic were not applied."""
         self._config = config
         self._layout = layout
         self._twins = CaseTwins(topics)
@@ -100,20 +102,24 @@ class Actions:
         self._index = lru_cache(_CACHED_MAX)(self._index_of)
         self._writer = lru_cache(_CACHED_MAX)(partial(document_writer, compact_maps=config["compact.map.entries"]))
 
-    def of(self, record: SinkRecord) -> Action | None:
+    def of(self, record: SinkRecord, *, unwraps: bool = True) -> Action | None:
         """Return a record's action, or None if it changes no document. Raises ``ValueError``."""
         layout = self._layout
         ids = self.ids(record.topic)
         # Any other destination is a log, which gets each event as it is.
         is_copy = ids == "record.key" and layout.data_streams is None
-        event = read_event(record, envelopes=is_copy, markers=is_copy and self._deletes)
+        applies = is_copy and self._deletes
+        event = read_event(record, envelopes=applies and unwraps, markers=applies)
+        envelope = None if event is None or event.source is None else record
+        if is_copy and envelope is None:
+            self._name_whole_event(record)
+        if event is not None and event.operation == "truncate":
+            topic = record.topic_partition.topic
+            reason = "the index is right only if the source also sends deletes, as Ottla's do"
+            self.unapplied[topic] = f"a truncate in {topic} was skipped: {reason}"
+            return None
         if event is not None:
-            if event.source is not None and self._skips(record, event):
-                return None
-            if event.operation == "delete":
-                record = replace(record, value=None)
-            elif event.source is not None:
-                record = replace(record, value=event.row, value_schema=event.schema)
+            record = _as_row(record, event)
         if record.value is None and (record.key is None or ids != "record.key"):
             return None
         captured = event is not None and is_captured(record, event)
@@ -144,27 +150,20 @@ class Actions:
             is_ordered=self._upserts,
             unchanged=unchanged if is_copy else (),
             is_captured=captured,
+            envelope=envelope,
         )
 
     def ids(self, topic: str) -> IdStrategy:
         """Return how the documents of a topic are identified."""
         return self._layout.ids_without_key if self._ignores("key", topic) else self._layout.ids
 
-    def _skips(self, record: SinkRecord, event: ChangeEvent) -> bool:
-        """Return True if the event of an envelope is not applied. Raises ``ValueError``."""
-        if event.operation == "truncate":
-            reason = "the index is right only if the source also sends deletes, as Ottla's do"
-        elif event.operation == "delete" and not self._deletes:
-            reason = "set behavior.on.null.values=delete"
-            if self._config["behavior.on.null.values"] == "fail":
-                raise ValueError(f"it is a delete event: {reason}")
-        elif event.operation != "delete" and event.row is None:
-            raise ValueError("the change event has no row")
-        else:
-            return False
-        topic = record.topic_partition.topic
-        self.skipped[topic, event.operation] = f"a {event.operation} in {topic} was skipped: {reason}"
-        return True
+    def _name_whole_event(self, record: SinkRecord) -> None:
+        if isinstance(record.value, dict) and is_envelope(record.value, record.value_schema):
+            topic = record.topic_partition.topic
+            self.unapplied[topic] = (
+                f"the change events in {topic} are stored whole: for a copy of the table, "
+                "set behavior.on.null.values=delete and write to a new index"
+            )
 
     def _check_case(self, record: SinkRecord) -> None:
         if record.topic not in self._layout.names and (conflict := self._twins.conflict(record, record.topic)):
@@ -221,6 +220,17 @@ class Actions:
         fields = (*streams.timestamp_sources, streams.timestamp_field)
         timestamp = next((value[name] for name in fields if value.get(name) is not None), record.timestamp_ms)
         return value | {streams.timestamp_field: timestamp}
+
+
+def _as_row(record: SinkRecord, event: ChangeEvent) -> SinkRecord:
+    """Return a record as a plain row or a tombstone. Raises ``ValueError``."""
+    if event.operation == "delete":
+        return replace(record, value=None)
+    if event.source is None:
+        return record
+    if event.row is None:
+        raise ValueError("the change event has no row")
+    return replace(record, value=event.row, value_schema=event.schema)
 
 
 def check_name(name: str) -> None:

@@ -29,6 +29,8 @@ class Indexes:
     def __init__(self, cluster: Cluster, layout: Layout, *, compact_maps: bool) -> None:
         self.narrow_fields: dict[tuple[str, str], str] = {}
         """For the status, by index and field."""
+        self.with_whole_events: set[str] = set()
+        """The indexes whose documents are envelopes, as all were in earlier releases. They must not get rows too."""
         self._cluster = cluster
         self._layout = layout
         self._compact_maps = compact_maps
@@ -53,6 +55,8 @@ class Indexes:
         if not mapping and schema is not None and schema.kind == "struct":
             self._cluster.put_mapping(index, {"properties": self._fields(schema, is_captured=action.is_captured)})
         fields: dict[str, Any] = mapping.get("properties", {})
+        if "op" in fields and "connector" in fields.get("source", {}).get("properties", ()):
+            self.with_whole_events.add(index)
         for name, field in fields.items():
             if field.get("meta") == _RELAXED:
                 self._name_narrow_field(index, name, field)

@@ -73,6 +73,8 @@ class BulkTask(ResumableTask[Action]):
             for action in batch:
                 if MARKER in self._indexes.prepare(action):
                     self._incomplete.watch(action.index)
+            if self._indexes.with_whole_events:
+                batch = [self._in_form_of_index(action) for action in batch]
             completed = self._incomplete.completed([self._indexes.fitted(action) for action in batch])
             items = self._cluster.bulk([action.lines for action in completed])
             self._settle(batch, items)
@@ -90,7 +92,7 @@ class BulkTask(ResumableTask[Action]):
         del closing
         self._incomplete.check()
         notices = self._incomplete.notices
-        lines = [*notices.lines, *self._indexes.narrow_fields.values(), *self._actions.skipped.values()]
+        lines = [*notices.lines, *self._indexes.narrow_fields.values(), *self._actions.unapplied.values()]
         self.context.waiting("; ".join(lines + self._keyless.lines) or None)
         return self._keyless.committable(notices.committable(offsets))
 
@@ -114,6 +116,11 @@ class BulkTask(ResumableTask[Action]):
                 break
             batch.append(action)
         return batch
+
+    def _in_form_of_index(self, action: Action) -> Action:
+        if action.envelope is None or action.index not in self._indexes.with_whole_events:
+            return action
+        return self._actions.of(action.envelope, unwraps=False) or action
 
     def _settle(self, batch: list[Action], items: list[Item]) -> None:
         """Remove a batch from the pending actions, except for those that have to be sent again."""
