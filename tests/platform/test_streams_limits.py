@@ -29,8 +29,9 @@ def name(unique: Callable[[str], str]) -> str:
 
 async def fill(cluster: Cluster, name: str, partitions: int = 1) -> None:
     await create(cluster.bootstrap, {f"{name}-in": partitions, f"{name}-out": 1})
+    an_hour_ago = int(time.time() - 3_600) * 1_000
     async with Producer(cluster.bootstrap) as producer:
-        await (await producer.send_many(f"{name}-in", [(value, value) for value in VALUES], timestamp_ms=1_000))
+        await (await producer.send_many(f"{name}-in", [(value, value) for value in VALUES], timestamp_ms=an_hour_ago))
 
 
 def test_a_step_that_reaches_its_deadline_is_repeated(
@@ -131,4 +132,5 @@ def test_an_embedded_application_stops_although_a_function_hangs(
         await until(lambda: all(thread.name != f"{name}-processing" for thread in threading.enumerate()))
 
     monkeypatch.setattr(stopping, "COMMIT_SECONDS", 0.1)
+    monkeypatch.setattr(stopping, "CLOSE_SECONDS", 600)
     run(main())
