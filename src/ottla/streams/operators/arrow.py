@@ -7,8 +7,11 @@ Keys, timestamps and headers stay outside of the table: the column ``_row`` says
 Tombstones have no row, and pass unchanged. This module needs the ``arrow`` extra: import it late.
 """
 
+import math
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass
+from datetime import date, datetime
+from decimal import Decimal
 from functools import cache
 from operator import itemgetter
 from typing import Any, Final
@@ -25,6 +28,7 @@ ROW: Final = "_row"
 VALUE: Final = "value"
 """The column of values that have no fields, such as numbers."""
 _SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
+_FLOAT32_MAX: Final = 3.4028235e38
 
 
 class ArrowFunction:
@@ -63,6 +67,10 @@ class ArrowFunction:
             if not names:  # A table without columns has no rows.
                 return pa.table({VALUE: pa.nulls(len(rows))})
             return pa.table({name: _column([row.get(name) for row in rows], None) for name in names})
+        if VALUE not in self._schema.names:
+            for kind in set(map(type, values)):
+                if not issubclass(kind, dict) and _field_names(kind) is None:
+                    raise ValueError(f"a {kind.__name__} has none of the schema's fields")
         columns = []
         for field in self._schema:
             column = _column([row.get(field.name) for row in rows], field.type)
@@ -87,28 +95,53 @@ def _column(items: list[Any], kind: Any) -> Any:
     classes = set(map(type, items))
     if not classes <= _SCALARS:
         items = list(map(_plain, items))
-    if kind is not None and classes - {type(None), int, str}:
+    if kind is None:
+        if {date, datetime} <= classes:
+            raise ValueError("a field has both dates and datetimes, so Arrow would drop the times: pass schema=")
+    elif not classes <= _exact_classes(kind):
         for item in items:
-            _check_whole(item, kind)
+            _check_fits(item, kind)
     return pa.array(items, kind)
 
 
-def _check_whole(item: Any, kind: Any) -> None:
-    """Raise ``ValueError`` for a fraction where the type has an integer. Arrow would cut it off silently."""
+def _exact_classes(kind: Any) -> set[type]:
+    """Return the classes whose objects Arrow either keeps in a type or refuses. They need no check."""
+    if pa.types.is_nested(kind):
+        return {type(None)}
+    if pa.types.is_float64(kind):
+        return {type(None), int, str, float}
+    return {type(None), int, str}
+
+
+def _check_fits(item: Any, kind: Any) -> None:
+    """Raise ``ValueError`` for an item that Arrow would silently turn into another value of the type."""
     if item is None:
         return
-    if pa.types.is_integer(kind):
-        if item != int(item):
-            raise ValueError(f"{item!r} is not an integer, as the schema requires")
-    elif pa.types.is_struct(kind) and isinstance(item, dict):
+    if pa.types.is_struct(kind) and isinstance(item, dict):
         for field in kind:
-            _check_whole(item.get(field.name), field.type)
+            _check_fits(item.get(field.name), field.type)
     elif pa.types.is_map(kind) and isinstance(item, dict):
         for part in item.values():
-            _check_whole(part, kind.item_type)
-    elif isinstance(item, list) and hasattr(kind, "value_type"):
+            _check_fits(part, kind.item_type)
+    elif pa.types.is_nested(kind) and hasattr(kind, "value_type") and isinstance(item, list):
         for part in item:
-            _check_whole(part, kind.value_type)
+            _check_fits(part, kind.value_type)
+    elif _is_changed_by(item, kind):
+        raise ValueError(f"{item!r} does not fit the type {kind}, which the schema requires")
+
+
+def _is_changed_by(item: Any, kind: Any) -> bool:
+    if pa.types.is_nested(kind):
+        return isinstance(item, str | bytes)  # It would become a list of characters.
+    if isinstance(item, bool):
+        return not pa.types.is_boolean(kind)
+    if isinstance(item, datetime):
+        return bool(pa.types.is_date(kind))
+    if isinstance(item, float | Decimal) and (pa.types.is_integer(kind) or pa.types.is_temporal(kind)):
+        return not math.isfinite(item) or item != int(item)
+    if isinstance(item, float) and pa.types.is_float32(kind):
+        return _FLOAT32_MAX < abs(item) < math.inf
+    return False
 
 
 def _fields_of(value: Any) -> dict[str, Any]:

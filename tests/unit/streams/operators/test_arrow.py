@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from random import Random
 from typing import Any
 
@@ -108,3 +109,22 @@ def test_a_missing_pyarrow_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     with pytest.raises(TopologyError, match=r"ottla\[arrow\]"):
         run([], int, len)
+
+
+@pytest.mark.parametrize(
+    ("value", "kind"),
+    [
+        ({"x": "red"}, pa.list_(pa.string())),
+        ({"x": {"y": ["red"]}}, pa.struct({"y": pa.list_(pa.list_(pa.string()))})),
+        ({"x": 1e60}, pa.float32()),
+        ({"x": True}, pa.float64()),
+        ({"x": 1.7}, pa.timestamp("s")),
+        ({"x": datetime(2026, 1, 1, 12, tzinfo=UTC)}, pa.date32()),
+        ("no object", pa.int64()),
+    ],
+)
+def test_a_value_that_arrow_would_change_fails_its_record(value: Any, kind: Any) -> None:
+    app = App("shop", "127.0.0.1:1")
+    app.stream("in", value=int).map(lambda _: value).map_arrow(lambda table: table, schema={"x": kind}).to("out")
+    with pytest.raises(ValueError, match="schema"):
+        TestDriver(app).send("in", 1)
