@@ -207,7 +207,7 @@ def test_a_table_that_is_rewritten_under_the_snapshot_is_not_taken_for_empty(
     database: CdcDatabase, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # The rewrite must commit while the snapshot waits for its lock.
-    monkeypatch.setattr("ottla.connect.connectors.postgres.snapshot._PROBE_LOCK_TIMEOUT", "0")
+    monkeypatch.setattr("ottla.connect.connectors.postgres.snapshot._LOCK_TIMEOUT", "0")
     database.sql(table("t", 2) + "CREATE PUBLICATION dbz_publication FOR ALL TABLES")
     source = database.source({"snapshot.mode": "always"})
     source.read(2)

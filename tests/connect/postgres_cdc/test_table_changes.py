@@ -7,7 +7,7 @@ import pytest
 
 from harness.database_servers import programs_of
 from harness.postgres import Postgres, postgres_server, programs
-from harness.postgres_cdc.database import CdcDatabase, changes, read_until
+from harness.postgres_cdc.database import CdcDatabase, changes, materialized, read_until
 from ottla.connect.api import SourceRecord
 
 pytest.importorskip("psycopg", reason="the postgres extra is not installed")
@@ -441,6 +441,18 @@ def test_a_blocking_snapshot_waits_for_no_table_while_it_holds_another(database:
         copy.wait_for_status("the snapshot of public.users cannot proceed")
         migration.execute("ALTER TABLE accounts ADD c int; COMMIT")
     assert "users" in snapshotted(copy.settle())
+
+
+def test_the_first_snapshot_locks_only_the_table_that_it_reads(database: CdcDatabase) -> None:
+    database.sql(PLAIN.format(t="a") + PLAIN.format(t="b") + PLAIN.format(t="c"))
+    database.sql("INSERT INTO b SELECT generate_series(3, 50); CREATE TABLE log AS SELECT 1 AS id")
+    source = database.source({"max.batch.size": "2"})
+    records = read_until(source, lambda new: "b" in snapshotted(new))
+    for table in ("a", "c", "log"):
+        database.sql(f"SET LOCAL lock_timeout = '10s'; ALTER TABLE {table} ALTER id TYPE int USING id + 10")
+    records += database.drain(source)
+    assert materialized(records, "a") == materialized(records, "c") == [(11, 10, 100), (12, 20, 200)]
+    read_until(source, lambda _: "public.log may differ from the table: it has no key, and was" in str(source.waiting))
 
 
 def test_a_locked_table_holds_up_no_other(database: CdcDatabase) -> None:

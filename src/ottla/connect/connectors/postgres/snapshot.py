@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import Chunk, UnreadableTableError
-from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
+from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, Request, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import ConversionError, Row, TableSchema
 from ottla.connect.connectors.postgres.catalog import Table
 from ottla.connect.connectors.postgres.connection import TABLE_ERRORS, WAIT_SECONDS, identifier, literal, row_of
@@ -24,10 +24,11 @@ from ottla.connect.connectors.postgres.slot import wal_end
 from ottla.connect.connectors.postgres.tracking.topics import Topics
 
 SUBJECT: Final = "Initial Snapshot"
-# A migration that holds one table may ask for another that a snapshot holds. The server would end that deadlock by
-# failing the migration, so a snapshot gives up long before `deadlock_timeout`, which is 1 s by default.
-_PROBE_LOCK_TIMEOUT: Final = "20ms"
-_CHUNK_LOCK_TIMEOUT: Final = "500ms"
+# A migration that holds a partition may ask for another that a snapshot holds. The server would end that deadlock by
+# failing the migration, so a snapshot gives up before `deadlock_timeout`, which is 1 s by default.
+_LOCK_TIMEOUT: Final = "500ms"
+_UNLOCK: Final = "ROLLBACK TO probe; RELEASE probe"
+"""Releases the locks of ``Snapshots._open``. The transaction keeps its snapshot."""
 
 
 class _RewrittenError(Exception):
@@ -119,23 +120,31 @@ class Snapshots:
         self._chunk_size: int = database.config["incremental.snapshot.chunk.size"]
 
     def read_blocking(self, lsn: int) -> Iterator[bool]:
-        """Serve the blocking requests, within the current transaction. Yield after each batch."""
+        """Serve the blocking requests, within the current transaction. Yield after each batch.
+
+        A table is only locked while it is read, so that DDL on the others does not wait.
+        """
         database = self._database
         tables = database.catalog.tables()
         micros, xid = self._connection.query(
             "SELECT (extract(epoch FROM now()) * 1e6)::bigint, txid_snapshot_xmax(txid_current_snapshot())"
         )[0]
         database.events.notify(SUBJECT, "STARTED")
-        scans = []
+        # The markers of the first and the last row depend on which tables have any.
+        with_rows = []
         for request in self._queue.requests("blocking"):
             if request.table not in tables:
                 self._topics.record_absence(request.table)
             elif (scan := (yield from self._open(tables[request.table], request))) is not None:
-                scans.append((request, scan))
-        for request, scan in scans:
+                self._connection.query(_UNLOCK)
+                with_rows.append((request, scan))
+        is_first = True
+        for request, scan in with_rows:
+            if (yield from self._open(tables[request.table], request, scan)) is None:
+                continue
             source = database.source(request.table, micros, sequence=f'[null,"{lsn}"]', txId=xid, lsn=lsn)
             try:
-                yield from self._copy(request, scan, source, is_first=scan is scans[0][1], is_last=scan is scans[-1][1])
+                yield from self._copy(request, scan, source, is_first=is_first, is_last=scan is with_rows[-1][1])
             except TABLE_ERRORS as error:
                 if not (request.query or request.condition):
                     raise
@@ -143,6 +152,8 @@ class Snapshots:
                 self._queue.complete(request.table)
                 database.events.notify(SUBJECT, "ABORTED", scanned_collection=str(request.table), reason=str(error))
                 return
+            self._connection.query(_UNLOCK)
+            is_first = False
         database.events.notify(SUBJECT, "COMPLETED")
 
     def read_chunk(self, request: Request) -> Chunk | None:
@@ -154,7 +165,7 @@ class Snapshots:
             if request.last_key is None:
                 self._wait_for_writers(request.table)
             with self._connection.transaction():
-                self._connection.query(f"SET LOCAL lock_timeout = '{_CHUNK_LOCK_TIMEOUT}'")
+                self._connection.query(f"SET LOCAL lock_timeout = '{_LOCK_TIMEOUT}'")
                 if (table := database.catalog.table(request.table)) is None:
                     self._topics.record_absence(request.table)
                 elif database.sees_streamed_changes():
@@ -170,7 +181,7 @@ class Snapshots:
         database = self._database
         try:
             with self._connection.transaction():
-                self._connection.query(f"SET LOCAL lock_timeout = '{_CHUNK_LOCK_TIMEOUT}'")
+                self._connection.query(f"SET LOCAL lock_timeout = '{_LOCK_TIMEOUT}'")
                 if (found := database.catalog.table(table)) is None:
                     return None
                 schema = self._scan(found, Request(table, "incremental")).schema
@@ -235,23 +246,32 @@ class Snapshots:
         if self._connection.value(f"SELECT to_regclass({literal(identifier(*table.id))})::oid") != table.oid:
             raise _RewrittenError
 
-    def _open(self, table: Table, request: Request) -> Generator[bool, None, Scan | None]:
-        """Return the scan of a table that has rows. The probe also locks it against being rewritten."""
-        usual_timeout = self._connection.value("SHOW lock_timeout")
-        self._connection.query(f"SAVEPOINT probe; SET LOCAL lock_timeout = '{_PROBE_LOCK_TIMEOUT}'")
+    def _open(self, table: Table, request: Request, scan: Scan | None = None) -> Generator[bool, None, Scan | None]:
+        """Return the scan of a table that has rows. It is then locked against being rewritten, until ``_UNLOCK``."""
+        self._connection.query(f"SAVEPOINT probe; SET LOCAL lock_timeout = '{_LOCK_TIMEOUT}'")
         try:
-            scan = self._scan(table, request)
+            scan = scan or self._scan(table, request)
             rows = yield from self._connection.run(scan.probe())
             self._check_storage(table)
         except (*TABLE_ERRORS, psycopg.errors.LockNotAvailable, _RewrittenError):
-            # The incremental snapshot reports the error and retries, while the other tables are streamed.
-            self._connection.query("ROLLBACK TO probe")
-            self._queue.put(replace(request, mode="incremental"))
+            self._connection.query(_UNLOCK)
+            self._postpone(request)
             return None
-        self._connection.query(f"RELEASE probe; SET LOCAL lock_timeout = {literal(usual_timeout)}")
-        if not rows:
-            self._complete(table.id, 0)
-        return scan if rows else None
+        if rows:
+            return scan
+        self._connection.query(_UNLOCK)
+        self._complete(table.id, 0)
+        return None
+
+    def _postpone(self, request: Request) -> None:
+        """Leave a table to the incremental snapshot, which reports the error and retries while others are streamed."""
+        self._queue.put(replace(request, mode="incremental"))
+        if request.is_whole_table and not self._topics.key(request.table):
+            text = (
+                "it has no key, and was locked, altered or unreadable during its snapshot, so rows that were inserted "
+                f"since may arrive twice: set message.key.columns, empty the table's copies, and {SIGNAL_ADVICE}"
+            )
+            self._queue.note_stale(request.table, "duplicates", text)
 
     def _copy(self, request: Request, scan: Scan, source: Row, *, is_first: bool, is_last: bool) -> Iterator[bool]:
         yield from self._connection.run(f"COPY ({scan.select()}) TO STDOUT")
