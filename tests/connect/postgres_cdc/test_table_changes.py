@@ -13,6 +13,7 @@ from ottla.connect.api import SourceRecord
 pytest.importorskip("psycopg", reason="the postgres extra is not installed")
 
 PLAIN = "CREATE TABLE {t} (id int PRIMARY KEY, a int, b int); INSERT INTO {t} VALUES (1, 10, 100), (2, 20, 200);"
+DEFERRABLE = PLAIN.replace("PRIMARY KEY", "PRIMARY KEY DEFERRABLE") + "ALTER TABLE {t} REPLICA IDENTITY FULL"
 TWINS = PLAIN + "CREATE TABLE {t}_other (LIKE {t} INCLUDING ALL); INSERT INTO {t}_other VALUES (2, 0, 0), (3, 0, 0);"
 SWAP = (
     "ALTER TABLE {t} RENAME TO {t}_swap; ALTER TABLE {t}_other RENAME TO {t}; ALTER TABLE {t}_swap RENAME TO {t}_other"
@@ -87,6 +88,14 @@ BACKFILLED = {
         ENUM, ["ALTER TYPE {t}_e ADD VALUE 'y'", "UPDATE {t} SET e = 'y'; ALTER TYPE {t}_e RENAME VALUE 'y' TO 'z'"]
     ),
     "other_key": Case(PLAIN, ["ALTER TABLE {t} DROP CONSTRAINT {t}_pkey, ADD PRIMARY KEY (a)"]),
+    "shifted_keys": Case(DEFERRABLE, ["UPDATE {t} SET id = id + 1"]),
+    "deleted_duplicate": Case(
+        PLAIN,
+        [
+            "ALTER TABLE {t} REPLICA IDENTITY FULL, DROP CONSTRAINT {t}_pkey; INSERT INTO {t} VALUES (1, 0, 0);"
+            "DELETE FROM {t} WHERE a = 10; ALTER TABLE {t} ADD PRIMARY KEY (id), REPLICA IDENTITY DEFAULT"
+        ],
+    ),
     "unlogged_and_back": Case(PLAIN, ["ALTER TABLE {t} SET UNLOGGED", UPDATE, "ALTER TABLE {t} SET LOGGED"]),
     "attached": Case(
         PARTITIONED, ["CREATE TABLE {t}_new (LIKE {t} INCLUDING ALL); INSERT INTO {t}_new VALUES (21, 0);" + ATTACH_NEW]
@@ -122,6 +131,7 @@ NOT_BACKFILLED = {
     "new_partition": Case(PARTITIONED, [NEW_PARTITION, "INSERT INTO {t} VALUES (21, 0)"]),
     "empty_partition": Case(PARTITIONED, ["CREATE TABLE {t}_new (LIKE {t} INCLUDING ALL)", ATTACH_NEW]),
     "moved_row": Case(PARTITIONED, ["UPDATE {t} SET id = 12 WHERE id = 1"]),
+    "distant_keys": Case(DEFERRABLE, ["UPDATE {t} SET id = id + 10", "DELETE FROM {t} WHERE id = 11"]),
     "new_table": Case("SELECT", [PLAIN, UPDATE]),
 }
 CASES = BACKFILLED | NOT_BACKFILLED

@@ -135,6 +135,11 @@ class Catalog:
         """Return the columns of the primary key, else those of a unique index, else none."""
         return self._connection.value(KEY.format(oid=table_oid)) or []
 
+    def has_deferrable_key(self, table_oid: int) -> bool:
+        """Return True if a unique constraint of a table lets a transaction have duplicates for a while."""
+        sql = f"SELECT EXISTS (SELECT FROM pg_index WHERE indrelid = {table_oid} AND indisunique AND NOT indimmediate)"
+        return bool(self._connection.value(sql))
+
     def published_columns(self, publications: Sequence[str]) -> PublishedColumns:
         names = text_array(publications)
         column_lists = {}

@@ -56,11 +56,14 @@ class StreamedTable:
         """Whether the old row of an update or a delete has the columns of the event key."""
         self.has_table_key = [self._names[index] for index in self.schema.key_indexes] == self._key
         """False if ``message.key.columns`` has chosen another event key."""
+        self.has_deferrable_key = database.catalog.has_deferrable_key(relation.oid)
         self.enum_columns = list(self._find_enum_columns())
         self._is_reselected = database.options.is_reselected
         self._version = object()
         """Tells its rows from those before DDL or a change of the publication, which the server describes anew."""
         topics.record_events(relation.oid, self.schema)
+        if relation.identity == "f":
+            topics.record_full_identity(relation.id)
 
     def lacks_key(self, old_values: Tuple) -> bool:
         """Return True if the replica identity, which may be a partition's own, has left the event key out of a row."""

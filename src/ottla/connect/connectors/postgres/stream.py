@@ -24,6 +24,7 @@ from ottla.connect.connectors.postgres.tracking.topics import Topics
 _PACKAGE: Final = "io.debezium.connector.postgresql."
 _MESSAGE_KEY: Final = named_struct(f"{_PACKAGE}MessageKey", prefix=optional(STRING))
 _NO_TABLE: Final = TableId("", "")
+_CREATED_KEYS_MAX: Final = 100_000
 
 
 class Stream:
@@ -65,6 +66,8 @@ class Stream:
         """The Relation messages since the last change."""
         self._signal_tables: set[int] = set()
         self._transaction_source: Row = {}
+        self._created_keys: set[int] | None = set()
+        """The hashes of the deferrable keys that the transaction has created, or None if those are not known."""
         self._handlers: dict[int, Callable[[bytes], None]] = {
             **dict.fromkeys((pgoutput.INSERT, pgoutput.UPDATE, pgoutput.DELETE), self._row),
             pgoutput.BEGIN: self._begin,
@@ -111,7 +114,9 @@ class Stream:
         self.in_transaction = True
         self._database.streamed.append(xid)
         self._transaction_source = self._database.source(_NO_TABLE, micros, txId=xid)
-        if self._position.begin(xid, lsn, final_lsn, micros) and self._events.tracks_transactions:
+        is_new = self._position.begin(xid, lsn, final_lsn, micros)
+        self._created_keys = set() if is_new else None
+        if is_new and self._events.tracks_transactions:
             self._events.begin(f"{xid}:{lsn}", micros // 1000)
 
     def _commit(self, data: bytes) -> None:
@@ -183,6 +188,8 @@ class Stream:
         else:
             key, row = table.decode(values)
         self._events.create(table.schema, key, row, source)
+        if table.has_deferrable_key:
+            self._record_created_key(table, key)
         self._changed(table, key)
 
     def _delete(self, table: StreamedTable, data: bytes, source: Row) -> None:
@@ -194,6 +201,8 @@ class Stream:
             return
         key, row = _old_row(table, data, values)
         self._events.delete(table.schema, key, row, source)
+        if table.has_deferrable_key:
+            self._check_deleted_key(table, key)
         self._changed(table, key)
 
     def _update(self, table: StreamedTable, data: bytes, source: Row) -> None:
@@ -218,10 +227,24 @@ class Stream:
             key, after = table.decode(values)
         if old_key is not None and before is not None and key is not None:
             self._events.change_key(table.schema, (old_key, before), (key, after), source)
+            if table.has_deferrable_key:
+                self._check_deleted_key(table, old_key)
+                self._record_created_key(table, key)
             self._changed(table, old_key)
         else:
             self._events.update(table.schema, key, before, after, source)
         self._changed(table, key, after, absent)
+
+    def _record_created_key(self, table: StreamedTable, key: Row | None) -> None:
+        if self._created_keys is not None:
+            self._created_keys.add(hash((table.relation.oid, repr(key))))
+            if len(self._created_keys) > _CREATED_KEYS_MAX:
+                self._created_keys = None
+
+    def _check_deleted_key(self, table: StreamedTable, key: Row | None) -> None:
+        """In `SET id = id + 1`, a row takes the key 2 before another gives it up, whose delete then removes both."""
+        if self._created_keys is None or hash((table.relation.oid, repr(key))) in self._created_keys:
+            self._topics.record_loss(table.relation.id, "two rows may have had the same deferrable key")
 
     def _changed(
         self, table: StreamedTable, key: Row | None, row: Row | None = None, absent: Collection[str] = ()

@@ -51,6 +51,10 @@ class Fingerprint(Struct, frozen=True, kw_only=True, omit_defaults=True):
     last_column: int = 0
     """The highest column number, including dropped and excluded columns."""
     key: tuple[str, ...] = ()
+    key_constraint: int = 0
+    """The OID of the primary key, or else of the oldest unique index."""
+    has_full_identity: bool = False
+    """Whether rows can be deleted while the table has no key."""
     has_former_key: bool = False
     """The table has no key, and the events keep the one that the topic had. It may not be unique."""
     logs_key: bool = True
@@ -101,6 +105,9 @@ class Fingerprint(Struct, frozen=True, kw_only=True, omit_defaults=True):
         if len(self.layouts) == _LAYOUTS_MAX:
             return self.with_suspicion("its columns have changed many times")
         return replace(self, layouts=(*self.layouts, layout))
+
+    def with_full_identity(self) -> Self:
+        return self if self.has_full_identity else replace(self, has_full_identity=True)
 
     def with_partition(self, oid: int) -> Self:
         if oid in self.parts or oid in self.other_parts:
@@ -195,6 +202,10 @@ def _differences(stored: Fingerprint, table: InspectedTable, rows: Rows) -> Iter
         yield Difference("it was added to the publication, or the publication has changed")
     if current.key != stored.key:
         yield Difference("its key has changed")
+    has_new_constraint = stored.key_constraint not in (0, current.key_constraint)
+    if has_new_constraint and (stored.has_full_identity or current.has_full_identity):
+        # In between, the delete of a duplicate may have removed the key of a live row.
+        yield Difference("its key was dropped")
     if stored.has_former_key and not current.has_former_key:
         yield Difference("it had no key")
     if current.logs_key and not stored.logs_key:

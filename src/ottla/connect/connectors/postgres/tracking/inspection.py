@@ -48,7 +48,10 @@ SELECT c.oid::bigint, ({KEY.format(oid="c.oid")}),
     coalesce(own.has_original, false),
     t.xmin = birth.xmin AND t.cmin = birth.cmin, age(birth.xmin),
     (SELECT max(d.xmin::text::bigint) FROM pg_depend d
-     WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.refclassid = 'pg_namespace'::regclass)
+     WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.refclassid = 'pg_namespace'::regclass),
+    coalesce((SELECT oid::bigint FROM pg_constraint WHERE conrelid = c.oid AND contype = 'p'),
+        (SELECT min(indexrelid::bigint) FROM pg_index WHERE indrelid = c.oid AND indisunique), 0),
+    c.relreplident = 'f'
 FROM pg_class c JOIN pg_type t ON t.oid = c.reltype
 JOIN pg_attribute birth ON birth.attrelid = c.oid AND birth.attnum = -1,
 LATERAL (
@@ -129,6 +132,8 @@ class _Details(Struct, frozen=True):
     has_original_name: bool
     age: int
     schema_version: int | None
+    key_constraint: int
+    has_full_identity: bool
 
 
 class _Publication(Struct, frozen=True):
@@ -252,6 +257,8 @@ class _Inspection:
             columns=tuple(columns),
             last_column=details.last_column,
             key=tuple(key),
+            key_constraint=details.key_constraint,
+            has_full_identity=any(self._details[part.oid].has_full_identity for part in tree),
             has_former_key=has_former_key,
             logs_key=not unlogged_keys,
             parts=self._parts(table, tree),

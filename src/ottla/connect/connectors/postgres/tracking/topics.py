@@ -92,6 +92,9 @@ class Topics:
             if stored.membership or stored.is_new:
                 self._record(table, lambda fingerprint: fingerprint.with_suspicion(f"it was streamed as {name}"))
 
+    def record_full_identity(self, table: TableId) -> None:
+        self._record(table, lambda fingerprint: fingerprint.with_full_identity())
+
     def record_partition(self, table: TableId, oid: int) -> None:
         self._record(table, lambda fingerprint: fingerprint.with_partition(oid))
 
