@@ -313,6 +313,16 @@ def test_the_rows_of_a_namesake_on_another_server_are_kept_unless_the_connector_
     assert ("may be another table's or connector's" in status(source)) == is_kept
 
 
+def test_the_unwrapped_rows_of_another_database_on_the_same_server_are_kept(database: CdcDatabase) -> None:
+    settings = {"transforms": "unwrap", **UNWRAP}
+    database.sql(TABLE)
+    topics = start(database, settings).topics
+    with CdcDatabase(database.server, database.server.create_database()) as tenant:
+        tenant.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (10, 0)")
+        tenant.drain(tenant.streaming(settings | {"name": "tenant"}, topics=topics))
+    assert len(copy_of(topics)) == 7
+
+
 def test_a_connector_with_a_new_name_deletes_the_stale_keys_of_its_predecessor(database: CdcDatabase) -> None:
     database.sql(TABLE)
     missed = "DELETE FROM t WHERE id > 1; DROP PUBLICATION dbz_publication, dbz_publication_inserts"

@@ -85,7 +85,10 @@ def source_schema(connector: str, **own_fields: DataType) -> DataType:
 class Events:
     """Collects records until ``take``. Offsets are not part of them: the connector advances those for each poll."""
 
-    def __init__(self, config: Values, context: SourceContext, names: Names, connector: str) -> None:
+    def __init__(
+        self, config: Values, context: SourceContext, names: Names, connector: str, *, database: str = ""
+    ) -> None:
+        """``database`` is that of the connection, if the names of topics do not have it."""
         self.records: list[SourceRecord] = []
         self.transaction_id: str | None = None
         """The connector sets it before each event of a transaction, if ``tracks_transactions``."""
@@ -97,7 +100,7 @@ class Events:
         """The schema and the `source` block of each table that has rows of a snapshot among the records."""
         self.is_change_skipped = False
         """Whether the settings have left out the event of the latest create, update or delete."""
-        self._run_id = _new_run_id(context.name, options.server_address)
+        self._run_id = _new_run_id(context.name, f"{options.server_address}/{database}")
         self.headers = _context_headers(names.prefix, connector, self._run_id) if options.has_context_headers else ()
         self.earlier_key_schemas: Callable[[TableSchema], Sequence[EarlierSchema]] = lambda _: ()
         """The task's loop sets it to ``KeySchemas.earlier``."""
@@ -260,7 +263,7 @@ class Events:
         self.records.append(SourceRecord(topic=topic, key=key, key_schema=key_schema, value=value, value_schema=schema))
 
     def is_foreign_run(self, run_id: str) -> bool:
-        """Return True if a value of ``RUN_HEADER`` is from a connector with another name and another server.
+        """Return True if a value of ``RUN_HEADER`` is from a connector with another name and another database.
 
         Either alone may change: a connector is created again under a new name, or follows a failover.
         """

@@ -37,7 +37,7 @@ class Database:
         self.config = config
         self.options = Options.parse(config)
         self.names = Names.parse(config, has_schemas=True)
-        self.events = Events(config, context, self.names, "postgresql")
+        self.events = Events(config, context, self.names, "postgresql", database=self.options.database)
         self.filter = TableFilter.parse(config, "schema")
         self.signal_tables = {name.replace('"', "") for name in config["signal.data.collection"]}
         self.publication_names: tuple[str, ...] = (self.options.publication or DEFAULT_PUBLICATION,)
