@@ -31,6 +31,10 @@ ENUM = (
     "CREATE TYPE {t}_e AS ENUM ('x'); CREATE TABLE {t} (id int PRIMARY KEY, e {t}_e); INSERT INTO {t} VALUES (1, 'x');"
 )
 UPDATE = "UPDATE {t} SET a = a + 1"
+DELETE_DUPLICATE = """
+ALTER TABLE {t} REPLICA IDENTITY FULL, DROP CONSTRAINT {t}_pkey; INSERT INTO {t} VALUES (1, 0, 0);
+DELETE FROM {t} WHERE a = 10; ALTER TABLE {t} ADD PRIMARY KEY (id), REPLICA IDENTITY DEFAULT
+"""
 LARGE = "x" * 3000
 TOASTED = f"""
 CREATE TABLE t (id int PRIMARY KEY, n int, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL;
@@ -89,13 +93,7 @@ BACKFILLED = {
     ),
     "other_key": Case(PLAIN, ["ALTER TABLE {t} DROP CONSTRAINT {t}_pkey, ADD PRIMARY KEY (a)"]),
     "shifted_keys": Case(DEFERRABLE, ["UPDATE {t} SET id = id + 1"]),
-    "deleted_duplicate": Case(
-        PLAIN,
-        [
-            "ALTER TABLE {t} REPLICA IDENTITY FULL, DROP CONSTRAINT {t}_pkey; INSERT INTO {t} VALUES (1, 0, 0);"
-            "DELETE FROM {t} WHERE a = 10; ALTER TABLE {t} ADD PRIMARY KEY (id), REPLICA IDENTITY DEFAULT"
-        ],
-    ),
+    "deleted_duplicate": Case(PLAIN, [DELETE_DUPLICATE]),
     "unlogged_and_back": Case(PLAIN, ["ALTER TABLE {t} SET UNLOGGED", UPDATE, "ALTER TABLE {t} SET LOGGED"]),
     "attached": Case(
         PARTITIONED, ["CREATE TABLE {t}_new (LIKE {t} INCLUDING ALL); INSERT INTO {t}_new VALUES (21, 0);" + ATTACH_NEW]
@@ -458,11 +456,14 @@ def test_the_first_snapshot_locks_only_the_table_that_it_reads(database: CdcData
     database.sql("INSERT INTO b SELECT generate_series(3, 50); CREATE TABLE log AS SELECT 1 AS id")
     source = database.source({"max.batch.size": "2"})
     records = read_until(source, lambda new: "b" in snapshotted(new))
-    for table in ("a", "c", "log"):
+    for table in ("a", "c"):
         database.sql(f"SET LOCAL lock_timeout = '10s'; ALTER TABLE {table} ALTER id TYPE int USING id + 10")
+    with database.server.connect(database.name) as other:
+        other.execute("BEGIN; LOCK log")
+        warning = "public.log may differ from the table: it has no key, and was locked"
+        records += read_until(source, lambda _: warning in str(source.waiting))
     records += database.drain(source)
     assert materialized(records, "a") == materialized(records, "c") == [(11, 10, 100), (12, 20, 200)]
-    read_until(source, lambda _: "public.log may differ from the table: it has no key, and was" in str(source.waiting))
 
 
 def test_a_locked_table_holds_up_no_other(database: CdcDatabase) -> None:
