@@ -387,6 +387,15 @@ def test_the_topic_of_a_dropped_table_is_named_until_it_is_deleted_or_used_again
     copy.wait_for_status("(public.d)")
 
 
+def test_a_key_that_may_be_null_in_many_rows_is_named(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE t (email text UNIQUE); ALTER TABLE t REPLICA IDENTITY FULL")
+    database.sql("CREATE TABLE u (email text UNIQUE NULLS NOT DISTINCT); ALTER TABLE u REPLICA IDENTITY FULL")
+    copy = Copy(database, "FOR ALL TABLES")
+    copy.wait_for_status("the key of public.t is a unique index on the nullable column email")
+    database.sql(str(copy.source.waiting).rpartition(", or ")[2])
+    read_until(copy.source, lambda _: copy.source.waiting is None)
+
+
 def test_row_level_security_is_named_instead_of_hiding_rows(database: CdcDatabase) -> None:
     database.sql(TOASTED + "ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY nothing ON t USING (false)")
     database.sql("CREATE TABLE sentinel (id int PRIMARY KEY); CREATE PUBLICATION dbz_publication FOR TABLE t")

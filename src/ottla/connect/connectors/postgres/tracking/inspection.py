@@ -51,7 +51,11 @@ SELECT c.oid::bigint, ({KEY.format(oid="c.oid")}),
      WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.refclassid = 'pg_namespace'::regclass),
     coalesce((SELECT oid::bigint FROM pg_constraint WHERE conrelid = c.oid AND contype = 'p'),
         (SELECT min(indexrelid::bigint) FROM pg_index WHERE indrelid = c.oid AND indisunique), 0),
-    c.relreplident = 'f'
+    c.relreplident = 'f',
+    ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attnotnull
+        AND NOT EXISTS (SELECT FROM pg_index i WHERE indrelid = c.oid AND attnum = ANY (indkey)
+            AND to_jsonb(i) ->> 'indnullsnotdistinct' = 'true')
+        AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary))
 FROM pg_class c JOIN pg_type t ON t.oid = c.reltype
 JOIN pg_attribute birth ON birth.attrelid = c.oid AND birth.attnum = -1,
 LATERAL (
@@ -134,6 +138,8 @@ class _Details(Struct, frozen=True):
     schema_version: int | None
     key_constraint: int
     has_full_identity: bool
+    nullable_columns: list[str]
+    """Those in which a unique index allows many nulls. It is empty if the table has a primary key."""
 
 
 class _Publication(Struct, frozen=True):
@@ -323,6 +329,9 @@ class _Inspection:
         absent = set(table_key) - published
         names = [attribute.name for attribute in known]
         key = database.key_names(table.id, names, [] if absent else table_key)
+        nullable = [name for name in key if name in self._details[table.oid].nullable_columns]
+        if nullable and key == table_key:
+            problems.append(_has_nullable_key(table.id, nullable[0]))
         former_key = [] if key else database.former_key(table.id, names)
         if former_key:
             key = former_key
@@ -414,6 +423,13 @@ def _is_unknown(table: TableId, attribute: Attribute) -> str:
     return (
         f"the column {table}.{attribute.name} is left out, because its type is unknown: "
         "set include.unknown.datatypes=true, or add it to column.exclude.list"
+    )
+
+
+def _has_nullable_key(table: TableId, column: str) -> str:
+    return (
+        f"the key of {table} is a unique index on the nullable column {column}, so rows with null there replace each "
+        f"other: add a primary key, or ALTER TABLE {identifier(*table)} ALTER {identifier(column)} SET NOT NULL"
     )
 
 
