@@ -438,6 +438,24 @@ def test_a_row_without_a_snapshot_gets_its_own_toast_value(database: CdcDatabase
     assert "of the child" not in str(changes(database.drain(copy.source)))
 
 
+def test_a_new_key_has_no_placeholder_for_a_column_that_is_dropped_by_now(database: CdcDatabase) -> None:
+    database.sql(TOASTED)
+    copy = Copy(database, "FOR ALL TABLES")
+    database.sql("UPDATE t SET id = 2; ALTER TABLE t DROP big")
+    assert ("c", {"id": 2, "n": 0, "big": None}) in changes(copy.settle())
+
+
+def test_a_keyless_table_is_named_if_its_stream_repeats_what_a_snapshot_has_read(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE log (id int)")
+    copy = Copy(database, "FOR ALL TABLES")
+    copy.source.close()
+    database.sql("INSERT INTO log VALUES (1)")
+    copy.source.restart({"snapshot.mode": "always"})
+    records = [record for record in database.drain(copy.source) if record.topic == "shop.public.log"]
+    assert changes(records) == [("r", {"id": 1}), ("c", {"id": 1})]
+    copy.wait_for_status("it has no key, and changes from before its snapshot were streamed after it")
+
+
 def test_a_table_that_is_created_later_is_read_even_without_snapshots(database: CdcDatabase) -> None:
     copy = Copy(database, "FOR TABLE sentinel", {"snapshot.mode": "no_data"})
     database.sql(PLAIN.format(t="t"))

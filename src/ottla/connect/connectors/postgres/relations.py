@@ -117,7 +117,7 @@ class StreamedTable:
             for index, placeholder in placeholders.items()
             if is_unknown or placeholder is None or self._is_reselected(f"{schema.id}:{self._names[index]}")
         ]
-        for index, value in self._reselect(values, wanted).items():
+        for index, value in self._reselect(values, wanted, is_unknown=is_unknown).items():
             values[index] = value
             del placeholders[index]
         key, row = schema.decode(values, partial=True)
@@ -136,21 +136,26 @@ class StreamedTable:
             if (sql_type.element or sql_type).labels is not None:
                 yield _EnumColumn(index=index, type_oid=type_oid, is_array=sql_type.element is not None, recorded=set())
 
-    def _reselect(self, values: Tuple, wanted: Sequence[int]) -> dict[int, str | None]:
-        """Return the current values of the columns that still exist, by index; none if the row is gone."""
+    def _reselect(self, values: Tuple, wanted: Sequence[int], *, is_unknown: bool) -> dict[int, str | None]:
+        """Return the current values of columns, by index; none if the row is gone."""
         key = [values[self._names.index(name)] for name in self._key]
         if not wanted or not key or None in key:
             return {}
         database = self._database
         current = {attribute.name: attribute.type_oid for attribute in database.catalog.attributes(self.relation.oid)}
         existing = [index for index in wanted if self._names[index] in current]
+        dropped: dict[int, str | None] = {}
+        if is_unknown and current and len(existing) < len(wanted):
+            # No event will ever have these values, and a sink that lacks the row would wait for them.
+            dropped = dict.fromkeys(index for index in wanted if index not in existing)
+            self._topics.record_loss(self.relation.id, "a large value could not be read, because its column is gone")
         if not existing:
-            return {}
+            return dropped
         columns = [self._names[index] for index in existing]
         needed = (attribute for attribute in self._attributes if attribute.name in (*columns, *self._key))
         if any(current.get(attribute.name) != attribute.type_oid for attribute in needed):
             self._topics.record_loss(self.relation.id, "a large value could not be read, because a column has changed")
-            return {}
+            return dropped
         database.wait_for_streamed_changes()
         table = database.connection.value(_FROM.format(oid=self.relation.oid))
         condition = f"{row_of(map(identifier, self._key))} = {row_of(literal(value or '') for value in key)}"
@@ -161,8 +166,8 @@ class StreamedTable:
         except (*TABLE_ERRORS, psycopg.errors.DeadlockDetected) as error:
             # The stream goes on. The backfill waits for the privilege, and the status has the fix.
             self._topics.record_loss(self.relation.id, f"a large value could not be read: {error.diag.message_primary}")
-            return {}
-        return dict(zip(existing, rows[0], strict=True)) if rows else {}
+            return dropped
+        return dropped | dict(zip(existing, rows[0], strict=True)) if rows else dropped
 
 
 def _labels(array: str) -> list[str]:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import Chunk, UnreadableTableError
-from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, Request, SnapshotQueue
+from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import ConversionError, Row, TableSchema
 from ottla.connect.connectors.postgres.catalog import Table
 from ottla.connect.connectors.postgres.connection import TABLE_ERRORS, WAIT_SECONDS, identifier, literal, row_of
@@ -119,10 +119,11 @@ class Snapshots:
         self._writers: dict[TableId, set[str]] = {}
         self._chunk_size: int = database.config["incremental.snapshot.chunk.size"]
 
-    def read_blocking(self, lsn: int) -> Iterator[bool]:
+    def read_blocking(self, lsn: int, read_lsn: int) -> Iterator[bool]:
         """Serve the blocking requests, within the current transaction. Yield after each batch.
 
-        A table is only locked while it is read, so that DDL on the others does not wait.
+        The transaction sees no commit from ``read_lsn`` on. A table is only locked while it is read, so that DDL on
+        the others does not wait.
         """
         database = self._database
         tables = database.catalog.tables()
@@ -138,6 +139,8 @@ class Snapshots:
             elif (scan := (yield from self._open(tables[request.table], request))) is not None:
                 self._connection.query(_UNLOCK)
                 with_rows.append((request, scan))
+            if not self._topics.key(request.table):
+                self._topics.keyless_reads[request.table] = read_lsn
         is_first = True
         for request, scan in with_rows:
             if (yield from self._open(tables[request.table], request, scan)) is None:
@@ -267,11 +270,7 @@ class Snapshots:
         """Leave a table to the incremental snapshot, which reports the error and retries while others are streamed."""
         self._queue.put(replace(request, mode="incremental"))
         if request.is_whole_table and not self._topics.key(request.table):
-            text = (
-                "it has no key, and was locked, altered or unreadable during its snapshot, so rows that were inserted "
-                f"since may arrive twice: set message.key.columns, empty the table's copies, and {SIGNAL_ADVICE}"
-            )
-            self._queue.note_stale(request.table, "duplicates", text)
+            self._topics.record_repetition(request.table, "was locked, altered or unreadable during its snapshot")
 
     def _copy(self, request: Request, scan: Scan, source: Row, *, is_first: bool, is_last: bool) -> Iterator[bool]:
         yield from self._connection.run(f"COPY ({scan.select()}) TO STDOUT")

@@ -167,6 +167,8 @@ class Stream:
             self._signal(data)
         if (table := self._tables.get(oid)) is None:
             return
+        if table.schema.key_schema is None:
+            self._check_repetition(table.relation.id)
         source = self._source(table.relation.id, lsn)
         try:
             if kind == pgoutput.INSERT:
@@ -234,6 +236,11 @@ class Stream:
         else:
             self._events.update(table.schema, key, before, after, source)
         self._changed(table, key, after, absent)
+
+    def _check_repetition(self, table: TableId) -> None:
+        """Without a key, a change that a snapshot's rows reflect cannot be applied a second time."""
+        if (self._position.final_lsn or 0) < self._topics.keyless_reads.get(table, 0):
+            self._topics.record_repetition(table, "changes from before its snapshot were streamed after it")
 
     def _record_created_key(self, table: StreamedTable, key: Row | None) -> None:
         if self._created_keys is not None:

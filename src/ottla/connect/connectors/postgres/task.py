@@ -253,7 +253,8 @@ class PostgresTask(SourceTask):
                 yield from self._read_tables(lsn)
 
     def _read_tables(self, lsn: int) -> Iterator[bool]:
-        for has_rows in self._snapshots.read_blocking(lsn):
+        assert self._position is not None
+        for has_rows in self._snapshots.read_blocking(lsn, self._position.read_lsn):
             self._context.waiting(None if has_rows else "the server is sorting a snapshot's rows or waiting for a lock")
             yield has_rows
 

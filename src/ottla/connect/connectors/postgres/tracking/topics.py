@@ -4,7 +4,7 @@ from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Collection, Hashable
 
 from ottla.connect.connectors.debezium.filters import TableId
-from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue
+from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import TableSchema
 from ottla.connect.connectors.postgres.tracking.fingerprint import Fingerprint, InspectedTable
 
@@ -27,6 +27,8 @@ class Topics:
         """The tables whose snapshots wait until the stream has caught up with the catalogs."""
         self.truncations: dict[TableId, int | None] = {}
         """The transaction of each table's latest TRUNCATE in the stream."""
+        self.keyless_reads: dict[TableId, int] = {}
+        """For tables without a key: the LSN before which a snapshot's rows may reflect commits."""
         self._queue = queue
         self._may_snapshot = may_snapshot
         self._by_oid: dict[int, set[TableId]] = defaultdict(set)
@@ -107,6 +109,11 @@ class Topics:
         if not stored.suspicion:
             self.store(table, stored.with_suspicion(reason))
             self.has_news = True
+
+    def record_repetition(self, table: TableId, cause: str) -> None:
+        """Say in the status that a table without a key may have changes both in a snapshot and in the stream."""
+        fix = f"set message.key.columns, empty the table's copies, and {SIGNAL_ADVICE}"
+        self._queue.note_stale(table, "duplicates", f"it has no key, and {cause}, so rows may arrive twice: {fix}")
 
     def record_absence(self, table: TableId) -> None:
         """Record that no table has this name. The topic keeps its rows, until another table gets the name."""
