@@ -50,7 +50,7 @@ async def test_another_cancellation_is_passed_on() -> None:
 
 
 PROGRAM = """
-import multiprocessing, os, signal, sys, time
+import concurrent.futures, multiprocessing, os, signal, sys, time
 from ottla.streams import App, runner
 from ottla.streams.runtime.limits import stopping
 from ottla.streams.worker import Worker
@@ -65,6 +65,12 @@ def hangs_without_signals():
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
     os.kill(os.getpid(), signal.SIGTERM)
     time.sleep(600)
+
+def hangs_in_a_thread():
+    exit_later = stopping._exit_if_shutting_down
+    stopping._exit_if_shutting_down = lambda _: exit_later(0.0)
+    concurrent.futures.ThreadPoolExecutor().submit(time.sleep, 600)
+    hangs()
 
 def has_a_child():
     child = multiprocessing.get_context("fork").Process(target=lambda: os.kill(os.getpid(), signal.SIGTERM))
@@ -93,7 +99,7 @@ except KeyboardInterrupt:
 @pytest.mark.skipif(sys.platform != "linux", reason="forks a process that has threads")
 @pytest.mark.parametrize(
     ("function", "status", "is_stopped"),
-    [("hangs", 3, True), ("hangs_without_signals", 1, True), ("has_a_child", 0, False)],
+    [("hangs", 3, True), ("hangs_without_signals", 1, True), ("hangs_in_a_thread", 1, True), ("has_a_child", 0, False)],
 )
 def test_one_signal_to_the_process_ends_it(function: str, status: int, is_stopped: bool) -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM, function], capture_output=True, text=True, check=False)

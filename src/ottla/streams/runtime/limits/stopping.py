@@ -106,17 +106,32 @@ def exit_deadline(stop: Callable[[], None], is_in_function: Callable[[], bool]) 
 def _enforce_exit(has_ended: threading.Event, is_in_function: Callable[[], bool]) -> None:
     exits_at = time.monotonic() + EXIT_SECONDS
     is_interrupted = False
-    seconds = FUNCTION_SECONDS
-    while not has_ended.wait(seconds):
+    if has_ended.wait(FUNCTION_SECONDS):
+        return
+    while not has_ended.is_set():
         if time.monotonic() >= exits_at:
-            # Not with the logger: the main thread may hold its lock.
-            with suppress(OSError):
-                os.write(2, b"the application has not stopped in time: exiting without a commit\n")
-            os._exit(1)
+            _exit()
         if is_in_function() and not is_interrupted and hasattr(signal, "pthread_kill"):
             is_interrupted = True
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
-        seconds = _CHECK_SECONDS
+        has_ended.wait(_CHECK_SECONDS)
+    threading.Thread(target=_exit_if_shutting_down, args=(exits_at,), name="exit deadline", daemon=True).start()
+
+
+def _exit_if_shutting_down(exits_at: float) -> None:
+    """End an interpreter that waits for a function's thread, as after ``asyncio.to_thread``. A program may go on."""
+    time.sleep(max(0.0, exits_at - time.monotonic()))
+    # The threads of executors are joined while the main thread still counts as alive.
+    while threading.main_thread().is_alive() and not getattr(threading, "_SHUTTING_DOWN", False):
+        time.sleep(_CHECK_SECONDS)
+    _exit()
+
+
+def _exit() -> None:
+    # Not with the logger: the main thread may hold its lock.
+    with suppress(OSError):
+        os.write(2, b"the application has not stopped in time: exiting without a commit\n")
+    os._exit(1)
 
 
 @cache
