@@ -91,7 +91,8 @@ def _stored(serde: JsonSerde | RegistrySerde) -> Serde:
         try:
             data = encode(value)
             copy = decode(data)
-            if copy == value:
+            # The equality of a dataclass ignores the attributes that are not fields.
+            if copy == value and getattr(copy, "__dict__", None) == getattr(value, "__dict__", None):
                 return data, copy
         except Exception as error:
             if not is_bad_record(error):
@@ -123,7 +124,8 @@ class _ChangedValues:
     def write(self, value: Any) -> bytes:
         if not isinstance(value, self._declared):
             return self._convert(value)
-        if type(value) in (dict, list, ExactFloat):
+        # A model may have changed a default in place, which its unset fields do not show.
+        if type(value) in (dict, list, ExactFloat) or is_model(type(value)):
             data, copy = self._try_format(value)
             if _is_kept(value, copy):
                 return data
@@ -190,7 +192,8 @@ def _has_lossy_part(value: Any) -> bool:
 def _dump_model(value: Any) -> Any:
     if not is_model(type(value)):
         raise TypeError(f"{type(value).__name__} is not a common type")
-    return value.model_dump(mode="json", by_alias=True, warnings=False)
+    # Fields that were never set stay so. Equality ignores that, but partial updates depend on it.
+    return value.model_dump(mode="json", by_alias=True, exclude_unset=True, warnings=False)
 
 
 _encode_common: Final = msgspec.json.Encoder(enc_hook=_dump_model, decimal_format=decimal_text).encode

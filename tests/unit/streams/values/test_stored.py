@@ -46,7 +46,8 @@ def kept(value: Any, kind: Any = JSON) -> Any:
         (JSON, {"a": [1, 0.5, None]}, b'{"a":[1,0.5,null]}'),
         (dict, JSON.deserialize(b'{"a":0.12345678901234567890}'), b'{"a":0.12345678901234567890}'),
         (Sale, Sale(1.5), b'{"amount":1.5,"day":"2026-01-01"}'),
-        (Plain, Plain(amount=1), b'{"amount":1,"note":""}'),
+        (Plain, Plain(amount=1), b'{"amount":1}'),
+        (Plain, Plain(amount=1, note=""), b'{"amount":1,"note":""}'),
         (tuple[int, int], (1, 2), b"[1,2]"),
         (JSON, (1.5, {2}), b'py1:["tuple",1.5,["set",2]]'),
         (Sale, Sale(math.inf), b'py1:["declared",{"amount":["float","inf"],"day":["date","2026-01-01"]}]'),
@@ -197,3 +198,27 @@ def test_stored_bytes_name_only_data_classes_that_are_defined(name: str) -> None
     with pytest.raises(TypeError, match="cannot be stored"):
         stored(JSON).deserialize(b"py1:" + JSON.serialize(["text", *name.split(":"), ""]))
     assert "this" not in sys.modules
+
+
+def test_a_model_keeps_its_unset_fields_and_a_default_that_was_changed_in_place() -> None:
+    class Cart(BaseModel):
+        note: str | None = None
+        items: list[int] = []
+
+    serde = stored(serde_of(Cart))
+    assert serde.deserialize(serde.serialize(Cart(note=None))).model_fields_set == {"note"}
+    cart = Cart()
+    cart.items.append(1)
+    assert serde.serialize(cart) == b'{"note":null,"items":[1]}'
+
+
+def test_a_dataclass_keeps_an_attribute_that_is_not_a_field() -> None:
+    @dataclass
+    class Visitors:
+        def __post_init__(self) -> None:
+            self.names: set[str] = set()
+
+    serde = stored(serde_of(Visitors))
+    visitors = Visitors()
+    visitors.names.add("ann")
+    assert serde.deserialize(serde.serialize(visitors)).names == {"ann"}
