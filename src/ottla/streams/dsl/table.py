@@ -247,7 +247,8 @@ def materialize(
         return _versioned(changes, name, duration_ms(history, "history"))
     store = key_value_store(changes.topology, name, changes.key_serde, changes.value_serde)
     view = tables.store_view(store)
-    build = partial(tables.Materialize, store, view, value=internal_value_serde(changes))
+    view.row_serde = internal_value_serde(changes)
+    build = partial(tables.Materialize, store, view, value=view.row_serde)
     node = changes.node.then("materialize", build, writes=[store])
     return Table(changes.topology, add_expiry(changes.topology, node, view, ttl), store, view=view, emit=emit)
 

@@ -79,6 +79,7 @@ class TableJoinBuilder:
             joiner=self._joiner,
             foreign_key=synchronous(foreign_key, "value"),
             left=left.store,
+            left_value=left.view.row_serde or stored(left.store.value),
             right=right.view,
             right_key=right.key_serde,
             subscriptions=key_value_store(topology, f"{name}-subscription-store", BYTES, SUBSCRIPTION),
@@ -96,6 +97,7 @@ class TableJoinBuilder:
             topic=topic, build=partial(TopicWriter, topic, join.right_key, SUBSCRIPTION), exchange="subscription"
         )
         subscribed = left.then("subscribe", transform(steps.subscribe, join))
+        subscribed.value_use = "read"  # A copy of a row may have other bytes, as a set has in another order.
         registered = self._through(subscribed, sink, join.right_key, SUBSCRIPTION).then(
             "register", transform(steps.register, join), writes=[join.subscriptions], reads=right.view.stores
         )

@@ -41,6 +41,8 @@ class ForeignKeyJoin(Struct, frozen=True, kw_only=True):
     joiner: Callable[[Any, Any], Any]
     foreign_key: Callable[[Any], Any]
     left: StoreSpec
+    left_value: Serde
+    """What has written the left rows. A response is dropped unless its hash is that of the stored bytes."""
     right: View
     right_key: Serde
     subscriptions: StoreSpec
@@ -50,7 +52,7 @@ class ForeignKeyJoin(Struct, frozen=True, kw_only=True):
 
 def subscribe(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
     """Turn the changes of the left table into subscriptions, keyed by foreign key."""
-    encode = context.stores[join.left.name].encode
+    serialize_row = join.left_value.serialize
     serialize_key = join.right_key.serialize
 
     def foreign_key(value: Any) -> tuple[Any, bytes | None]:
@@ -78,7 +80,7 @@ def subscribe(join: ForeignKeyJoin, context: Context, batch: Batch) -> Batch:
             requests = [(old_key, Instruction.UNSUBSCRIBE_AND_RESPOND)]
         else:
             requests = [(old_key, Instruction.UNSUBSCRIBE), (new_key, Instruction.SUBSCRIBE)]
-        row_hash = value_hash(encode(new))
+        row_hash = value_hash(None if new is None else serialize_row(new))
         partition = context.partition
         return [(key, Subscription(instruction, row_hash, primary_key, partition)) for key, instruction in requests]
 

@@ -39,6 +39,8 @@ class View(Struct, kw_only=True, eq=False):
     """The versioned store that the table is kept in, or is a view of."""
     rows: StoreSpec | None = None
     """The key-value store of the task whose entries are exactly the table's rows, if there is one."""
+    row_serde: Serde | None = None
+    """What writes the rows to their store, if that may not be the store's own serde."""
 
     def require_old_values(self) -> None:
         """Make the table's changes carry their old values."""

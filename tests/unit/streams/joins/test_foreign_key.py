@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
@@ -99,6 +100,38 @@ def test_a_repartitioned_left_table_does_not_take_the_partition_count_of_the_rig
     app = App("app", "127.0.0.1:1")
     repartitioned(app, "orders", None).join(app.table("customers", name="c"), pair, foreign_key=customer_of, name="j")
     assert internal_partitions(app.topology, {"orders": 2, "customers": 5})["app-orders-repartition"] == 2
+
+
+@dataclass
+class Order:
+    customer: str
+    tags: set[int] = field(default_factory=set)
+
+
+@dataclass
+class DetailedOrder:
+    customer: str
+    details: dict[str, Any]
+
+
+@pytest.mark.parametrize(
+    ("kind", "data"),
+    [
+        pytest.param(Order, b'{"customer":"ann","tags":[7,15]}', id="a copy has another order"),
+        pytest.param(DetailedOrder, b'{"customer":"ann","details":{"rate":0.10000000000000001}}', id="two forms"),
+    ],
+)
+def test_a_row_that_can_be_serialized_in_several_ways_is_joined(kind: Any, data: bytes) -> None:
+    app = App("app", "127.0.0.1:1")
+    orders = app.table("orders", value=kind, name="orders")
+    customers = app.table("customers", key=str, name="customers")
+    joined = orders.join(customers, lambda _, city: city, foreign_key=lambda row: row.customer, name="j", value=bytes)
+    joined.to_stream().to("cities")
+    orders.to_stream().to("copies")
+    with TestDriver(app) as driver:
+        driver.send("customers", b"Oslo", key="ann")
+        driver.send_bytes("orders", data, key=b"1")
+        assert driver.read("cities") == [(b"1", b"Oslo")]
 
 
 def test_a_name_is_required() -> None:
