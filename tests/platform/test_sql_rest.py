@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
@@ -23,6 +24,8 @@ from harness.clusters import ottla_command
 from harness.processes import wait_until
 from harness.sql_prompt import sql_prompt
 from harness.started import ask, started
+from ottla.cli.sql.client import SqlClient
+from ottla.runtime.http_client import StreamedResponse
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -184,6 +187,18 @@ def test_an_idle_query_sends_empty_lines_only_if_asked_and_ends_with_its_client(
         ask(f"{url}/ksql", {"ksql": "INSERT INTO idle VALUES (1);"})
         assert plain.readline() == b"[1]\n"
     wait_until(lambda: query_id not in push_queries(url), seconds=30, what="the query to end with its client")
+
+
+def test_an_idle_query_of_the_command_line_gets_empty_lines(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise a proxy would end it."""
+    lines = StreamedResponse.lines
+
+    def until_empty_line(response: StreamedResponse) -> Iterator[bytes]:
+        return takewhile(bytes.strip, lines(response))
+
+    monkeypatch.setattr(StreamedResponse, "lines", until_empty_line)
+    (header,) = SqlClient(url).query("SELECT id FROM visits WHERE id < 0 EMIT CHANGES;", {}, {})
+    assert header["columnNames"] == ["ID"]
 
 
 def test_only_the_header_of_a_pull_query_on_a_table_marks_keys(url: str) -> None:

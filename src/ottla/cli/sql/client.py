@@ -73,7 +73,9 @@ class SqlClient:
         A DECIMAL is a ``msgspec.Raw`` with all its digits. ``warn`` gets each warning about the result.
         """
         body = {"sql": text, "properties": properties, "sessionVariables": variables}
-        path = "/query-stream" if warn is None else "/query-stream?warnings=true"
+        path = "/query-stream?keepalive=true"  # Without empty lines, a proxy would end an idle query.
+        if warn is not None:
+            path += "&warnings=true"
         with closing(self._lines(path, body, WITH_TOMBSTONES if tombstones else None)) as lines:
             header = msgspec.json.decode(next(lines, b"null"))
             if header is None:
