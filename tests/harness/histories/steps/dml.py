@@ -31,7 +31,6 @@ def insert(script: Script, table: Table, *, into: str | None = None, partition: 
     keys = script.rng.sample(free, min(len(free), script.rng.randint(1, 5)))
     if not keys:
         return []
-    table.keys += keys
     names = [*table.key_columns, "n", *(column.name for column in table.columns)]
     if table.reference is not None:
         names.append(table.reference.column)
@@ -41,12 +40,15 @@ def insert(script: Script, table: Table, *, into: str | None = None, partition: 
         if table.reference is not None:
             values.append(_some_parent(script, table.reference.parent))
         rows.append(f"({', '.join(values)})")
+    table.keys += keys
     return [f"INSERT INTO {into or table.name} ({', '.join(names)}) VALUES {', '.join(rows)}"]
 
 
 def _update(script: Script, table: Table) -> list[str]:
     columns = script.rng.sample(table.columns, min(2, len(table.columns)))
     assignments = ["n = n + 1", *(f"{column.name} = {script.value(column)}" for column in columns)]
+    if table.reference is not None:
+        assignments.append(f"{table.reference.column} = {_some_parent(script, table.reference.parent)}")
     return [f"UPDATE {table.name} SET {', '.join(assignments)} WHERE {table.where(script.pick(table.keys))}"]
 
 
@@ -86,7 +88,8 @@ def _release(script: Script, parent: Table, key: Key) -> list[str]:
 def _some_parent(script: Script, parent: Table) -> str:
     if not parent.keys:
         return "NULL"
-    return f"(SELECT id FROM {parent.name} WHERE {parent.where(script.pick(parent.keys))})"
+    # MySQL lets a statement read the table that it changes only through a derived table that it cannot merge.
+    return f"(SELECT id FROM (SELECT id FROM {parent.name} WHERE {parent.where(script.pick(parent.keys))} LIMIT 1) p)"
 
 
 def _free_keys(script: Script, table: Table, partition: int | None = None) -> list[Key]:

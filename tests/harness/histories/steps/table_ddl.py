@@ -91,9 +91,9 @@ def change_partitions(script: Script) -> None:
 
 def add_foreign_key(script: Script, *, cascades: bool = False) -> None:
     parent = script.table(lambda table: table.shape == "integer" and not (table.partitions or table.has_changed_key))
-    # References only point to older tables, so there is no cycle.
-    younger = script.tables[script.tables.index(parent) + 1 :]
-    child = script.table(lambda table: table in younger and table.reference is None and not table.partitions)
+    # Cascading references only point to older tables. Others may form a cycle, or point to their own table.
+    children = script.tables[script.tables.index(parent) + 1 :] if cascades else script.tables
+    child = script.table(lambda table: table in children and table.reference is None and not table.partitions)
     reference = ForeignKey(script.name("fk"), script.name("parent_"), parent, cascades)
     child.reference = reference
     actions = f" ON UPDATE CASCADE ON DELETE {script.pick(['CASCADE', 'SET NULL'])}" if cascades else ""
