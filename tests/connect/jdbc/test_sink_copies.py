@@ -440,17 +440,18 @@ def test_a_decimal_key_in_sqlite_never_becomes_two_rows(sqlite: Db) -> None:
 def test_events_without_a_key_wait_until_their_table_has_one_and_stop_no_other(sqlite: Db) -> None:
     topics = Topics()
     keyless = [replace(topics.write("t", number, id=(INT, number)), key=None, timestamp_ms=5) for number in (0, 1)]
-    events = [*keyless, topics.write("other", id=(INT, 1))]
+    # A later event with a key does not show that the rows were read again.
+    events = [*keyless, replace(topics.write("t", id=(INT, 0)), timestamp_ms=6), topics.write("other", id=(INT, 1))]
     with sqlite.sink(EVOLVE | {"errors.tolerance": "none"}, DEBEZIUM_SINK) as sink:
         for _ in range(2):
             sink.restart()
             sink.put(events)
-            assert "the change events in t have no key, and wait" in str(sink.waiting)
+            assert "change events in t have no key" in str(sink.waiting)
             assert sink.offsets == {("t", 0): 0, ("t", 1): 0, ("other", 0): 1}
-        sink.put([replace(topics.write("t", id=(INT, key)), timestamp_ms=6) for key in (0, 1)])
-        assert "change events without a key in t were skipped" in str(sink.waiting)
+        sink.put([replace(topics.write("t", id=(INT, key), __op=(TEXT, "r")), timestamp_ms=7) for key in (0, 1)])
+        assert sink.waiting is None
         assert sink.offsets == topics.ends
-    assert (sqlite.rows(), sqlite.rows("other")) == ([(0,), (1,)], [(1,)])
+    assert (sqlite.rows(columns="id"), sqlite.rows("other")) == ([(0,), (1,)], [(1,)])
 
 
 def test_tables_whose_names_differ_only_in_case_are_never_mixed(pg: Db) -> None:

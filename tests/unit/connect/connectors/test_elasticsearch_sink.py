@@ -171,11 +171,12 @@ def test_a_change_event_without_a_key_waits_until_its_table_has_one(server: Stub
     event = {"op": "c", "source": {}, "after": {"id": 1}}
     with sink(server, COPY) as tester:
         tester.send("t", event)
-        assert "the change events in t have no key" in str(tester.waiting)
+        assert "change events in t have no key" in str(tester.waiting)
+        tester.send("t", event | {"op": "r", "source": {"table": "other"}}, key={"id": 1})
         assert list(tester.offsets.values()) == [0]
-        tester.send("t", event, key={"id": 1})
-        assert list(tester.offsets.values()) == [2]
-    assert [bulk[1:] for bulk in bulks(server)] == [[{"id": 1}]]
+        tester.send("t", event | {"op": "r"}, key={"id": 1})
+        assert list(tester.offsets.values()) == [3]
+    assert len(bulks(server)) == 2
 
 
 def test_captured_tables_whose_names_differ_only_in_case_need_two_indexes(server: Stub) -> None:

@@ -1,20 +1,24 @@
 """Change events without a key, for a sink that writes by key.
 
-A table has no key for a while when it is restored from a dump, which adds the primary key after the rows. Once it has
-one, its source reads it again. So such events are skipped instead of failing all tables at every restart. Their offsets
-stay uncommitted until a later event has a key, so nothing is lost if the table never gets one.
+A table has no key for a while when it is restored from a dump, which adds the primary key after the rows. Such events
+are skipped instead of failing all tables at every restart. Their offsets stay uncommitted until a later snapshot of the
+same table has keys, so the status names them after each restart for as long as rows may be missing.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from ottla.connect.api import SinkRecord, TopicPartition
-from ottla.connect.connectors.changes.events import is_captured, read_event
+from ottla.connect.connectors.changes.events import ChangeEvent, is_captured, read_event
 
 
-class _Run(NamedTuple):
-    """The events without a key at the end of a partition."""
+class _Origin(NamedTuple):
+    partition: TopicPartition
+    table: str | None
+    """None if the events do not name it."""
 
+
+class _Skipped(NamedTuple):
     first_offset: int
     last_timestamp_ms: int | None
 
@@ -24,71 +28,70 @@ class KeylessEvents:
 
     def __init__(self, needs_key: Callable[[str], bool]) -> None:
         self._needs_key = needs_key
-        self._runs: dict[TopicPartition, _Run] = {}
-        self._topics: set[str] = set()
-        """Those that have had such events."""
-        self._keyed_timestamps_ms: dict[str, int] = {}
-        """The time of each topic's latest record with a key."""
+        self._skipped: dict[_Origin, _Skipped] = {}
 
     @property
     def lines(self) -> list[str]:
         """The lines for the task's status."""
-        held = {partition.topic for partition in self._runs}
         return [
-            f"the change events in {topic} have no key, and wait: give the source's table a primary key, "
-            "or set message.key.columns"
-            if topic in held
-            else f"change events without a key in {topic} were skipped: the copy is right only if the source has read "
-            "the table again since it has a key, as Ottla's do"
-            for topic in sorted(self._topics)
+            f"change events in {topic} have no key, and were skipped: give the source's table a primary key, and take "
+            "a snapshot of it; if the events are unwrapped without the field op, then move the offsets past them"
+            for topic in sorted({origin.partition.topic for origin in self._skipped})
         ]
 
     def others(self, records: Sequence[SinkRecord]) -> Sequence[SinkRecord]:
         """Return the records without those events."""
-        kept = records
-        if self._runs or any(record.key is None for record in records):
-            kept = [record for record in records if not self._skips(record)]
-        last_records = {(record.topic, record.partition): record for record in kept}
-        for record in last_records.values():
-            if record.key is not None and record.timestamp_ms is not None:
-                topic = record.topic_partition.topic
-                self._keyed_timestamps_ms[topic] = max(record.timestamp_ms, self._keyed_timestamps_ms.get(topic, 0))
-        # The rows of a small table need not reach every partition again.
-        for partition, run in list(self._runs.items()):
-            keyed_ms = self._keyed_timestamps_ms.get(partition.topic, 0)
-            if run.last_timestamp_ms is not None and keyed_ms > run.last_timestamp_ms:
-                del self._runs[partition]
-        return kept
+        if self._skipped or any(record.key is None for record in records):
+            return [record for record in records if not self._skips(record)]
+        return records
 
     def release(self, partitions: Collection[TopicPartition]) -> None:
         """Stop holding the offsets of partitions whose topic was created again."""
-        for partition in partitions:
-            self._runs.pop(partition, None)
+        self._skipped = {origin: run for origin, run in self._skipped.items() if origin.partition not in partitions}
 
     def committable(self, offsets: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
-        """Return the offsets, held back at the events that no event with a key has followed."""
-        held = {partition: run.first_offset for partition, run in self._runs.items()}
-        return {partition: min(offset, held.get(partition, offset)) for partition, offset in offsets.items()}
+        """Return the offsets, held back at the events that no snapshot has followed."""
+        held = dict(offsets)
+        for origin, run in self._skipped.items():
+            if origin.partition in held:
+                held[origin.partition] = min(run.first_offset, held[origin.partition])
+        return held
 
     def _skips(self, record: SinkRecord) -> bool:
-        partition = record.topic_partition
+        try:
+            event = read_event(record)
+        except ValueError:
+            return False
+        if event is None:
+            return False
+        origin = _Origin(record.topic_partition, _table_of(event))
         if record.key is not None:
-            self._runs.pop(partition, None)
+            if event.operation == "read":
+                self._note_snapshot(origin, record.timestamp_ms)
             return False
-        if not (self._needs_key(record.topic) and _changes_a_row(record)):
+        if not (self._needs_key(record.topic) and _changes_a_row(record, event)):
             return False
-        first_offset = self._runs[partition].first_offset if partition in self._runs else record.offset
-        self._runs[partition] = _Run(first_offset, record.timestamp_ms)
-        self._topics.add(partition.topic)
+        first_offset = self._skipped[origin].first_offset if origin in self._skipped else record.offset
+        self._skipped[origin] = _Skipped(first_offset, record.timestamp_ms)
         return True
 
+    def _note_snapshot(self, snapshot: _Origin, timestamp_ms: int | None) -> None:
+        """Release the earlier events of the table. The rows of a small one need not reach every partition again."""
+        for origin, run in list(self._skipped.items()):
+            is_same_table = origin.partition.topic == snapshot.partition.topic and origin.table == snapshot.table
+            is_later = run.last_timestamp_ms is not None and (timestamp_ms or 0) > run.last_timestamp_ms
+            if is_same_table and (is_later or origin.partition == snapshot.partition):
+                del self._skipped[origin]
 
-def _changes_a_row(record: SinkRecord) -> bool:
+
+def _table_of(event: ChangeEvent) -> str | None:
+    if isinstance(event.source, dict):
+        return ".".join(str(event.source.get(part)) for part in ("db", "schema", "table"))
+    return None if event.schema is None else event.schema.name
+
+
+def _changes_a_row(record: SinkRecord, event: ChangeEvent) -> bool:
     if record.value is None:
         # An unwrap transform has made this tombstone of a delete event.
         return record.original is not None and record.original.value is not None
-    try:
-        event = read_event(record)
-    except ValueError:
-        return False
-    return event is not None and event.operation != "truncate" and is_captured(record, event)
+    return event.operation != "truncate" and is_captured(record, event)
