@@ -28,6 +28,8 @@ QUICK = {
     "group.consumer.min.heartbeat.interval.ms": "500",
     "group.consumer.heartbeat.interval.ms": "500",
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
+    # Many tests write timestamps of 1970, whose records a check would delete in the middle of a test.
+    "log.retention.check.interval.ms": "86400000",
 }
 
 
