@@ -68,7 +68,7 @@ class ArrowFunction:
                 return pa.table({VALUE: pa.nulls(len(rows))})
             return pa.table({name: _column([row.get(name) for row in rows], None) for name in names})
         if VALUE not in self._schema.names:
-            for kind in set(map(type, values)):
+            for kind in {value.__class__ for value in values}:
                 if not issubclass(kind, dict) and _field_names(kind) is None:
                     raise ValueError(f"a {kind.__name__} has none of the schema's fields")
         columns = []
