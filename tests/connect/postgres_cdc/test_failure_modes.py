@@ -176,6 +176,20 @@ def test_a_toast_value_follows_its_row_to_another_key(database: CdcDatabase) -> 
     assert materialized(records + database.drain(source), "t") == [(2, 0, LARGE)]
 
 
+def test_a_row_that_no_sink_has_gets_no_placeholder_after_its_table_is_dropped(database: CdcDatabase) -> None:
+    database.sql(TOASTED)
+    source = database.streaming()
+    database.sql("UPDATE t SET id = 2; DROP TABLE t")
+    assert ("c", {"id": 2, "n": 0, "big": None}) in changes(source.read(3))
+
+
+def test_a_row_gets_its_toast_value_under_a_name_that_its_table_has_had_briefly(database: CdcDatabase) -> None:
+    database.sql(TOASTED)
+    source = database.streaming()
+    database.sql("ALTER TABLE t RENAME TO brief; UPDATE brief SET n = 1; ALTER TABLE brief RENAME TO t")
+    assert changes(source.read(1))[0] == ("u", {"id": 1, "n": 1, "big": LARGE})
+
+
 def test_a_toast_value_without_a_placeholder_is_reselected(database: CdcDatabase) -> None:
     database.sql(
         "CREATE TABLE t (id int PRIMARY KEY, n int, big float8[]); ALTER TABLE t ALTER big SET STORAGE EXTERNAL;"

@@ -117,7 +117,12 @@ class StreamedTable:
             for index, placeholder in placeholders.items()
             if is_unknown or placeholder is None or self._is_reselected(f"{schema.id}:{self._names[index]}")
         ]
-        for index, value in self._reselect(values, wanted, is_unknown=is_unknown).items():
+        found = self._reselect(values, wanted, is_unknown=is_unknown)
+        if is_unknown and len(found) < len(wanted) and self._has_lost_its_name():
+            # The topic gets no later event of this row, for which a sink that lacks it would wait.
+            found = dict.fromkeys(wanted) | found
+            self._topics.record_loss(schema.id, "a large value could not be read, because the table is gone")
+        for index, value in found.items():
             values[index] = value
             del placeholders[index]
         key, row = schema.decode(values, partial=True)
@@ -128,6 +133,11 @@ class StreamedTable:
         }
         row.update((name, value) for name, value in absent.items() if value is not None)
         return key, row, list(absent)
+
+    def _has_lost_its_name(self) -> bool:
+        """Return True if the table has been dropped or renamed since this version."""
+        current = self._database.catalog.table(self.relation.id)
+        return current is None or current.oid != self.relation.oid
 
     def _find_enum_columns(self) -> Iterator[_EnumColumn]:
         for index in self.schema.used:

@@ -54,12 +54,14 @@ class Topics:
 
     def may_lack_row(self, table: TableId, row: Hashable) -> bool:
         """Return True if the topic may have no earlier event with all values of a row that is updated."""
-        if table in self._queue.pending or self.fingerprints.get(table, _NO_TABLE).suspicion:
+        fingerprint = self.fingerprints.get(table, _NO_TABLE)
+        if table in self._queue.pending or fingerprint.suspicion:
             return True
         if row in self._complete_rows:
             self._complete_rows.move_to_end(row)
             return False
-        return not self._may_snapshot(table)
+        # A name that only the stream has shown may be the new name of a table with rows.
+        return fingerprint.is_new or not self._may_snapshot(table)
 
     def record_complete_row(self, row: Hashable) -> None:
         """Record that an event has all values of a row, which is as good as a snapshot of it."""
