@@ -27,7 +27,7 @@ import sys
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from functools import partial
@@ -80,6 +80,7 @@ AVRO_TYPES = {
 TRANSACTION_ROWS = 100
 COPY_ROWS = 10_000
 COMMITS_PER_SECOND = 100
+SLOWEST_ROWS_PER_SECOND = 5_000
 IDLE_PIPELINES = 5
 
 Row = tuple[Any, ...]
@@ -151,8 +152,10 @@ class Benchmark:
                 "value.converter.schema.registry.url": registry.url,
             }
             async with self._worker("ottla", "upsert", {"upsert": config}) as run:
+                run.timeout_seconds += len(rows) // SLOWEST_ROWS_PER_SECOND
                 sink = await self._measure(run, partial(self._consumed, "upsert"))
                 await run.next_commit(partial(self._consumed, "upsert"), len(rows) - 1)
+                sink = replace(sink, peak_megabytes=run.peak_megabytes())  # Memory may grow until the last row.
         bare = self._copy_and_merge(rows)
         if self._table_digest("upserted", len(rows)) != self._table_digest("merged", len(rows)):
             raise RunFailed("the sink's table differs from the merged one")
