@@ -9,6 +9,9 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
+
+pytest.importorskip("pydantic", reason="the dev extra is not installed")
+
 from msgspec import Struct
 from pydantic import BaseModel
 

@@ -19,6 +19,9 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 import pytest
+
+pytest.importorskip("pydantic", reason="the dev extra is not installed")
+
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, HttpUrl, SecretStr, create_model
 
 from harness import seeds

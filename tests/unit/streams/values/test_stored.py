@@ -9,9 +9,13 @@ from threading import Lock
 from typing import Any
 from uuid import UUID
 
-import attrs
 import msgspec
 import pytest
+
+pytest.importorskip("attrs", reason="the dev extra is not installed")
+pytest.importorskip("pydantic", reason="the dev extra is not installed")
+
+import attrs
 from pydantic import BaseModel, PrivateAttr, SecretStr, create_model
 
 from ottla.formats import JSON, serde_of

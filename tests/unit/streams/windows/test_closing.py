@@ -67,7 +67,9 @@ def burst(count: int) -> list[tuple[bytes, int]]:
     return [(b"%d" % number, 1_000) for number in range(count)] + [(b"closes all", DAY_MS)]
 
 
-@pytest.mark.parametrize("windows", [Tumbling(50), Hopping(60, 20), Sliding(30), Session(15)], ids=repr)
+@pytest.mark.parametrize(
+    "windows", [Tumbling(50), Hopping(60, 20), Sliding(30), Session(15)], ids=lambda windows: type(windows).__name__
+)
 @pytest.mark.parametrize("seed", range(5))
 def test_crashes_between_pieces_lose_and_repeat_nothing(windows: Any, seed: int) -> None:
     rng = Random(seed)
