@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-pytest.importorskip("pydantic", reason="the dev extra is not installed")
+pytest.importorskip("pydantic", reason="the interop extra is not installed")
 
 from msgspec import Struct
 from pydantic import BaseModel

@@ -20,7 +20,7 @@ from zoneinfo import ZoneInfo
 import msgspec
 import pytest
 
-pytest.importorskip("pydantic", reason="the dev extra is not installed")
+pytest.importorskip("pydantic", reason="the interop extra is not installed")
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, HttpUrl, SecretStr, create_model
 

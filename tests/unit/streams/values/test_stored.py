@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 pytest.importorskip("attrs", reason="the dev extra is not installed")
-pytest.importorskip("pydantic", reason="the dev extra is not installed")
+pytest.importorskip("pydantic", reason="the interop extra is not installed")
 
 import attrs
 from pydantic import BaseModel, PrivateAttr, SecretStr, create_model
