@@ -60,6 +60,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/cluster/test_story_with_lost_disk.py": SERVICES,
     "tests/connect/*": ("connect",),
     "tests/connect/histories/*": ("registry",),
+    "tests/connect/postgres_cdc/test_backfills.py": ("registry",),
     "tests/connect/postgres_cdc/test_in_a_worker.py": ("registry",),
     "tests/connect/postgres_cdc/test_preflight.py": ("cli", "console"),
     "tests/connect/postgres_cdc/test_pipeline.py": ("registry",),

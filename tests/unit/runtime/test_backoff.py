@@ -84,6 +84,7 @@ def services_process() -> list[float]:
 
 def elasticsearch() -> list[float]:
     task = Mock(_config={"max.retries": COUNT, "retry.backoff.ms": 100}, _next_batch=list)
+    task._incomplete.completed = list
     task._cluster.bulk.side_effect = UnavailableError("down")
     delays = []
     for task.retries in range(COUNT):

@@ -200,7 +200,7 @@ PATHS: dict[str, Callable[[Case], Decimal]] = {
     "connect schemaless": connect_schemaless,
     "sql json": sql_json,
     "sql nested": sql_nested,
-    "sql avro": lambda case: Decimal(coercer(struct_type([("price", STRING)]))({"price": case.number})["price"]),
+    "sql avro": lambda case: Decimal(coercer(struct_type([("price", STRING)]), None)({"price": case.number})["price"]),
     "sql cast": sql_cast,
     "console": console,
 }
