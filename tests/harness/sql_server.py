@@ -13,7 +13,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from harness import clusters
-from harness.processes import end, first_line, spawn
+from harness.processes import end, first_line, spawn, wait_until
+from ottla.client.sync import Admin
 
 
 class Refused(Exception):
@@ -69,6 +70,12 @@ class Server(SqlClient):
     def __init__(self, bootstrap: str, registry: str | None, log: Path, *options: str) -> None:
         self.bootstrap, self.registry, self._log, self._options = bootstrap, registry, log, options
         self.start()
+
+    def create_topic(self, name: str, *, partitions: int) -> None:
+        """Create a topic, and wait until it is listed: Apache Kafka's brokers learn of it later than its controller."""
+        with Admin(self.bootstrap) as admin:
+            admin.create_topic(name, partitions=partitions)
+            wait_until(lambda: name in [topic.name for topic in admin.list_topics()], seconds=60, what=name)
 
     def start(self) -> None:
         registry = ("-X", f"schema.registry.url={self.registry}") if self.registry else ()

@@ -114,7 +114,7 @@ def test_a_query_that_fails_says_why_and_starts_again(server: Server, stream: st
         server.start()
         wait_until(lambda: server.query(f"{stream}_C")["state"] == "ERROR", seconds=60, what="the failure")
         assert stream in server.query(f"{stream}_C")["failure"]
-        admin.create_topic(stream, partitions=2)
+    server.create_topic(stream, partitions=2)
     server.run(f"INSERT INTO {stream} VALUES (1, 'ann', 1);")
     assert server.rows(f"SELECT id FROM {stream}_C EMIT CHANGES LIMIT 1;") == [[1]]
 
@@ -128,7 +128,7 @@ def test_a_query_whose_topic_is_deleted_says_so_and_goes_on_with_a_new_one(serve
         admin.delete_topics([stream])
         wait_until(lambda: server.query(f"{stream}_C")["state"] == "ERROR", seconds=30, what="the failure")
         assert f"topic '{stream}' does not exist" in server.query(f"{stream}_C")["failure"]
-        admin.create_topic(stream, partitions=2)
+    server.create_topic(stream, partitions=2)
     server.run(f"INSERT INTO {stream} VALUES (2, 'ann', 1);")
     assert sorted(server.rows(f"SELECT id FROM {stream}_C EMIT CHANGES LIMIT 2;")) == [[1], [2]]
 

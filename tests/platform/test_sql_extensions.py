@@ -13,7 +13,7 @@ import pytest
 from harness import clusters
 from harness.processes import wait_until
 from harness.sql_server import Refused, Server
-from ottla.client.sync import Admin, Producer
+from ottla.client.sync import Producer
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -46,8 +46,7 @@ def shell(server: Server, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_a_topic_is_aggregated_and_sorted_without_ddl(server: Server, name: str) -> None:
-    with Admin(server.bootstrap) as admin:
-        admin.create_topic(name, partitions=3)
+    server.create_topic(name, partitions=3)
     assert server.rows(f"SELECT COUNT(*) FROM TOPIC '{name}';") == [[0]]
     # Only the sample of the latest records has the field `late`.
     produce(
@@ -64,8 +63,7 @@ def test_a_topic_is_aggregated_and_sorted_without_ddl(server: Server, name: str)
 
 
 def test_the_client_is_told_of_the_records_that_do_not_fit_the_sampled_columns(server: Server, name: str) -> None:
-    with Admin(server.bootstrap) as admin:
-        admin.create_topic(name, partitions=1)
+    server.create_topic(name, partitions=1)
     unusual = {600: 2.0, 601: "n/a", 602: 2**70, 603: 2.75}
     produce(server, name, [(n, {"n": n, "price": unusual.get(n, 1)}) for n in range(1_200)])
     assert server.rows(f"SELECT COUNT(n) FROM TOPIC '{name}';") == [[1_200]]
@@ -85,8 +83,7 @@ def test_the_client_is_told_of_the_records_that_do_not_fit_the_sampled_columns(s
 
 
 def test_a_debezium_table_needs_no_store_and_the_shell_shows_its_deletions(server: Server, name: str) -> None:
-    with Admin(server.bootstrap) as admin:
-        admin.create_topic(name, partitions=1)
+    server.create_topic(name, partitions=1)
     created = [({"id": n}, {"op": "c", "after": {"id": n, "score": 10 * n}}) for n in (1, 2)]
     produce(server, name, [*created, ({"id": 1}, {"op": "d", "after": None})])
     server.run(f"CREATE TABLE {name} WITH (ENVELOPE='DEBEZIUM');")
@@ -112,8 +109,7 @@ def test_the_state_of_each_extension_survives_a_kill(server: Server, name: str) 
             text = f"SELECT * FROM {name}_{table};"
             wait_until(lambda: sorted(server.rows(text)) == rows, seconds=90, what=f"{rows} in {table}")  # noqa: B023
 
-    with Admin(server.bootstrap) as admin:
-        admin.create_topic(name, partitions=2)
+    server.create_topic(name, partitions=2)
     produce(server, name, [change(1, 10), change(2, 20), change(3, 30)])
     # With the default retention, the broker would delete records and windows of that day.
     server.run(

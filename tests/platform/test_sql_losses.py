@@ -15,7 +15,7 @@ import pytest
 from harness import clusters
 from harness.processes import wait_until
 from harness.sql_server import Refused, Server
-from ottla.client.sync import Admin, Producer
+from ottla.client.sync import Producer
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -62,8 +62,7 @@ def visits(server: Server, name: str) -> str:
 
 
 def declare(server: Server, kind: str, name: str, columns: str, options: str = "") -> None:
-    with Admin(server.bootstrap) as admin:
-        admin.create_topic(name, partitions=PARTITIONS)
+    server.create_topic(name, partitions=PARTITIONS)
     server.run(f"CREATE {kind} {name} ({columns}) WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON'{options});")
 
 
