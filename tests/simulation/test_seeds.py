@@ -10,6 +10,8 @@ from simulation.bugs import BUGS, GONE
 from simulation.faults import FAULTS
 from simulation.run import Plan, fingerprint, run
 
+pytestmark = pytest.mark.timeout(600)  # A test computes for half a minute, and may get a fraction of a core.
+
 SEEDS = 200
 SEEDS_IN_CI = 40
 SEEDS_A_TEST = 10
