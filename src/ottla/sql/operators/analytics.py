@@ -158,7 +158,7 @@ class Rank(Operator):
         elif cutoff is not None:
             store.delete(prefix, timestamp)
         if cutoff is not None and not self._of_table:
-            # The new row has displaced the last one for good.
+            # The new row has displaced the last one permanently.
             store.delete(prefix + cutoff, timestamp)
         return _changed_ranks(partition, before, after)
 

@@ -64,7 +64,7 @@ class Database:
     def former_key(self, table: TableId, columns: Collection[str]) -> list[str]:
         """Return the event key for a table without a key: that of its topic, if it still has those columns.
 
-        A restore adds the primary key after the rows. Events without a key would stop the sinks for good.
+        A restore adds the primary key after the rows. Events without a key would stop the sinks permanently.
         """
         key = self.topic_key(table)
         return list(key) if set(key).issubset(columns) else []
