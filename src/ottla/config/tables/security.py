@@ -156,7 +156,7 @@ ssl.keystore.location | string | null | medium | per-broker | any | active
 ssl.keystore.password | password | null | medium | per-broker | any | active
     Password of the key store.
 ssl.keystore.type | string | JKS | medium | per-broker | any | active
-    Format of the key store. The content decides: PEM and PKCS12 are read, JKS is rejected.
+    Format of the key store. The content decides: PEM, PKCS12 or JKS.
 ssl.principal.mapping.rules | string | DEFAULT | low | read-only | any | active
     Rules that turn a certificate's name into a user.
 ssl.protocol | string | TLSv1.3 | medium | per-broker | any | inert
@@ -174,5 +174,5 @@ ssl.truststore.location | string | null | medium | per-broker | any | active
 ssl.truststore.password | password | null | medium | per-broker | any | active
     Password of the trust store.
 ssl.truststore.type | string | JKS | medium | per-broker | any | active
-    Format of the trust store. The content decides: PEM and PKCS12 are read, JKS is rejected.
+    Format of the trust store. The content decides: PEM, PKCS12 or JKS.
 """

@@ -31,7 +31,6 @@ RETRY_SECONDS: Final = 30.0
 _HANDSHAKE_ROUNDS: Final = 4
 _VERSIONS: Final = {TLS_1_2: ssl.TLSVersion.TLSv1_2, TLS_1_3: ssl.TLSVersion.TLSv1_3}
 _VERIFY_MODES: Final = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
-_JKS_MAGICS: Final = (b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")
 _PEM_BLOCK: Final = re.compile(r"(-----BEGIN [A-Z0-9 ]+-----)([A-Za-z0-9+/=\s]+)(-----END [A-Z0-9 ]+-----)")
 
 
@@ -259,22 +258,16 @@ def _read(store: Store) -> bytes:
         return (store.pem or "").encode()
     try:
         with open(store.path, "rb") as file:
-            content = file.read()
+            return file.read()
     except OSError as error:
         raise ValueError(error.strerror) from None
-    if content.startswith(_JKS_MAGICS):
-        raise ValueError(
-            f"JKS is not supported. Convert the file with `keytool -importkeystore -srckeystore {store.path} "
-            f"-destkeystore {os.path.splitext(store.path)[0]}.p12 -deststoretype pkcs12`"
-        )
-    return content
 
 
 def _pem_text(content: bytes) -> str:
     """Return PEM with the line breaks that OpenSSL needs: a value in a properties file has lost them."""
     text = content.decode("ascii", errors="ignore")
     if "-----BEGIN " not in text:
-        raise ValueError("it is neither PEM nor PKCS12")
+        raise ValueError("it is not PEM, PKCS12 or JKS")
     return _PEM_BLOCK.sub(_wrapped, text)
 
 

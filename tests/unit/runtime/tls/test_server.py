@@ -83,15 +83,12 @@ def test_cipher_suites_have_javas_names_and_choose_the_versions(authority: Autho
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
-        (
-            {KEYSTORE: "old.jks"},
-            r"keytool -importkeystore -srckeystore \S+old.jks -destkeystore \S+old.p12 -deststoretype",
-        ),
+        ({KEYSTORE: "old.jks"}, "the store is truncated"),
         ({KEYSTORE: "locked.pem"}, "ssl.key.password is missing or wrong"),
         ({KEYSTORE: "locked.pem", "ssl.key.password": "hunter2x"}, "ssl.key.password is missing or wrong"),
         ({KEYSTORE: "mismatch.pem"}, "does not belong to the first certificate"),
         ({KEYSTORE: "broker.key"}, "there is no certificate"),
-        ({KEYSTORE: "broker.ext"}, "neither PEM nor PKCS12"),
+        ({KEYSTORE: "broker.ext"}, "not PEM, PKCS12 or JKS"),
         ({"ssl.truststore.location": "broker.key"}, "contains no valid certificate"),
         ({"ssl.keystore.key": "hunter2"}, "ssl.keystore.certificate.chain: it is missing"),
         ({"ssl.truststore.certificates": "hunter2"}, "cannot be set together"),
