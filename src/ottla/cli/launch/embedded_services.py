@@ -78,6 +78,8 @@ def plan_services(ports: Mapping[str, int], config: "BrokerConfig") -> ServicesP
     has_settings = any(is_security_setting(key) or key.startswith(SERVICES_CLIENT_PREFIX) for key in given)
     if has_settings or config.broker_listeners[0].protocol != "PLAINTEXT":
         _secure(config, settings, own_settings)
+    if own_settings["connect"]:
+        _check_connect_settings(own_settings["connect"], settings)
     return ServicesPlan(
         ports=ports,
         host=host,
@@ -112,15 +114,20 @@ def _prefixed(config: "BrokerConfig", prefix: str, service: str, ports: Mapping[
 
 def _connect_settings(config: "BrokerConfig", ports: Mapping[str, int]) -> dict[str, str]:
     prefixed = _prefixed(config, CONNECT_PREFIX, "connect", ports)
-    given = {key.removeprefix(CONNECT_PREFIX): value for key, value in prefixed.items()}
-    if given:
-        from ottla.connect.config.worker_settings import worker_settings
+    return {key.removeprefix(CONNECT_PREFIX): value for key, value in prefixed.items()}
 
-        if "listeners" in given:
-            raise ValueError(f"{CONNECT_PREFIX}listeners: use --services connect:PORT and {SERVICES_HOST}")
-        for warning in worker_settings(given).warnings:
-            log.warning("Connect setting", reason=warning)
-    return given
+
+def _check_connect_settings(own: Mapping[str, str], shared: Mapping[str, str]) -> None:
+    """Check the worker's settings together with the client settings that its connectors inherit."""
+    from ottla.client._internal import CLIENT_SETTINGS
+    from ottla.connect.config.worker_settings import worker_settings
+
+    if "listeners" in own:
+        raise ValueError(f"{CONNECT_PREFIX}listeners: use --services connect:PORT and {SERVICES_HOST}")
+    inherited = {key: value for key, value in shared.items() if key in CLIENT_SETTINGS}
+    # The broker's address is not known before it listens.
+    for warning in worker_settings({"bootstrap.servers": "localhost:9092", **inherited, **own}).warnings:
+        log.warning("Connect setting", reason=warning)
 
 
 def _sql_settings(config: "BrokerConfig", ports: Mapping[str, int]) -> dict[str, str]:

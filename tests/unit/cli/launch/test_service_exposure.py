@@ -137,6 +137,23 @@ def test_connect_settings_are_checked_and_go_to_the_worker_without_their_prefix(
         embedded_services.plan_services({"connect": 0}, BrokerConfig.parse({"connect.grop.id": "team"}))
 
 
+@pytest.mark.parametrize("kind", ["producer", "consumer", "admin"])
+def test_the_clients_of_connectors_are_checked_with_the_settings_that_they_inherit(kind: str) -> None:
+    secured = {
+        "listeners": "SASL_PLAINTEXT://127.0.0.1:0",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+        "ottla.services.client.sasl.username": "services",
+        "ottla.services.client.sasl.password": "services-secret",
+    }
+    user = {f"{kind}.sasl.username": "connectors", f"{kind}.sasl.password": "connectors-secret"}
+    for broker, own in (({}, {f"{kind}.request.timeout.ms": "5000"}), (secured, user)):
+        config = BrokerConfig.parse(broker | {f"connect.{key}": value for key, value in own.items()})
+        assert embedded_services.plan_services({"connect": 0}, config).own_settings["connect"] == own
+    without_password = BrokerConfig.parse(secured | {f"connect.{kind}.sasl.username": "connectors"})
+    with pytest.raises(ValueError, match=rf"{kind}\.\*: sasl\.username and sasl\.password are missing"):
+        embedded_services.plan_services({"connect": 0}, without_password)
+
+
 def test_connect_resumes_its_work_from_a_config_topic_of_another_name() -> None:
     plan = embedded_services.plan_services({"connect": 0}, BrokerConfig.parse({"connect.config.storage.topic": "mine"}))
     assert embedded_services.work_topics(plan)["connect"] == "mine"
