@@ -63,7 +63,7 @@ class Connect:
         self.metrics = ServiceMetrics(
             "connect", partial(add_worker_metrics, self._runners, api.statuses, api.health.jobs), self.not_ready
         )
-        self._authenticator = authenticator_for(settings.security, settings.clients)
+        self._authenticator = authenticator_for(settings.security, settings.clients, "connect")
         self.app = application(
             api.routes(), write_error, not_ready=self.not_ready, metrics=self.metrics, authenticator=self._authenticator
         )

@@ -25,7 +25,8 @@ class Console:
     def __init__(self, config: Mapping[str, Any], neighbours: Neighbours | None = None) -> None:
         settings = console_settings(config)
         self._backends = Backends(settings)
-        self._authenticator = authenticator = authenticator_for(settings.security, self._backends.client_config)
+        authenticator = authenticator_for(settings.security, self._backends.client_config, "console")
+        self._authenticator = authenticator
         self._users = None if authenticator is None else UserBackends(settings, authenticator)
         self.metrics = PlatformMetrics(self._backends.client_config, neighbours or Neighbours())
         self.app = application(

@@ -39,7 +39,7 @@ class Registry:
         self._subjects = subjects = Subjects(Config(compatibility_level=settings.level))
         topic = MachineTopic(name=settings.topic, replicas_max=settings.replicas_max)
         self._driver = driver = TopicDriver(subjects, topic, settings.clients)
-        self._authenticator = authenticator_for(settings.security, settings.clients)
+        self._authenticator = authenticator_for(settings.security, settings.clients, "registry")
         access, peers = SubjectAccess(subjects, settings.topic), Peers(settings.security, settings.clients)
         apis = SchemasApi(subjects, driver.submit, access), SettingsApi(subjects, driver.submit, self._cluster_id)
         self._election = None if settings.identity is None else Election(settings)
@@ -96,10 +96,13 @@ def registry_application(
     """Make the REST API. ``catch_up`` reads what other instances have written, ``forwarding`` sends writes to them."""
     table = {key: _fresh(handler, catch_up) for key, handler in schemas.reads().items()}
     table |= settings.reads()
-    for key, handler in (*schemas.writes().items(), *settings.writes().items()):
+    writes = {**schemas.writes(), **settings.writes()}
+    for key, handler in writes.items():
         table[key] = handler if forwarding is None else forwarding.written(handler)
     rules = schemas.access.rules()
-    routes = [HttpRoute(*key, rules[key], _negotiated(handler)) for key, handler in table.items()]
+    routes = [
+        HttpRoute(*key, rules[key], _negotiated(handler), is_change=key in writes) for key, handler in table.items()
+    ]
     return ContextPaths(
         application(routes, write_error, not_ready=not_ready, metrics=metrics, authenticator=authenticator)
     )

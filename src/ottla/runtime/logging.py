@@ -42,6 +42,13 @@ def get_logger(name: str) -> EventLogger:
     return EventLogger(logging.getLogger(name))
 
 
+def log_info_events(name: str) -> None:
+    """Let one logger write at level INFO even if the process logs only warnings. A level that was set for it stays."""
+    logger = logging.getLogger(name)
+    if logger.level == logging.NOTSET and not logger.isEnabledFor(logging.INFO):
+        logger.setLevel(logging.INFO)
+
+
 def log_to_stderr(level: str) -> None:
     """Write Ottla's log to stderr, because stdout is for data."""
     handler = logging.StreamHandler()

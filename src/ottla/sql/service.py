@@ -29,7 +29,7 @@ class Sql:
             "sql", partial(add_query_metrics, self._engine, transient, self._health), self._engine.not_ready
         )
         settings = self._engine.cluster.settings
-        self._authenticator = authenticator_for(settings.security, settings.clients)
+        self._authenticator = authenticator_for(settings.security, settings.clients, "sql")
         self.app = sql_application(self._engine, transient, self.metrics, self._authenticator, self._health)
 
     async def start(self) -> None:

@@ -1,32 +1,26 @@
-"""The audit log, ``ottla.audit``: one event for each denial and each change, and at level DEBUG for each access.
+"""The audit log, ``ottla.audit``: one event for each denial and each change, and at level DEBUG for each access."""
 
-Values are written as JSON strings, because clients choose most of them and must not be able to forge an event.
-"""
-
-import json
 import logging
 from typing import Final
 
 from ottla.broker.server.request_context import RequestContext
-from ottla.runtime.logging import get_logger
+from ottla.runtime.logging import get_logger, log_info_events
 from ottla.security.acls.authorizer import Verdict
 from ottla.security.acls.model import AclBinding, Operation, Resource
+from ottla.security.audit import LOGGER, quoted
 from ottla.wire.apis import ApiKey
 
-NAME: Final = "ottla.audit"
 CHANGES: Final = frozenset(
     (Operation.CREATE, Operation.DELETE, Operation.ALTER, Operation.ALTER_CONFIGS, Operation.CREATE_TOKENS)
 )
-VALUE_LENGTH_MAX: Final = 1000
 
-log = get_logger(NAME)
-_logger = logging.getLogger(NAME)
+log = get_logger(LOGGER)
+_logger = logging.getLogger(LOGGER)
 
 
 def enable() -> None:
-    """Log changes even if the node logs only warnings. A level that was set for this logger stays."""
-    if _logger.level == logging.NOTSET and not _logger.isEnabledFor(logging.INFO):
-        _logger.setLevel(logging.INFO)
+    """Log changes even if the node logs only warnings."""
+    log_info_events(LOGGER)
 
 
 def allowed(context: RequestContext, operation: Operation, resource: Resource, verdict: Verdict) -> None:
@@ -66,4 +60,4 @@ def _keys(context: RequestContext, **details: object) -> dict[str, str]:
         "api": ApiKey(context.header.api_key).name.title().replace("_", ""),
         **details,
     }
-    return {key: json.dumps(str(value)[:VALUE_LENGTH_MAX]) for key, value in keys.items() if value}
+    return quoted(keys)

@@ -17,6 +17,7 @@ from ottla.services.security.settings import (
     MECHANISMS,
     NAMESPACE,
     PASSWORD_MECHANISMS,
+    SUBJECT_CLAIM,
     TLS_KEYS,
     TLS_PREFIX,
     TRUST_KEYS,
@@ -52,6 +53,9 @@ def secured_settings(config: "BrokerConfig") -> dict[str, str]:
         AUTHENTICATION: given.get(AUTHENTICATION) or ",".join(name for name, is_on in methods.items() if is_on),
         MECHANISMS: given.get(MECHANISMS) or ",".join(passwords),
     }
+    if "OAUTHBEARER" in enabled:
+        tokens = ListenerSettings(given, first.name, "OAUTHBEARER")
+        settings[SUBJECT_CLAIM] = tokens["sasl.oauthbearer.sub.claim.name"]
     split_security(settings)[0].check_clients(clients)
     return settings
 

@@ -98,7 +98,11 @@ class ConnectApi:
             ("GET", "/admin/loggers/{logger}"): (administrator, self._loggers.show),
             ("PUT", "/admin/loggers/{logger}"): (administrator, self._loggers.set_level),
         }
-        return [HttpRoute(method, path, rule, handler) for (method, path), (rule, handler) in table.items()]
+        checks = (f"{connector}/verify", f"{plugin}/config/validate", f"{plugin}/config/check")
+        return [
+            HttpRoute(method, path, rule, handler, is_change=path not in checks)
+            for (method, path), (rule, handler) in table.items()
+        ]
 
     async def _reader(self, caller: Caller, _: Request) -> None:
         """Require Describe and DescribeConfigs on the config topic, or an administrator.
@@ -149,6 +153,7 @@ class ConnectApi:
 
     async def _create(self, request: Request) -> Response:
         new: NewConnector = await read_json(request, NewConnector)
+        caller_of(request).audit.describe(connector=new.name)
         state = INITIAL_STATES.get((new.initial_state or "RUNNING").upper())
         if state is None:
             raise HttpError(400, f"initial_state {new.initial_state!r} is not one of {', '.join(INITIAL_STATES)}")

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
-from contextlib import aclosing, contextmanager, suppress
+from contextlib import aclosing, contextmanager, nullcontext, suppress
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -18,7 +18,7 @@ from ottla.console.settings import READ_ONLY
 from ottla.formats.registry_client import RegistryClientError
 from ottla.operations.errors import OperationError
 from ottla.services.http import HttpError, json_response
-from ottla.services.security.routes import HttpRoute, SocketRoute, authenticated
+from ottla.services.security.routes import HttpRoute, SocketRoute, auditing_refusals, authenticated, caller_of
 
 T = TypeVar("T")
 
@@ -46,6 +46,8 @@ class Endpoint(Struct, frozen=True):
     path: str
     handler: Callable[[Request, Backends], Awaitable[Any]]
     only_reads: Callable[[Request], Awaitable[bool]] | None = None
+    has_dry_run: bool = False
+    """Whether ``dry_run`` in the body keeps the request from changing anything."""
 
     def route(self, backends_for: BackendsFor) -> BaseRoute:
         async def respond(request: Request) -> Response:
@@ -53,15 +55,26 @@ class Endpoint(Struct, frozen=True):
             writes = self.method != "GET" and not (self.only_reads is not None and await self.only_reads(request))
             if writes and backends.read_only:
                 raise HttpError(403, f"the console is read-only ({READ_ONLY}=true)")
+            caller = caller_of(request)
+            is_change = writes and caller.is_restricted and not await self._is_preview(request)
             try:
-                with http_errors():
+                with caller.audit.change() if is_change else nullcontext(), auditing_refusals(caller), http_errors():
                     result = await self.handler(request, backends)
             finally:
                 if writes:
                     backends.monitor.invalidate()
             return result if isinstance(result, Response) else json_response(result)
 
-        return HttpRoute(self.method, self.path, authenticated, respond)
+        return HttpRoute(self.method, self.path, authenticated, respond, is_change=False)
+
+    async def _is_preview(self, request: Request) -> bool:
+        if self.path.endswith("/preview"):
+            return True
+        return self.has_dry_run and (await body(request, _DryRun)).dry_run
+
+
+class _DryRun(Struct):
+    dry_run: bool = False
 
 
 class StreamEndpoint(Struct, frozen=True):
@@ -73,12 +86,16 @@ class StreamEndpoint(Struct, frozen=True):
 
     path: str
     handler: Callable[[bytes, Backends], AsyncGenerator[Any, None]]
+    may_write: bool = False
 
     def route(self, backends_for: BackendsFor) -> BaseRoute:
         async def respond(socket: WebSocket) -> None:
             backends = await backends_for(socket)
             await socket.accept()
-            with suppress(TimeoutError):
+            caller = caller_of(socket)
+            # The other service audits a user whose credentials it gets. For a client certificate it sees the console.
+            is_change = self.may_write and caller.authorization is None
+            with caller.audit.change() if is_change else nullcontext(), suppress(TimeoutError):
                 message = await asyncio.wait_for(socket.receive(), REQUEST_SECONDS)
                 if message["type"] == "websocket.disconnect":
                     return
@@ -94,7 +111,7 @@ class StreamEndpoint(Struct, frozen=True):
 async def _send(socket: WebSocket, values: AsyncGenerator[Any, None]) -> None:
     with suppress(WebSocketDisconnect):
         try:
-            with http_errors():
+            with auditing_refusals(caller_of(socket)), http_errors():
                 async with aclosing(values):
                     async for value in values:
                         await socket.send_text(msgspec.json.encode(value).decode())

@@ -145,6 +145,6 @@ ENDPOINTS: Final = (
     Endpoint("GET", "/api/v1/groups", list_groups),
     Endpoint("GET", "/api/v1/groups/{group}", describe_group),
     Endpoint("DELETE", "/api/v1/groups/{group}", delete_group),
-    Endpoint("POST", "/api/v1/groups/{group}/reset", reset_offsets),
+    Endpoint("POST", "/api/v1/groups/{group}/reset", reset_offsets, has_dry_run=True),
     Endpoint("POST", "/api/v1/groups/{group}/commit", commit_cursor),
 )

@@ -105,5 +105,5 @@ ENDPOINTS: Final[tuple[Endpoint | StreamEndpoint, ...]] = (
     *(Endpoint(method, "/api/v1/connect/{path:path}", connect) for method in ("GET", "POST", "PUT", "PATCH", "DELETE")),
     Endpoint("POST", "/api/v1/sql/statements", statement, only_reads=_is_reading_statement),
     StreamEndpoint("/api/v1/sql/query", query),
-    StreamEndpoint(SQL_SCRIPT_PATH, script),
+    StreamEndpoint(SQL_SCRIPT_PATH, script, may_write=True),
 )

@@ -199,5 +199,5 @@ ENDPOINTS: Final = (
     Endpoint("DELETE", "/api/v1/topics/{topic}", delete_topic),
     Endpoint("POST", "/api/v1/topics/{topic}/partitions", add_partitions),
     Endpoint("POST", "/api/v1/topics/{topic}/partitions/preview", preview_partitions),
-    Endpoint("POST", "/api/v1/topics/{topic}/trim", trim),
+    Endpoint("POST", "/api/v1/topics/{topic}/trim", trim, has_dry_run=True),
 )

@@ -114,13 +114,13 @@ class SubjectAccess:
 
     async def _require(self, caller: Caller, operation: Operation, subjects: Iterable[str]) -> None:
         topics = set(map(topic_of, subjects))
-        try:
+        resources = [topic(name) for name in topics if name is not None]
+        if None not in topics and await caller.may(operation, *resources):
+            caller.audit.allowed(operation, resources)
+        elif not await self._manages(caller):
             if None in topics:
                 await caller.require_administrator()
-            await caller.require(operation, *map(topic, filter(None, topics)))
-        except HttpError as error:
-            if error.status != 403 or not await self._manages(caller):
-                raise
+            await caller.require(operation, *resources)
 
 
 def topic_of(subject: str) -> str | None:

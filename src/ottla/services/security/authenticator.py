@@ -15,10 +15,13 @@ from starlette.requests import HTTPConnection
 
 from ottla.client import OAuthBearer, Plain, ScramSha256, ScramSha512
 from ottla.client._internal import Sasl
+from ottla.runtime.logging import log_info_events
+from ottla.security import audit
 from ottla.security.identity import AuthenticationFailed, user_principal
 from ottla.security.tls.certificates import subject_of
 from ottla.security.tls.principal_mapping import PrincipalMapping
 from ottla.services.http_errors import HttpError
+from ottla.services.security.audit import AuditTrail
 from ottla.services.security.callers import Caller
 from ottla.services.security.certificates import AclCopy, CertificatePermissions
 from ottla.services.security.logins import LoginPermissions, Logins
@@ -37,9 +40,12 @@ _WITH_PASSWORD: Final[Mapping[str, type[Plain | ScramSha256 | ScramSha512]]] = {
 class Authenticator:
     """The users of one service. ``clients`` has the settings of the service's own Kafka clients."""
 
-    def __init__(self, settings: SecuritySettings, clients: Mapping[str, Any]) -> None:
-        """Raises ``SettingError``."""
+    def __init__(self, settings: SecuritySettings, clients: Mapping[str, Any], service: str = "") -> None:
+        """``service`` is its name in the audit log. Raises ``SettingError``."""
         settings.check_clients(clients)
+        log_info_events(audit.LOGGER)
+        self._service = service
+        self._subject_claim = settings.subject_claim
         self._methods = settings.methods
         self._mechanisms = settings.password_mechanisms(clients)
         self._mapping = PrincipalMapping("DEFAULT" if settings.tls is None else settings.tls.mapping_rules)
@@ -53,23 +59,14 @@ class Authenticator:
 
     async def authenticate(self, request: HTTPConnection) -> Caller:
         """Return the user of a request. Raises ``HttpError`` 401 and 503."""
-        header, certificate = (
-            request.headers.get("authorization"),
-            request.scope.get("state", {}).get(CLIENT_CERTIFICATE),
-        )
+        header = request.headers.get("authorization")
         if header is not None:
-            name, permissions = self._login(header)
-            sasl = await permissions.verify()
-            known_as = _principal_of(str(sasl.token())) if isinstance(sasl, OAuthBearer) else name
-            return Caller(name, self._digest(header), permissions, header, principal=known_as)
+            return await self._by_header(request, header)
+        certificate = request.scope.get("state", {}).get(CLIENT_CERTIFICATE)
         if certificate is None or CERTIFICATE not in self._methods:
+            # This is not audited: browsers and many clients send credentials only after the challenge.
             raise self._unauthenticated()
-        try:
-            principal = self._mapping.principal_of(subject_of(certificate))
-        except (AuthenticationFailed, ValueError) as error:
-            raise HttpError(401, f"authentication failed: {error}") from None
-        host = "" if request.client is None else request.client.host
-        return Caller(principal, principal, CertificatePermissions(self._acls, principal, host), principal=principal)
+        return self._by_certificate(request, certificate)
 
     async def client_settings(self, header: str) -> dict[str, str]:
         """Return the ``sasl.*`` settings with which Kafka clients act as the user of a header. Raises ``HttpError``."""
@@ -80,6 +77,39 @@ class Authenticator:
 
     def close(self) -> None:
         self._logins.close()
+
+    async def _by_header(self, request: HTTPConnection, header: str) -> Caller:
+        name = ""
+        try:
+            name, permissions = self._login(header)
+            sasl = await permissions.verify()
+        except HttpError as error:
+            if error.status == 401:
+                self._trail(request, name).not_authenticated(error.message)
+            raise
+        principal = _principal_of(str(sasl.token()), self._subject_claim) if isinstance(sasl, OAuthBearer) else name
+        trail = self._trail(request, principal or name)
+        return Caller(name, self._digest(header), permissions, header, principal=principal, audit=trail)
+
+    def _by_certificate(self, request: HTTPConnection, certificate: bytes) -> Caller:
+        try:
+            principal = self._mapping.principal_of(subject_of(certificate))
+        except (AuthenticationFailed, ValueError) as error:
+            reason = f"authentication failed: {error}"
+            self._trail(request, "").not_authenticated(reason)
+            raise HttpError(401, reason) from None
+        permissions = CertificatePermissions(self._acls, principal, _host_of(request))
+        return Caller(principal, principal, permissions, principal=principal, audit=self._trail(request, principal))
+
+    def _trail(self, request: HTTPConnection, principal: str) -> AuditTrail:
+        method = request.scope.get("method", "GET")  # A WebSocket's handshake has none in ASGI.
+        target = request.scope["path"]
+        # The parameters of a change say what it does, as in `?permanent=true`. Those of a read can hold a statement.
+        if method != "GET" and (query := request.scope["query_string"]):
+            target += f"?{query.decode('ascii', 'replace')}"
+        return AuditTrail(
+            principal=principal, host=_host_of(request), service=self._service, request=f"{method} {target}"
+        )
 
     def _login(self, header: str) -> tuple[str, LoginPermissions]:
         scheme, _, credentials = header.partition(" ")
@@ -103,15 +133,21 @@ class Authenticator:
         return HttpError(401, f"authentication required: send {' or '.join(_NAMES[name] for name in self._methods)}")
 
 
-def authenticator_for(settings: SecuritySettings, clients: Mapping[str, Any]) -> Authenticator | None:
+def authenticator_for(
+    settings: SecuritySettings, clients: Mapping[str, Any], service: str = ""
+) -> Authenticator | None:
     """Return None for a service without authentication. Raises ``SettingError``."""
-    return Authenticator(settings, clients) if settings.methods else None
+    return Authenticator(settings, clients, service) if settings.methods else None
 
 
-def _principal_of(token: str) -> str | None:
+def _host_of(request: HTTPConnection) -> str:
+    return "" if request.client is None else request.client.host
+
+
+def _principal_of(token: str, claim: str = "sub") -> str | None:
     """Return the subject of a token that Kafka has accepted, if it is a JSON Web Token."""
     try:
-        subject = msgspec.json.decode(urlsafe_b64decode(token.split(".")[1] + "=="), type=dict).get("sub")
+        subject = msgspec.json.decode(urlsafe_b64decode(token.split(".")[1] + "=="), type=dict).get(claim)
     except (IndexError, ValueError):
         return None
     return user_principal(subject) if isinstance(subject, str) else None

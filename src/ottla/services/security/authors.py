@@ -12,6 +12,7 @@ from ottla.client import KafkaError
 from ottla.runtime.logging import get_logger
 from ottla.security.acls.authorizer import Authorizer
 from ottla.security.acls.model import Operation, Resource
+from ottla.services.security.audit import AuditTrail
 from ottla.services.security.callers import Caller
 from ottla.services.security.certificates import read_acls
 from ottla.services.security.logins import DECISION_SECONDS
@@ -76,6 +77,7 @@ class Authors:
 async def _pause(job: AuthoredJob, lost: Permission, pause: Callable[[AuthoredJob, str], Awaitable[object]]) -> None:
     reason = f"paused, because its author {job.author} no longer has {lost[0].title} on {lost[1]}"
     log.warning("the author of a job has lost a permission", job=job.name, reason=reason)
+    AuditTrail(principal=job.author, job=job.name).denied(*lost)
     try:
         await pause(job, reason)
     except Exception as error:  # The next check tries again, and the other jobs are still checked.

@@ -5,6 +5,7 @@ from typing import Final, Protocol
 
 from ottla.security.acls.model import CLUSTER, Operation, Resource, ResourceType
 from ottla.services.http_errors import HttpError
+from ottla.services.security.audit import NO_AUDIT, AuditTrail
 
 
 class Permissions(Protocol):
@@ -22,8 +23,8 @@ class Caller:
     """``name`` is for messages. ``key`` is equal for the requests of one user with the same credentials.
 
     ``authorization`` is the header with which the user's own requests to other services are made; a user with a
-    client certificate has none. ``principal`` is the user's name in ACLs. For a token it is derived from the subject,
-    and the broker may use another claim.
+    client certificate has none. ``principal`` is the user's name in ACLs. For a token it is taken from a claim, which
+    must be the one that the broker uses.
     """
 
     def __init__(
@@ -34,8 +35,10 @@ class Caller:
         authorization: str | None = None,
         *,
         principal: str | None = None,
+        audit: AuditTrail = NO_AUDIT,
     ) -> None:
         self.name, self.key, self.authorization, self.principal = name, key, authorization, principal
+        self.audit = audit
         self._permissions = permissions
         self._granted: dict[Operation, set[Resource]] = {}
 
@@ -64,6 +67,7 @@ class Caller:
         if wanted := set(resources) - granted:
             await self._check(operation, wanted)
             granted |= wanted
+        self.audit.allowed(operation, resources)
 
     async def require_administrator(self) -> None:
         await self.require(Operation.ALTER, CLUSTER)
@@ -75,6 +79,8 @@ class Caller:
             await self._check(operation, set(granted))
 
     def refusal(self, operation: Operation, resource: Resource) -> HttpError:
+        """Write a denial to the audit log, and return its error. Use ``may`` for a permission that is optional."""
+        self.audit.denied(operation, resource)
         return HttpError(403, f"not authorized: {self.name} needs {operation.title} on {resource}")
 
     async def _check(self, operation: Operation, resources: set[Resource]) -> None:

@@ -2,10 +2,12 @@
 
 A rule runs before the handler. A handler whose resources are in the request's body checks them with ``caller_of``.
 A request that keeps running, such as a push query, is checked again and ends when its user has lost a permission.
+Refusals and changes are written to the audit log here, so that no handler can forget them.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from starlette.requests import HTTPConnection, Request
@@ -27,6 +29,7 @@ log = get_logger(__name__)
 
 ConnectionT = TypeVar("ConnectionT", bound=HTTPConnection)
 ResultT = TypeVar("ResultT")
+Handler = Callable[[Request], Awaitable[Response]]
 Rule = Callable[[Caller, Any], Awaitable[None]]
 """Takes the caller and the ``Request`` or ``WebSocket``, and raises ``HttpError`` 403 to refuse it."""
 
@@ -60,9 +63,15 @@ def caller_of(request: HTTPConnection) -> Caller:
 
 
 class HttpRoute(Route):
-    """One method of one path."""
+    """One method of one path.
 
-    def __init__(self, method: str, path: str, rule: Rule, handler: Callable[[Request], Awaitable[Response]]) -> None:
+    Every method but GET is audited as a change. ``is_change=False`` is for a handler that only reads, or that audits
+    its changes itself.
+    """
+
+    def __init__(self, method: str, path: str, rule: Rule, handler: Handler, *, is_change: bool = True) -> None:
+        if is_change and method != "GET":
+            handler = _audited(handler)
         super().__init__(path, _checked(rule, handler), methods=[method])
         self.rule = rule
         self.app = _confirming(self.app)
@@ -75,6 +84,17 @@ class SocketRoute(WebSocketRoute):
         super().__init__(path, _checked(rule, handler))
         self.rule = rule
         self.app = _confirming(self.app)
+
+
+@contextmanager
+def auditing_refusals(caller: Caller) -> Iterator[None]:
+    """Write an ``HttpError`` 403 of the block to the audit log."""
+    try:
+        yield
+    except HttpError as error:
+        if error.status == 403:
+            caller.audit.refused(error.message)
+        raise
 
 
 def require_rules(routes: Iterable[BaseRoute]) -> None:
@@ -90,10 +110,23 @@ def _checked(
         authenticator: Authenticator | None = request.scope[AUTHENTICATOR]
         if authenticator is None:
             request.scope[_CALLER] = UNRESTRICTED
-        elif rule is not public:
-            request.scope[_CALLER] = caller = await authenticator.authenticate(request)
+        if authenticator is None or rule is public:
+            return await handler(request)
+        request.scope[_CALLER] = caller = await authenticator.authenticate(request)
+        with auditing_refusals(caller):
             await rule(caller, request)
-        return await handler(request)
+            return await handler(request)
+
+    return handle
+
+
+def _audited(handler: Handler) -> Handler:
+    async def handle(request: Request) -> Response:
+        caller = caller_of(request)
+        with caller.audit.change() as change, auditing_refusals(caller):
+            response = await handler(request)
+            change.has_failed = response.status_code >= 400
+            return response
 
     return handle
 

@@ -10,6 +10,7 @@ from ottla.settings.errors import SettingError
 
 AUTHENTICATION: Final = "ottla.services.authentication"
 MECHANISMS: Final = "ottla.services.sasl.mechanisms"
+SUBJECT_CLAIM: Final = "ottla.services.sasl.oauthbearer.sub.claim.name"
 NAMESPACE: Final = "ottla.services."
 TLS_PREFIX: Final = f"{NAMESPACE}ssl."
 
@@ -46,6 +47,8 @@ class SecuritySettings(Struct, frozen=True, kw_only=True):
     methods: tuple[str, ...] = ()
     mechanisms: tuple[str, ...] = ()
     """The SASL mechanisms with which a password is verified, in the order in which they are tried."""
+    subject_claim: str = "sub"
+    """The claim of a token from which the brokers take the user's name."""
 
     @property
     def scheme(self) -> str:
@@ -99,12 +102,13 @@ def split_security(config: Mapping[str, Any]) -> tuple[SecuritySettings, dict[st
         tls=tls,
         methods=() if "none" in methods else methods,
         mechanisms=_choices(own, MECHANISMS, PASSWORD_MECHANISMS),
+        subject_claim=own.get(SUBJECT_CLAIM, "").strip() or "sub",
     )
     return settings, {key: value for key, value in config.items() if key not in own}
 
 
 def is_security_setting(key: str) -> bool:
-    return key in (AUTHENTICATION, MECHANISMS) or key.startswith(TLS_PREFIX)
+    return key in (AUTHENTICATION, MECHANISMS, SUBJECT_CLAIM) or key.startswith(TLS_PREFIX)
 
 
 def _is_enabled(value: Any) -> bool:

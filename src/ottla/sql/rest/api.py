@@ -86,7 +86,12 @@ def _routes(engine: Engine, transient: TransientQueries, health: QueryHealth) ->
         ("POST", INSERTS_PATH): (authenticated, partial(insert_rows, engine)),
         ("POST", FORWARD_PATH): (authenticated, queries.forwarded_scan),
     }
-    routes = [HttpRoute(*key, rule, _with_statement_errors(handler)) for key, (rule, handler) in table.items()]
+    # Queries only read, and `/ksql` audits each of its statements.
+    changes = ("/ksql/terminate", "/close-query", INSERTS_PATH)
+    routes = [
+        HttpRoute(method, path, rule, _with_statement_errors(handler), is_change=path in changes)
+        for (method, path), (rule, handler) in table.items()
+    ]
     return [*routes, SocketRoute("/ws/query", authenticated, queries.websocket)]
 
 

@@ -23,6 +23,7 @@ from ottla.sql.parser.ast import Select
 from ottla.sql.properties import checked_properties, property_name
 from ottla.sql.rest import entities, functions, relations, topics
 from ottla.sql.rest.assertions import AssertionFailed, assert_schema, assert_topic
+from ottla.sql.rest.audit import audited
 from ottla.sql.rest.connectors import Connectors
 from ottla.sql.rest.entities import Entity
 from ottla.sql.rest.masking import masked
@@ -95,7 +96,8 @@ class StatementRoutes:
         done: list[Entity] = []
         async for parsed in time_sliced(statements):
             try:
-                entity = await self._dispatch(parsed, session)
+                with audited(parsed, session.caller):
+                    entity = await self._dispatch(parsed, session)
             except (SqlError, KafkaError) as error:
                 code = ERROR_CODES.get(type(error), BAD_STATEMENT)
                 raise StatementError(str(error), parsed.text, code, done) from None

@@ -89,7 +89,7 @@ def query_api(current: Callable[[], Served | None], authenticator: "Authenticato
             except StoreUnavailableError as error:
                 return write_error(503, None, str(error))
 
-        return HttpRoute(method, path, rule, endpoint)
+        return HttpRoute(method, path, rule, endpoint, is_change=False)
 
     routes = [
         route("/stores", authenticated, _stores),

@@ -43,7 +43,7 @@ class Listener:
             self._security, config = split_security({key: value for key, value in config.items() if value is not None})
             self._security.check_stores()
             clients = _login_settings(config)
-            self._authenticator = authenticator_for(self._security, clients)
+            self._authenticator = authenticator_for(self._security, clients, "streams")
             self.peers = Peers(self._security, clients)
             advertised_host = urlsplit(f"//{config.get(ADVERTISED) or ''}").hostname
             rules = {name: str(config[name]) for name in access.SETTINGS if config.get(name) is not None}
