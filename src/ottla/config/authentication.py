@@ -163,7 +163,7 @@ def _check_prefixes(properties: Mapping[str, str], protocols: Mapping[str, str])
     for key in properties:
         if key.startswith("listener.name.") and (".ssl." in key or ".sasl." in key):
             listener = key.split(".")[2]
-            if listener not in names:
+            if not key.startswith(tuple(f"listener.name.{name}." for name in names)):
                 raise ConfigError(
                     key, f"{key}: {listener!r} is not a listener's name in lower case: {', '.join(names)}"
                 )

@@ -175,9 +175,11 @@ def base_of_listener_key(name: str) -> str | None:
     _, dot, base = name.removeprefix("listener.name.").partition(".")
     if not dot:
         return None
-    if base not in _broker_rows() and base.partition(".")[2] in _broker_rows():
-        return base.partition(".")[2]
-    return base
+    # What stands before the key is the mechanism, or the rest of a listener's name with dots.
+    rest = base
+    while rest and rest not in _broker_rows():
+        rest = rest.partition(".")[2]
+    return rest or base
 
 
 def broker_synonyms(name: str) -> tuple[str, ...]:

@@ -10,6 +10,8 @@ from ottla.config.key import ConfigError
 
 SECURITY_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 """In the order of their numbers in the protocol."""
+_ADDRESS: Final = r"([^\s:,]+)://(?:\[([\w:.%-]+)\]|([^\s:/\[\]]*|[0-9A-Fa-f]*:[0-9A-Fa-f]*:[\w:.%-]*)):(-?[0-9]{1,5})"
+"""As in Kafka, a name is any text that the protocol map can hold, and an IPv6 address needs no brackets."""
 
 
 class Listener(Struct, frozen=True, kw_only=True):
@@ -101,7 +103,7 @@ def parse_addresses(texts: Sequence[str]) -> tuple[tuple[str, int], ...]:
 
 def parse_address(key: str, text: str) -> tuple[str, str, int]:
     """Split ``NAME://HOST:PORT`` into name (in upper case), host and port. Raises ``ConfigError``."""
-    match = re.fullmatch(r"([A-Za-z0-9_-]+)://(?:\[([0-9A-Fa-f:.%]+)\]|([^\s:/\[\]]*)):(-?[0-9]{1,5})", text)
+    match = re.fullmatch(_ADDRESS, text)
     port = int(match[4]) if match else -1
     if match is None or not 0 <= port <= 65535:
         raise ConfigError(key, f"{key}: {text!r} is not of the form NAME://HOST:PORT")

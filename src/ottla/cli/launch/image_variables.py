@@ -56,6 +56,7 @@ _SHARED_KEY: Final = re.compile(
     r"|socket\.(send|receive)\.buffer\.bytes|transaction\.two\.phase\.commit\.enable|log\.dir"
 )
 """Broker settings that Java's clients or librdkafka have too. An application's ``KAFKA_LOG_DIR`` is for its own log."""
+_DOTS_IN_LISTENER_PREFIX: Final = "listener.name.LISTENER.MECHANISM.".count(".")
 _SWITCH_VALUES: Final = ("true", "false", "yes", "no", "on", "off", "1", "0")
 _SERVICE_LINK: Final = re.compile(r"KAFKA_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT_\d+_(TCP|UDP)(_.+)?)")
 """Kubernetes sets these in every pod, for each Service whose name begins with "kafka"."""
@@ -104,7 +105,11 @@ def setting_key(name: str) -> str:
     """Return the setting that a variable stands for: ``_`` is a dot, ``__`` an underscore and ``___`` a hyphen."""
     prefix = BITNAMI_PREFIX if name.startswith(BITNAMI_PREFIX) else PREFIX
     dotted = name.removeprefix(prefix).lower().replace("_", ".")
-    return dotted.replace("...", "-").replace("..", "_")
+    key = dotted.replace("...", "-").replace("..", "_")
+    if prefix == BITNAMI_PREFIX:
+        # Bitnami's image knows these two listeners without a doubled underscore.
+        return re.sub(r"^listener\.name\.sasl\.(ssl|plaintext)\.(?=.*\b(ssl|sasl)\.)", r"listener.name.sasl_\1.", key)
+    return key
 
 
 def variable_name(key: str) -> str:
@@ -172,6 +177,10 @@ def _is_setting(name: str, key: str) -> bool:
     if key.startswith(("connect.", "ksql.")):
         # KAFKA_CONNECT_URL and the like tell applications where these services are.
         return name.startswith(BITNAMI_PREFIX)
+    base = base_of_listener_key(key)
+    if base is not None and key.removesuffix(base).count(".") > _DOTS_IN_LISTENER_PREFIX:
+        # The name of a listener with an underscore, which should have been doubled.
+        return False
     return key.startswith("ottla.") or is_plugin_key(key) or broker_key(key) is not None
 
 
