@@ -149,7 +149,7 @@ def read_authentication(config: NodeRoles) -> AuthenticationConfig:
                 if _has_other_nodes(config):
                     raise
                 warnings.append(f"this node cannot connect to nodes that join later: {error.message}")
-    return AuthenticationConfig(listeners=listeners, logins=logins, warnings=tuple(warnings))
+    return AuthenticationConfig(listeners=listeners, logins=logins, warnings=tuple(dict.fromkeys(warnings)))
 
 
 def _has_other_nodes(config: NodeRoles) -> bool:
@@ -174,14 +174,16 @@ def _listener(
 ) -> ListenerAuthentication:
     settings = ListenerSettings(properties, name)
     mechanisms = _mechanisms(properties, name) if protocol.startswith("SASL") and is_served else {}
-    bearer = mechanisms.get("OAUTHBEARER")
+    bearer = None
+    if "OAUTHBEARER" in mechanisms:
+        bearer = _bearer(ListenerSettings(properties, name, "OAUTHBEARER"), mechanisms["OAUTHBEARER"].options, warnings)
     if settings["connection.failed.authentication.delay.ms"] >= settings["connections.max.idle.ms"] >= 0:
         raise settings.error("connection.failed.authentication.delay.ms", "must be less than connections.max.idle.ms")
     return ListenerAuthentication(
         name=name,
         tls=_tls(settings, protocol, warnings, is_served=is_served) if protocol.endswith("SSL") else None,
         mechanisms=mechanisms,
-        bearer=None if bearer is None else _bearer(ListenerSettings(properties, name, "OAUTHBEARER"), bearer.options),
+        bearer=bearer,
         failure_delay_ms=settings["connection.failed.authentication.delay.ms"],
         frame_bytes_max=settings["sasl.server.max.receive.size"],
     )
@@ -256,7 +258,7 @@ def _jaas_options(settings: ListenerSettings, listener: str, mechanism: str) -> 
     return {}
 
 
-def _bearer(settings: ListenerSettings, options: Mapping[str, str]) -> BearerSettings:
+def _bearer(settings: ListenerSettings, options: Mapping[str, str], warnings: list[str]) -> BearerSettings:
     url_key = "sasl.oauthbearer.jwks.endpoint.url"
     url = settings[url_key]
     if not url:
@@ -277,21 +279,35 @@ def _bearer(settings: ListenerSettings, options: Mapping[str, str]) -> BearerSet
         return BearerSettings(jwks_url=None, claims=claims)
     if not url.startswith(("https://", "http://", "file:")):
         raise settings.error(url_key, "must be an https://, http:// or file: URL")
-    for key in ("sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience"):
-        if not settings[key]:
-            raise settings.error(key, "must be set, or tokens that were issued for other services would be accepted")
+    for claim in ("issuer", "audience"):
+        _check_expected_claim(settings, claim, warnings)
     if settings["sasl.oauthbearer.jwks.endpoint.refresh.ms"] <= 0:
         raise settings.error("sasl.oauthbearer.jwks.endpoint.refresh.ms", "must be positive")
     return BearerSettings(
         jwks_url=url,
         refresh_ms=settings["sasl.oauthbearer.jwks.endpoint.refresh.ms"],
         claims=ClaimRules(
-            issuer=settings["sasl.oauthbearer.expected.issuer"],
+            issuer=settings["sasl.oauthbearer.expected.issuer"] or None,
             audiences=settings["sasl.oauthbearer.expected.audience"],
             subject_claim=settings["sasl.oauthbearer.sub.claim.name"],
             clock_skew_ms=settings["sasl.oauthbearer.clock.skew.seconds"] * 1000,
         ),
     )
+
+
+def _check_expected_claim(settings: ListenerSettings, claim: str, warnings: list[str]) -> None:
+    """Require the expected issuer or audience of tokens unless the operator waives it, as Kafka 4.4 does."""
+    expected, waiver = f"sasl.oauthbearer.expected.{claim}", f"sasl.oauthbearer.allow.unverified.{claim}"
+    if settings[expected]:
+        if settings[waiver]:
+            warnings.append(f"{settings.given_key(waiver)} has no effect: {settings.given_key(expected)} is set")
+    elif settings[waiver]:
+        warnings.append(f"{settings.given_key(waiver)} accepts signed tokens with any {claim}, or without one")
+    else:
+        raise settings.error(
+            expected,
+            f"must be set, or tokens that were issued for other services would be accepted; {waiver}=true accepts them",
+        )
 
 
 def _login(

@@ -107,6 +107,18 @@ def test_mistakes_stop_the_start(changes: dict[str, str | None], message: str) -
     assert "hunter2" not in str(failure.value)
 
 
+@pytest.mark.parametrize(("claim", "issuer", "audiences"), [("audience", "idp", ()), ("issuer", None, ("kafka",))])
+def test_the_operator_can_waive_one_claim(claim: str, issuer: str | None, audiences: tuple[str, ...]) -> None:
+    waiver = {f"{OWN}.sasl.oauthbearer.allow.unverified.{claim}": "true"}
+    waived = read_authentication(parse(BEARER | waiver | {f"sasl.oauthbearer.expected.{claim}": None}))
+    rules = waived.listeners["SASL_SSL"].bearer.claims
+    assert (rules.issuer, rules.audiences) == (issuer, audiences)
+    assert f"accepts signed tokens with any {claim}" in waived.warnings[0]
+    expected = read_authentication(parse(BEARER | waiver))
+    assert expected.listeners == read_authentication(parse(BEARER)).listeners
+    assert "has no effect" in expected.warnings[0]
+
+
 @pytest.mark.parametrize("prefix", ["", "listener.name.ssl."])
 def test_a_misspelt_restriction_in_a_file_is_not_ignored(tmp_path: Path, prefix: str) -> None:
     file = tmp_path / "server.properties"

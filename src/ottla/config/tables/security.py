@@ -62,9 +62,9 @@ sasl.mechanism.controller.protocol | string | GSSAPI | high | read-only | any | 
     SASL mechanism for connections to controllers.
 sasl.mechanism.inter.broker.protocol | string | GSSAPI | medium | per-broker | any | active
     SASL mechanism between brokers.
-sasl.oauthbearer.allow.unverified.audience | boolean | false | medium | read-only | any | planned
+sasl.oauthbearer.allow.unverified.audience | boolean | false | medium | read-only | any | active
     Accept tokens for any audience if sasl.oauthbearer.expected.audience is not set.
-sasl.oauthbearer.allow.unverified.issuer | boolean | false | medium | read-only | any | planned
+sasl.oauthbearer.allow.unverified.issuer | boolean | false | medium | read-only | any | active
     Accept tokens of any issuer if sasl.oauthbearer.expected.issuer is not set.
 sasl.oauthbearer.assertion.algorithm | string | RS256 | medium | read-only | nocase ES256 RS256 | planned
     Signature algorithm of the assertion sent to the token endpoint.
