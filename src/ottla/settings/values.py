@@ -3,6 +3,7 @@
 They accept the spellings of Java's clients and of librdkafka. Each raises ``ValueError`` without quoting the value.
 """
 
+import re
 from contextlib import suppress
 from typing import Any
 
@@ -60,3 +61,11 @@ def render(value: Any) -> str | None:
             return ",".join(map(str, value))
         case _:
             return str(value)
+
+
+def check_pattern(value: str) -> None:
+    """Check a regular expression. It is never a secret, so the error quotes it."""
+    try:
+        re.compile(value)
+    except re.error as error:
+        raise ValueError(f"{value!r} is not a valid regular expression: {error}") from None

@@ -11,8 +11,9 @@ from ottla.connect.api.errors import BadRecordError, ConfigError, PermanentError
 from ottla.connect.api.findings import Finding
 from ottla.connect.api.functions import predicate, transform
 from ottla.connect.api.records import Header, Record, SinkRecord, SourceOffset, SourcePartition, SourceRecord
-from ottla.connect.api.stages import ConfigProvider, Converter, Predicate, Transform
+from ottla.connect.api.stages import Converter, Predicate, Transform
 from ottla.formats.types.model import DataType, Default, Field, array_of, map_of, struct_of
+from ottla.runtime.config_sources.providers import ConfigProvider
 from ottla.settings.definition import Definition, Values
 from ottla.settings.setting import Setting, Type
 

@@ -1,4 +1,4 @@
-"""The plugins around a connector: transforms, predicates, converters and config providers.
+"""The plugins around a connector: transforms, predicates and converters.
 
 Each class declares its ``settings``, and is constructed with their parsed values. The constructor also runs when a
 configuration is validated: it raises ``ConfigError`` for settings that do not fit together, and connects nowhere.
@@ -6,7 +6,6 @@ An exception for one record is subject to the error policy, unless ``services/er
 """
 
 from abc import abstractmethod
-from collections.abc import Collection, Mapping
 from typing import Any, ClassVar, Protocol
 
 from ottla.connect.api.records import Record, SinkRecord, SourceRecord
@@ -50,15 +49,3 @@ class Converter(Protocol):
     @abstractmethod
     def from_bytes(self, topic: str, data: bytes | None) -> tuple[Any, DataType | None]:
         """Return the value and its schema. Equal schemas should be the same object: sinks compare them often."""
-
-
-class ConfigProvider(Protocol):
-    """Supplies the values of ``${provider:path:key}`` references in connector configurations."""
-
-    settings: ClassVar[Definition] = Definition()
-
-    def __init__(self, config: Values) -> None: ...
-
-    @abstractmethod
-    def get(self, path: str, keys: Collection[str]) -> Mapping[str, str]:
-        """Return the values of those keys that exist. Raises ``OSError`` or ``ValueError``."""

@@ -9,16 +9,10 @@ from typing import Final
 from ottla.connect.config.converter_settings import CONVERTER_SETTINGS
 from ottla.settings.definition import Definition
 from ottla.settings.setting import Setting, Support, Type, group, ignored, rejected
+from ottla.settings.values import check_pattern
 
 TASKS_MAX: Final = 256
 _TOPIC_NAME: Final = re.compile(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}")
-
-
-def check_pattern(value: str) -> None:
-    try:
-        re.compile(value)
-    except re.error as error:
-        raise ValueError(f"{value!r} is not a valid regular expression: {error}") from None
 
 
 def check_topic_name(name: str) -> None:

@@ -7,9 +7,9 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.connect.api.errors import ConfigError
-from ottla.connect.config.connector_settings import check_pattern
 from ottla.settings.definition import Definition, Values
 from ottla.settings.setting import Setting, Type
+from ottla.settings.values import check_pattern
 
 _PREFIX: Final = "topic.creation."
 _GROUP: Final = Definition(
