@@ -71,6 +71,7 @@ nav:
       - security/quick-start.md
       - security/tls.md
       - security/sasl.md
+      - security/config-providers.md
       - security/acls.md
       - security/nodes.md
       - security.md

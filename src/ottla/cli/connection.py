@@ -100,19 +100,28 @@ def connect(
 ) -> Connection:
     """Combine the options, the environment and the profiles. Raises ``click.UsageError`` for an invalid setting."""
     try:
-        connection = Connection(config=_combined(bootstrap, profile, settings, command_config, ({}, {})))
+        connection = Connection(config=resolved(_combined(bootstrap, profile, settings, command_config, ({}, {}))))
         connection.check()
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     return connection
 
 
-def service_settings(path: str | None, assignments: Mapping[str, str]) -> dict[str, str]:
+def service_settings(name: str, path: str | None, assignments: Mapping[str, str]) -> dict[str, str]:
     """Return the settings of the running command, with a service's file and ``-c``. Raises ``ValueError``."""
     given = click.get_current_context().params
     own = ({} if path is None else _read_properties(path), assignments)
     config = _combined(given["bootstrap"], given["profile"], given["settings"], given["command_config"], own)
-    return {key: value for key, value in config.items() if key != OWN_ADDRESSES_ONLY}
+    return resolved({key: value for key, value in config.items() if key != OWN_ADDRESSES_ONLY}, name)
+
+
+def resolved(config: dict[str, str], service: str = "") -> dict[str, str]:
+    """Return the settings with the values of config providers and of a JAAS file. Raises ``ValueError``."""
+    if len(config) == 1 and "${" not in config["bootstrap.servers"]:
+        return config
+    from ottla.cli.launch.client_references import resolve_client_settings
+
+    return resolve_client_settings(config, service)
 
 
 def _combined(

@@ -14,6 +14,7 @@ A profile contains the settings of a client under Kafka's names. The project's f
 
 import json
 import os
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -38,7 +39,23 @@ class Profiles(msgspec.Struct, frozen=True, kw_only=True):
         if name not in self.profiles:
             known = ", ".join(sorted(self.profiles)) or "none; create one with `ottla profile create NAME -b HOST:PORT`"
             raise ProfileError(f"no profile {name!r}; known: {known}")
+        if self.origins.get(name, "").endswith(PROJECT_FILE):
+            refuse_providers(name, self.profiles[name], self.origins[name])
         return self.profiles[name]
+
+
+def refuse_providers(name: str, settings: Mapping[str, str], file: str) -> None:
+    """Raise ``ProfileError`` if a project's profile uses config providers.
+
+    Its file is found without being named, so a cloned repository could send any file or variable to its own server.
+    """
+    from ottla.settings.references import uses_providers
+
+    if uses_providers(settings):
+        raise ProfileError(
+            f"{file}: the profile {name} of a project cannot use config providers; "
+            "put these settings in a profile of your own, or in a file for --command-config"
+        )
 
 
 def user_file() -> Path:

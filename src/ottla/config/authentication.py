@@ -15,20 +15,13 @@ from ottla.config.definitions import require_broker_key
 from ottla.config.key import ConfigError
 from ottla.config.roles import NodeRoles
 from ottla.security.sasl.bearer import BearerSettings, ClaimRules
-from ottla.security.sasl.jaas import parse_jaas
+from ottla.security.sasl.jaas import LOGIN_MODULES, parse_jaas
 from ottla.security.sasl.plain import PlainUsers
 from ottla.security.tls.settings import ServerTlsSettings
 from ottla.settings.errors import SettingError
 
 JAAS: Final = "sasl.jaas.config"
 UNSECURED_TOKENS: Final = "ottla.sasl.oauthbearer.allow.unsecured.tokens"
-LOGIN_MODULES: Final = {
-    "PLAIN": "PlainLoginModule",
-    "SCRAM-SHA-256": "ScramLoginModule",
-    "SCRAM-SHA-512": "ScramLoginModule",
-    "OAUTHBEARER": "OAuthBearerLoginModule",
-}
-"""The supported mechanisms, each with the class in its JAAS entry."""
 _CLASS_KEYS: Final = (
     "sasl.server.callback.handler.class",
     "sasl.client.callback.handler.class",

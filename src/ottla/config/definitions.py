@@ -86,6 +86,7 @@ CONNECT_PREFIX: Final = "connect."
 SERVICES_CLIENT_PREFIX: Final = "ottla.services.client."
 """Of the settings that `ottla start` passes to the Kafka clients of its services, without this prefix."""
 _PLUGIN_PREFIXES: Final = (
+    "config.providers.",
     "rsm.config.",
     "rlmm.config.",
     "ottla.services.ssl.",

@@ -13,6 +13,7 @@ from ottla.config.broker import BrokerConfig, RequirementFailed
 from ottla.config.definitions import base_of_listener_key, broker_key
 from ottla.config.describe import ConfigLayers
 from ottla.config.key import ConfigError, UpdateMode
+from ottla.settings.references import PROVIDERS
 
 _ONLY_WITH_LISTENER: Final = frozenset(
     (
@@ -54,7 +55,7 @@ def check_broker_settings(after: Mapping[str, str], layers: ConfigLayers, *, per
     ``layers`` are the present settings. Return the resulting configuration. Raises ``ConfigError``.
     """
     _refuse(
-        (name for name in after if _is_read_only(name)),
+        (name for name, text in after.items() if _is_read_only(name) or (name == PROVIDERS and text.strip())),
         "Cannot update these configs dynamically",
     )
     _refuse(

@@ -16,6 +16,7 @@ Ottla uses Apache Kafka's names, types and defaults (version 4.4.0); its own key
 Settings come from a file (`ottla start --config FILE`), from [`KAFKA_*` variables](how-to/containers.md#variables)
 and from `-c KEY=VALUE`; each source overrides those before it.
 The file is a Java `server.properties`, or TOML if its name ends in `.toml`; nested tables are joined with dots.
+A value can refer to a variable or a file through a [config provider](security/config-providers.md).
 
 An invalid value is an error, and so is an unknown key on the command line or one that begins with `ottla.`.
 Other unknown keys in a file are ignored with a warning, as in Apache Kafka, so a file written for Kafka 3

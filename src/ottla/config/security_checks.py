@@ -6,6 +6,7 @@ from typing import Final
 from ottla.config.key import ConfigError
 from ottla.config.listeners import parse_protocol_map
 from ottla.config.roles import NodeRoles
+from ottla.settings.references import REFERENCE
 
 _RESTRICTIONS: Final = (
     *("ssl.client.auth", "ssl.enabled.protocols", "ssl.cipher.suites", "ssl.principal.mapping.rules"),
@@ -13,7 +14,6 @@ _RESTRICTIONS: Final = (
     *("authorizer.class.name", "ottla.services.authentication"),
 )
 """The keys without which a listener works, but accepts more than it should."""
-_PLACEHOLDER: Final = r"\$\{[\w.-]+:[^}]*\}"
 _CREDENTIAL_KEY: Final = r"(?!connect\.).*(\bssl\.|\bsasl\.|password|secret|credentials|\.auth\.)"
 """A Connect worker has config providers of its own."""
 
@@ -32,7 +32,7 @@ def refuse_misspelt_restriction(unknown_key: str, origin: str) -> None:
 def check_security(config: NodeRoles) -> None:
     """Check the settings of TLS and SASL, without opening a file. Raises ``ConfigError``."""
     _check_client_auth(config)
-    _check_placeholders(config)
+    _check_references(config)
     if config.is_secured:
         from ottla.config.authentication import read_authentication  # noqa: PLC0415 - only with TLS or SASL
 
@@ -48,15 +48,20 @@ def check_protocols_kept(before: NodeRoles, after: NodeRoles) -> None:
             raise ConfigError("listener.security.protocol.map", message)
 
 
-def _check_placeholders(config: NodeRoles) -> None:
-    """Refuse the placeholder of a config provider in a credential, where its text would be the secret."""
+def _check_references(config: NodeRoles) -> None:
+    """Refuse a reference to a config provider in a credential, where its text would be the secret.
+
+    `ottla start` has resolved those of its own configuration. Others are never resolved: a client that may change
+    settings could read the node's files and variables through them.
+    """
     for key, value in config.properties.items():
         is_used = config.is_secured or key.startswith("ottla.")
-        if is_used and "${" in value and re.match(_CREDENTIAL_KEY, key) and re.search(_PLACEHOLDER, value):
+        if is_used and "${" in value and re.match(_CREDENTIAL_KEY, key) and REFERENCE.search(value):
             raise ConfigError(
                 key,
-                f"{key} has a placeholder of the form ${{PROVIDER:...}}, but config providers are not supported",
-                suggestion="Write the value itself, in a file that only the node's user can read",
+                f"{key} has a reference of the form ${{PROVIDER:...}}, but config providers apply only to the static "
+                "configuration of `ottla start`",
+                suggestion="Give the value itself",
             )
 
 

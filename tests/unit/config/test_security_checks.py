@@ -25,7 +25,7 @@ SASL = {
 )
 def test_the_placeholder_of_a_config_provider_does_not_become_a_secret(key: str, value: str) -> None:
     BrokerConfig.parse(SASL | {"connect.producer.sasl.jaas.config": value})
-    with pytest.raises(ConfigError, match="config providers are not supported") as refusal:
+    with pytest.raises(ConfigError, match="config providers apply only to the static") as refusal:
         BrokerConfig.parse(SASL | {key: value})
     assert refusal.value.key == key
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 import click
 import msgspec
 
-from ottla.cli.connection import Connection, key_values, service_settings
+from ottla.cli.connection import Connection, key_values, resolved, service_settings
 from ottla.cli.launch.standalone_service import start_command
 from ottla.cli.options import (
     HELP_NAMES,
@@ -267,6 +267,8 @@ def run(
 
     FILE may also be MirrorMaker 2's mm2.properties, which names its own clusters.
     """
+    from msgspec.structs import replace
+
     from ottla.cli.connect import foreground
     from ottla.cli.connect.files import read_connector
     from ottla.connect.config.worker_settings import worker_settings
@@ -280,10 +282,10 @@ def run(
     log_to_stderr("warning")
     try:
         if "connector.class" not in config:
-            runs = deployments(config)
+            runs = [replace(run, worker=resolved(run.worker, "connect")) for run in deployments(config)]
         else:
             config.setdefault("name", "dry-run" if dry_run else "")
-            worker_config = service_settings(properties, {})
+            worker_config = service_settings("connect", properties, {})
             runs = [foreground.standalone(config | {"name": _name_of(config)}, worker_config)]
         workers = [worker_settings(deployment.worker) for deployment in runs]
     except ValueError as error:

@@ -11,7 +11,17 @@ from ottla.cli.connection import key_values
 from ottla.cli.options import HELP_NAMES, confirm, output_option, yes_option
 from ottla.cli.output.printing import Column, print_data, print_pairs, say, show_all
 from ottla.cli.output.rows import ProfileRow
-from ottla.cli.profiles import PROJECT_FILE, ProfileError, Profiles, load, project_file, read, user_file, write
+from ottla.cli.profiles import (
+    PROJECT_FILE,
+    ProfileError,
+    Profiles,
+    load,
+    project_file,
+    read,
+    refuse_providers,
+    user_file,
+    write,
+)
 
 T = TypeVar("T")
 
@@ -43,11 +53,13 @@ def command() -> None:
 @yes_option
 def create(name: str, bootstrap: str, settings: dict[str, str], *, use: bool, project: bool, yes: bool) -> None:
     """Create the profile NAME. Asks before replacing an existing one."""
-    from ottla.cli.connection import Connection
+    from ottla.cli.connection import Connection, resolved
 
     config = {"bootstrap.servers": bootstrap, **settings}
     try:
-        Connection(config=config).check()
+        if project:
+            _guard(lambda: refuse_providers(name, config, PROJECT_FILE))
+        Connection(config=resolved(config)).check()
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     file = _ProfileFile.at(project)

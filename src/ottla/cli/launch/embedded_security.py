@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from ottla.config.authentication import JAAS, LOGIN_MODULES, ListenerSettings
+from ottla.config.authentication import JAAS, ListenerSettings
 from ottla.config.definitions import SERVICES_CLIENT_PREFIX
 from ottla.runtime.logging import get_logger
-from ottla.security.sasl.jaas import parse_jaas
+from ottla.security.sasl.jaas import LOGIN_MODULES, parse_jaas
 from ottla.services.security.settings import (
     AUTHENTICATION,
     BASIC,

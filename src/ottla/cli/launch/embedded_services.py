@@ -31,6 +31,7 @@ from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, access_rules
 from ottla.services.launcher import Launch, ServicesProcess
 from ottla.services.pool.settings import POOL_SETTINGS
 from ottla.services.security.settings import TLS_PREFIX, is_security_setting
+from ottla.settings.references import PROVIDERS
 from ottla.storage.file_names import CLUSTER_METADATA, SQL_STATE
 
 if TYPE_CHECKING:
@@ -114,7 +115,12 @@ def _prefixed(config: "BrokerConfig", prefix: str, service: str, ports: Mapping[
 
 def _connect_settings(config: "BrokerConfig", ports: Mapping[str, int]) -> dict[str, str]:
     prefixed = _prefixed(config, CONNECT_PREFIX, "connect", ports)
-    return {key.removeprefix(CONNECT_PREFIX): value for key, value in prefixed.items()}
+    given = {key.removeprefix(CONNECT_PREFIX): value for key, value in prefixed.items()}
+    if PROVIDERS in given:
+        from ottla.connect.config.providers import resolve_worker_settings
+
+        return resolve_worker_settings(given)
+    return given
 
 
 def _check_connect_settings(own: Mapping[str, str], shared: Mapping[str, str]) -> None:

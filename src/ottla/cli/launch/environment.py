@@ -5,7 +5,6 @@ had them for another purpose all along, and another retention or another directo
 """
 
 import os
-import re
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -30,6 +29,7 @@ from ottla.config.key import ConfigError
 from ottla.config.sources import HOST_OR_PORT, Settings
 from ottla.runtime.logging import get_logger
 from ottla.settings.properties import decode_text
+from ottla.settings.references import REFERENCE
 
 log = get_logger(__name__)
 
@@ -38,8 +38,6 @@ ENVIRONMENT_MARK: Final = ".ottla_environment"
 """The file in each data directory whose broker has been configured by variables."""
 _DIRECTORY_KEYS: Final = ("metadata.log.dir", "log.dirs", "log.dir")
 """By precedence for the directory of the metadata log."""
-_JAAS_KEY: Final = "sasl.jaas.config"
-_JAAS_OPTION: Final = re.compile(r"""-Djava\.security\.auth\.login\.config==?["']?([^\s"']+)["']?""")
 
 
 class StartEnvironment:
@@ -50,6 +48,8 @@ class StartEnvironment:
         self._found = read_variables(variables, has_node_file=has_node_file)
         self._is_requested = is_requested
         self._applied: dict[str, Variable] = {}
+        self._java_options = variables.get(JAVA_OPTIONS, "").strip()
+        self._has_jaas_entries = False
 
     @property
     def describes_node(self) -> bool:
@@ -80,6 +80,9 @@ class StartEnvironment:
                     self._found.ignored[found.pop(key).name] = "the command line gives the data directory"
         without = {**settings.values, **options}
         together = {**settings.values, **{key: variable.value for key, variable in found.items()}, **options}
+        for name in _referenced_names(together):
+            # A config provider reads it.
+            self._found.ignored.pop(name, None)
         if not self._is_requested and not _is_marked(together):
             # KAFKA_LOG_DIRS would move a broker away from its data, or onto that of an installation of Apache Kafka.
             for values in (without, together):
@@ -87,7 +90,7 @@ class StartEnvironment:
                     self._leave_out(_metadata_directory(values))
                     return
         self._refuse_zookeeper_cluster(together)
-        self._applied = found | self._read_stores() | self._read_jaas_file(together)
+        self._applied = found | self._read_stores()
         for key, variable in self._applied.items():
             settings.add({key: variable.value}, variable.name)
 
@@ -104,13 +107,49 @@ class StartEnvironment:
         listeners = ",".join(str(replace(listener, host=host)) for listener in advertised)
         settings.add({"listeners": listeners}, variable.name)
 
+    def add_jaas_file(self, settings: Settings) -> None:
+        """Add the entries of the JAAS file that ``KAFKA_OPTS`` names, for listeners and mechanisms that have none.
+
+        So the file needs no ``--env``: it replaces no setting of a broker that has run without it.
+        """
+        if not self._java_options:
+            return
+        from ottla.cli.launch.referenced_settings import jaas_settings, sasl_listeners
+        from ottla.runtime.config_sources.jaas_file import LOGIN_CONFIG, read_jaas_file, system_properties
+
+        properties = system_properties(self._java_options)
+        if self.describes_node and (LOGIN_CONFIG not in properties or len(self._java_options.split()) > 1):
+            self._found.ignored[JAVA_OPTIONS] = f"Ottla has no JVM, and reads only -D{LOGIN_CONFIG}"
+        if LOGIN_CONFIG not in properties:
+            return
+        try:
+            if not sasl_listeners(settings.values):
+                self._found.ignored[JAVA_OPTIONS] = "no listener uses SASL"
+                return
+            entries = jaas_settings(read_jaas_file(properties), settings.values)
+        except ConfigError as error:
+            error.origin = settings.origins.get(error.key, "")
+            raise
+        except ValueError as error:
+            if self.describes_node:
+                raise ConfigError(JAVA_OPTIONS, str(error), origin=JAVA_OPTIONS) from None
+            # The variable may be for another program. A listener that needs the file fails for its missing entry.
+            self._found.ignored[JAVA_OPTIONS] = str(error)
+            return
+        settings.add(entries, JAVA_OPTIONS)
+        self._has_jaas_entries = bool(entries)
+        if not entries:
+            self._found.ignored[JAVA_OPTIONS] = "its JAAS file has no KafkaServer entry that the settings lack"
+
     def report(self, settings: Settings) -> None:
         """Name the variables that configure the broker, and those that do not. No value is shown."""
         ignored = dict(self._found.ignored)
         used = [CREATE_TOPICS] if CREATE_TOPICS in self._found.indirect else []
+        if self._has_jaas_entries:
+            used.append(JAVA_OPTIONS)
         for key, variable in self._applied.items():
             # --host and --port change one address of a list, and leave the rest as the variable has it.
-            if settings.values[key] == variable.value or settings.origins[key] == HOST_OR_PORT:
+            if settings.values[key] == variable.value or settings.origins[key] in (variable.name, HOST_OR_PORT):
                 used.append(variable.name)
             else:
                 ignored[variable.name] = f"{settings.origins[key]} sets {key}"
@@ -161,23 +200,6 @@ class StartEnvironment:
             self._found.ignored[self._found.settings[key].name] = f"{settings[key].name} sets {key}"
         return settings
 
-    def _read_jaas_file(self, values: Mapping[str, str]) -> dict[str, Variable]:
-        """Return the JAAS file that ``KAFKA_OPTS`` names as a setting, which may hold the text of such a file."""
-        options = self._found.indirect.get(JAVA_OPTIONS)
-        if options is None:
-            return {}
-        named = _JAAS_OPTION.search(options)
-        listener_keys = ("listeners", "advertised.listeners", "listener.security.protocol.map")
-        has_sasl = any("SASL_" in values.get(key, "").upper() for key in listener_keys)
-        if named is None or _JAAS_OPTION.sub("", options).strip():
-            self._found.ignored[JAVA_OPTIONS] = "Ottla has no JVM, and reads only -Djava.security.auth.login.config"
-        if named is None:
-            return {}
-        if not has_sasl or _JAAS_KEY in values:
-            self._found.ignored[JAVA_OPTIONS] = f"{_JAAS_KEY} is set" if has_sasl else "no listener uses SASL"
-            return {}
-        return {_JAAS_KEY: Variable(JAVA_OPTIONS, _read_file(JAVA_OPTIONS, Path(named[1])))}
-
 
 def _read_file(name: str, path: Path) -> str:
     try:
@@ -186,9 +208,19 @@ def _read_file(name: str, path: Path) -> str:
         raise ConfigError(name, f"cannot read {path}: {error.strerror}", origin=name) from None
 
 
+def _referenced_names(values: Mapping[str, str]) -> set[str]:
+    return {reference["key"] for value in values.values() for reference in REFERENCE.finditer(value)}
+
+
 def _metadata_directory(values: Mapping[str, str]) -> Path:
     given = next((values[key] for key in _DIRECTORY_KEYS if values.get(key)), None)
     directories = given or require_broker_key("log.dir").default or ""
+    if REFERENCE.search(directories):
+        from ottla.runtime.config_sources.providers import ConfigProviders
+
+        # The error is reported when all settings are resolved.
+        with suppress(ValueError):
+            directories = ConfigProviders(values).resolved({"": directories})[""]
     return Path(directories.partition(",")[0].strip())
 
 

@@ -136,7 +136,7 @@ def read_variables(environment: Mapping[str, str], *, has_node_file: bool = Fals
 
 
 def _is_candidate(name: str, value: str) -> bool:
-    if not name.startswith(PREFIX) or _SERVICE_LINK.fullmatch(name):
+    if not name.startswith(PREFIX) or name == JAVA_OPTIONS or _SERVICE_LINK.fullmatch(name):
         return False
     if name.endswith("_PORT") and value.startswith(("tcp://", "udp://")):
         return False
@@ -160,7 +160,7 @@ def _sort(variable: Variable, found: ImageVariables) -> None:
         found.ignored[name] = "its value is an application's switch, not a list of topics"
     elif name in (CREATE_TOPICS, TOPICS_SEPARATOR):
         found.indirect[name] = variable.value
-    elif name in (JAVA_OPTIONS, *STORE_FILES, *PASSWORD_FILES):
+    elif name in (*STORE_FILES, *PASSWORD_FILES):
         if found.describes_node:
             found.indirect[name] = variable.value
     elif _is_setting(name, key):

@@ -58,7 +58,7 @@ def start_command(
         properties: str | None = None,
     ) -> None:
         try:
-            config = with_https_settings(service_settings(properties, assignments))
+            config = with_https_settings(service_settings(name, properties, assignments))
             _check_settings(name, config)
             listener_host, listener_port = listener_of(name, config.get("listeners", ""))
         except ValueError as error:

@@ -51,17 +51,9 @@ def read_settings(
     """
     from ottla.config.addresses import place_listener
     from ottla.config.key import ConfigError
-    from ottla.config.sources import COMMAND_LINE, HOST_OR_PORT, Settings, parse_assignments
-    from ottla.settings.properties import decode_text
+    from ottla.config.sources import COMMAND_LINE, HOST_OR_PORT
 
-    settings = Settings()
-    if config_file is not None:
-        settings.add_file(decode_text(config_file.read_bytes()), str(config_file))
-        _drop_unknown(settings)
-    if environment is not None:
-        directory = {} if data is None else {"log.dirs": str(data)}
-        environment.add_to(settings, parse_assignments(assignments) | directory)
-    settings.add_assignments(assignments)
+    settings = _given_settings(config_file, environment, assignments, data)
     own_host = DEFAULT_HOST
     if container:
         from ottla.cli.launch.container import ALL_INTERFACES, data_directory
@@ -88,6 +80,31 @@ def read_settings(
         settings.add(placed, HOST_OR_PORT)
     if data is not None:
         settings.add({"log.dirs": str(data)}, "--data")
+    if environment is not None and not secure:
+        environment.add_jaas_file(settings)
+    return settings
+
+
+def _given_settings(
+    config_file: Path | None, environment: "StartEnvironment | None", assignments: tuple[str, ...], data: Path | None
+) -> "Settings":
+    """Return the settings of the file, the environment and ``-c``, with the values of their config providers."""
+    from ottla.config.sources import Settings, parse_assignments
+    from ottla.settings.properties import decode_text
+    from ottla.settings.references import uses_providers
+
+    settings = Settings()
+    if config_file is not None:
+        settings.add_file(decode_text(config_file.read_bytes()), str(config_file))
+        _drop_unknown(settings)
+    if environment is not None:
+        directory = {} if data is None else {"log.dirs": str(data)}
+        environment.add_to(settings, parse_assignments(assignments) | directory)
+    settings.add_assignments(assignments)
+    if uses_providers(settings.values):
+        from ottla.cli.launch.referenced_settings import resolve_references
+
+        resolve_references(settings)
     return settings
 
 

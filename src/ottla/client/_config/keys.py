@@ -200,7 +200,9 @@ COMMON: Final[dict[str, Key]] = {
     ),
     # Features that exist only in the other clients
     **_keys(None, only("broker host names are used as given", "use_all_dns_ips"), "client.dns.lookup"),
-    **_keys(None, only("config providers are not supported: substitute the values first"), "config.providers"),
+    **_keys(
+        None, only("only commands and services resolve references: give the values themselves"), "config.providers"
+    ),
     **_keys(None, only("Java classes cannot be loaded"), "security.providers"),
     **_keys(None, only("C libraries cannot be loaded"), "plugin.library.paths"),
     **_keys(None, only("topics cannot be hidden: subscribe only to the topics you need"), "topic.blacklist"),

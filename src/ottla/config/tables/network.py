@@ -7,8 +7,8 @@ advertised.listeners | list | null | high | read-only | some | active
     Addresses advertised to clients; empty means the listeners themselves.
 background.threads | int | 10 | high | cluster-wide | 1.. | inert
     Maintenance threads of the Java broker.
-config.providers | list | "" | low | cluster-wide | any | refused
-    Java classes that fill placeholders in configuration values; not supported, use plain values.
+config.providers | list | "" | low | cluster-wide | any | active
+    Names of the config providers that resolve references in the static configuration; it cannot be set at run time.
 connection.failed.authentication.delay.ms | int | 100 | low | read-only | 0.. | active
     Delay before a connection whose authentication failed is closed.
 connections.max.idle.ms | long | 600000 | medium | read-only | any | active

@@ -9,6 +9,13 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
+LOGIN_MODULES: Final = {
+    "PLAIN": "PlainLoginModule",
+    "SCRAM-SHA-256": "ScramLoginModule",
+    "SCRAM-SHA-512": "ScramLoginModule",
+    "OAUTHBEARER": "OAuthBearerLoginModule",
+}
+"""The supported mechanisms, each with the class in its JAAS entry."""
 _FLAGS: Final = ("required", "requisite", "sufficient", "optional")
 _TOKEN: Final = re.compile(
     r"""\s+ | //[^\n]* | /\*.*?\*/
@@ -60,6 +67,19 @@ def parse_jaas(text: str) -> list[LoginModule]:
     if not modules:
         raise ValueError("Login module not specified in JAAS config")
     return modules
+
+
+def format_jaas(module: LoginModule) -> str:
+    """Return one entry as the value of ``sasl.jaas.config``."""
+    words = [module.name, "required"]
+    for key, value in module.options.items():
+        name = key if re.fullmatch(r"[\w.-]+", key) else _quoted(key)
+        words.append(f"{name}={_quoted(value)}")
+    return " ".join(words) + ";"
+
+
+def _quoted(text: str) -> str:
+    return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
 def _tokens(text: str) -> Iterator[_Token]:

@@ -1,0 +1,67 @@
+"""The settings of a command or a standalone service that its configuration only refers to: values of config providers,
+and the section ``KafkaClient`` of a JAAS file.
+
+They are resolved here and not in the client, whose settings may come from a request to a service.
+"""
+
+import os
+from collections.abc import Mapping
+from typing import Final
+
+from ottla.settings.references import PROVIDERS, uses_providers
+
+CLIENT_SECTION: Final = "KafkaClient"
+_OWN_JAVA_OPTIONS: Final = {"registry": "SCHEMA_REGISTRY_OPTS", "sql": "KSQL_OPTS"}
+"""The variables that the start scripts of Java's services read besides ``KAFKA_OPTS``."""
+
+
+def resolve_client_settings(config: Mapping[str, str], service: str = "") -> dict[str, str]:
+    """Return the settings with all values in place. Raises ``ValueError``.
+
+    Only a Connect worker keeps the settings of the providers, for its connectors.
+    """
+    resolved = _with_provided_values(config, service) if uses_providers(config) else dict(config)
+    return resolved | _login_from_jaas_file(resolved, service)
+
+
+def _with_provided_values(config: Mapping[str, str], service: str) -> dict[str, str]:
+    if service == "connect":
+        from ottla.connect.config.providers import resolve_worker_settings
+
+        return resolve_worker_settings(config)
+    from ottla.cli.output.printing import say
+    from ottla.runtime.config_sources.providers import ConfigProviders, stray_keys
+
+    for key in stray_keys(config):
+        say(f"warning: {key} has no effect: it belongs to no provider in {PROVIDERS}")
+    others = {key: value for key, value in config.items() if not key.startswith(PROVIDERS)}
+    return ConfigProviders(config).resolved(others)
+
+
+def _login_from_jaas_file(config: Mapping[str, str], service: str) -> dict[str, str]:
+    """Return ``sasl.jaas.config`` for a client that uses SASL, unless its settings name a user."""
+    variables = [name for name in (_OWN_JAVA_OPTIONS.get(service), "KAFKA_OPTS") if name and name in os.environ]
+    # A schema registry has the settings of its Kafka clients with or without a prefix.
+    client = {**config, **{key.removeprefix("kafkastore."): config[key] for key in config if "kafkastore." in key}}
+    protocol = client.get("security.protocol", client.get("bootstrap.servers", ""))
+    if not variables or not protocol.strip().upper().startswith("SASL_"):
+        return {}
+    from ottla.client._internal import names_user
+    from ottla.runtime.config_sources.jaas_file import LOGIN_CONFIG, read_jaas_file, system_properties
+    from ottla.security.sasl.jaas import LOGIN_MODULES, format_jaas
+
+    variable = next((name for name in variables if LOGIN_CONFIG in os.environ[name]), variables[0])
+    properties = system_properties(os.environ[variable])
+    if names_user(config) or LOGIN_CONFIG not in properties:
+        return {}
+    try:
+        modules = read_jaas_file(properties).get(CLIENT_SECTION)
+    except ValueError as error:
+        raise ValueError(f"{variable}: {error}") from None
+    if not modules:
+        raise ValueError(
+            f"{variable}: {properties[LOGIN_CONFIG]} has no section {CLIENT_SECTION}, and sasl.jaas.config is not set"
+        )
+    wanted = LOGIN_MODULES.get(client.get("sasl.mechanism", "").strip().upper())
+    entry = next((module for module in modules if module.name == wanted), modules[0])
+    return {"sasl.jaas.config": format_jaas(entry)}
