@@ -47,6 +47,8 @@ class Replay:
         self._expected: list[Message] = []
         self._sources: dict[str, set[str]] = {}
         """The topics that each query reads."""
+        self._earlier_groups = {group.group_id for group in admin.list_groups()}
+        """What another case has left has failed that case."""
         self._is_settled = True
         self._clients = ExitStack()
         self._producer: Any = None
@@ -230,4 +232,6 @@ class Replay:
             self._admin.delete_topics(topics)
         for subject in ask(f"{self._registry}/subjects"):
             ask(f"{self._registry}/subjects/{quote(subject, safe='')}", method="DELETE")
-        assert not [name for name in topics + groups if name.startswith(QUERY_PREFIX)]
+        left_topics = [name for name in topics if name.startswith(QUERY_PREFIX)]
+        left_groups = [name for name in groups if name.startswith(QUERY_PREFIX) and name not in self._earlier_groups]
+        assert not left_topics + left_groups, f"terminated queries left topics {left_topics} and groups {left_groups}"

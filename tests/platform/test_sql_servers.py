@@ -119,6 +119,28 @@ def test_a_timestamp_in_microseconds_ends_no_query(server: Server) -> None:
     server.run("DROP TABLE far;")
 
 
+def test_a_terminated_query_leaves_nothing_although_a_killed_server_is_in_its_group(
+    server: Server, start: Start
+) -> None:
+    other = start()
+    server.run(
+        "CREATE STREAM visits (id INT KEY, page STRING) WITH (VALUE_FORMAT='JSON', PARTITIONS=2);"
+        "CREATE TABLE views AS SELECT page, COUNT(*) FROM visits GROUP BY page;"
+    )
+    query_id = server.query("views")["id"]
+    group = f"_confluent-ksql-default_query_{query_id}"
+    with Admin(server.bootstrap) as admin:
+
+        def leftovers() -> list[str]:
+            names = [topic.name for topic in admin.list_topics()] + [found.group_id for found in admin.list_groups()]
+            return [name for name in names if name.startswith(group)]
+
+        wait_until(lambda: _owners(admin, group) == 2, seconds=60, what="each server to own a partition")
+        other.kill()  # It stays a member until its session ends, so the group cannot be deleted yet.
+        server.run(f"TERMINATE {query_id};")
+        wait_until(lambda: not leftovers(), seconds=60, what="the deletion of the group and the topics")
+
+
 def test_a_standby_answers_for_a_killed_server_until_it_takes_over(server: Server, start: Start) -> None:
     def scan(*, standby_reads: bool) -> list[list[Any]] | None:
         try:

@@ -8,13 +8,15 @@ Kafka keeps offsets only while a member subscribes to their topic (KIP-211). Oth
 - the last member has left, in a classic group. No ordinary commit extends that, so these offsets are committed with a
   retention time of their own. It is the longest, because it would also apply after later members have left.
 
-A renewal commits what it has just read, metadata included: it never moves an offset or restores a deleted one.
+A renewal commits what it has just read, metadata included. It would undo a reset or a deletion between the two
+steps, so the owner of a group waits for a renewal before it does either.
 """
 
 import asyncio
 import math
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import nullcontext
 from typing import Final
 
 from ottla.client import (
@@ -43,13 +45,19 @@ _RETENTION: Final = "offsets.retention.minutes"
 _HAS_MEMBERS: Final = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.REBALANCE_IN_PROGRESS)
 
 
-async def keep_offsets(new_admin: Callable[[], Admin], groups: Callable[[], Collection[str]]) -> None:
-    """Renew offsets until cancelled. ``groups`` returns the groups that may have no members at the moment."""
+async def keep_offsets(
+    new_admin: Callable[[], Admin], groups: Callable[[], Collection[str]], renewing: asyncio.Lock | None = None
+) -> None:
+    """Renew offsets until cancelled. ``groups`` returns the groups that may have no members at the moment.
+
+    ``renewing`` is held from the call of ``groups`` until their offsets are committed.
+    """
     keeper = OffsetKeeper()
     while True:
         await asyncio.sleep(RENEW_SECONDS)
-        if keeper.is_due() and (names := groups()):
-            await keeper.renew(new_admin, names)
+        async with renewing or nullcontext():
+            if keeper.is_due() and (names := groups()):
+                await keeper.renew(new_admin, names)
 
 
 class OffsetKeeper:

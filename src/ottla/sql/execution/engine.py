@@ -64,12 +64,14 @@ from ottla.sql.properties import (
     collection_limits,
     timestamp_ahead_ms,
 )
+from ottla.sql.query_cleanup import Cleanup
 from ottla.sql.server_settings import SERVICE_ID, STATE_DIR, server_settings
 from ottla.sql.state_directory import default_state_directory
 from ottla.streams.durations import TIMESTAMP_MAX
 from ottla.streams.topology import Topology
 
 PREFIX: Final = f"_confluent-ksql-{SERVICE_ID}"
+QUERY_PREFIX: Final = f"{PREFIX}query_"
 INSERT_MS: Final = 30_000
 """How long a row may take to be written. Clients wait for the answer, `ottla sql` for a minute."""
 ATTEMPTS: Final = 10
@@ -113,7 +115,8 @@ class Engine:
             stack.push_async_callback(self._driver.stop)
             if self._needs_state_directory:
                 await self._choose_state_directory(stack)
-            self.queries = PersistentQueries(f"{PREFIX}query_", self.cluster, self._pool, self._config)
+            cleanup = Cleanup(QUERY_PREFIX, self.cluster.admin, self.catalog, self._driver.catch_up)
+            self.queries = PersistentQueries(QUERY_PREFIX, self.cluster, self._pool, self._config, cleanup)
             stack.push_async_callback(self.queries.stop)
             # Pull queries that arrive now must find the persistent queries, to wait for their state.
             await self.queries.reconcile(self.catalog)

@@ -6,7 +6,7 @@ from functools import partial
 from shutil import rmtree
 from typing import Any
 
-from ottla.client import Admin, ErrorCode
+from ottla.client import Admin
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.offset_retention import keep_offsets
@@ -16,6 +16,7 @@ from ottla.sql.execution.query_jobs import PersistentSpecification
 from ottla.sql.execution.remote_queries import RemotePersistentQuery
 from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.plan.commands import Query
+from ottla.sql.query_cleanup import Cleanup
 from ottla.streams.runtime.settings import OWN_SETTINGS
 
 log = get_logger(__name__)
@@ -24,17 +25,21 @@ log = get_logger(__name__)
 class PersistentQueries:
     """All queries that this server runs."""
 
-    def __init__(self, prefix: str, cluster: Cluster, pool: WorkerPool, config: Mapping[str, Any]) -> None:
+    def __init__(
+        self, prefix: str, cluster: Cluster, pool: WorkerPool, config: Mapping[str, Any], cleanup: Cleanup
+    ) -> None:
         """``config`` has the settings of the server, for its jobs."""
         self.running: dict[str, RemotePersistentQuery] = {}
         self._pool = pool
         self._config = dict(config)
         self._prefix = prefix
         self._cluster = cluster
+        self._cleanup = cleanup
         self._reconciling = asyncio.Condition()
+        self._renewing = asyncio.Lock()
         self._supervisor = Supervisor()
         self._has_pruned = False
-        self._keeping_offsets: asyncio.Task[None] | None = None
+        self._has_background_tasks = False
         if own := sorted(cluster.settings.clients.keys() & OWN_SETTINGS):
             log.warning("persistent queries override these settings", settings=own)
 
@@ -52,6 +57,7 @@ class PersistentQueries:
     async def reconcile(self, catalog: Catalog) -> None:
         """Stop the queries that were terminated, start the new ones, and restart those that were changed or paused."""
         async with self._reconciling:
+            terminated_count = len(catalog.terminated)
             wanted = {
                 query.id: PersistentSpecification(
                     config=self._config,
@@ -67,6 +73,7 @@ class PersistentQueries:
                 if job.is_stopped or job.specification != wanted.get(query_id)
             ]
             await self._stop(outdated)
+            self._cleanup.note_stopped(terminated_count)
             if outdated or not self._has_pruned:
                 await asyncio.to_thread(self._prune_state, {given.application_id for given in wanted.values()})
             self.running = {query_id: job for query_id, job in self.running.items() if query_id not in outdated}
@@ -74,10 +81,8 @@ class PersistentQueries:
                 if query_id not in self.running:
                     self.running[query_id] = job = RemotePersistentQuery(self._pool, specification)
                     self._supervisor.spawn(job.run(), f"query {query_id}")
-            if self._keeping_offsets is None:
-                # A query that fails before it joins its group is retried for ever, and must resume where it was.
-                new_admin = partial(Admin.from_config, self._cluster.settings.clients)
-                self._keeping_offsets = self._supervisor.spawn(keep_offsets(new_admin, self._groups), "keep offsets")
+            if not self._has_background_tasks:
+                self._start_background_tasks()
             self._reconciling.notify_all()
 
     async def wait_until(self, condition: Callable[[], bool]) -> None:
@@ -91,28 +96,24 @@ class PersistentQueries:
             await self._stop(list(self.running))
             await self._supervisor.stop()
 
+    def _start_background_tasks(self) -> None:
+        self._has_background_tasks = True
+        # A query that fails before it joins its group is retried for ever, and must resume where it was.
+        new_admin = partial(Admin.from_config, self._cluster.settings.clients)
+        self._supervisor.spawn(keep_offsets(new_admin, self._groups, self._renewing), "keep offsets")
+        self._supervisor.spawn(self._cleanup.run(), "clean up after terminated queries")
+
     def _groups(self) -> list[str]:
         return [job.specification.application_id for job in self.running.values() if not job.is_stopped]
 
     async def clean_up(self, queries: Iterable[Query]) -> None:
         """Delete the internal topics and the groups of queries that were terminated."""
-        applications = list(map(self.application_id, queries))
-        if not applications:
+        if not (application_ids := set(map(self.application_id, queries))):
             return
-        admin = self._cluster.admin
-        internal = [
-            topic
-            for topic in await self._cluster.topics()
-            if topic.endswith(("-changelog", "-repartition", "-topic"))
-            and any(topic.startswith(f"{application}-") for application in applications)
-        ]
-        results = (await admin.delete_topics(internal) if internal else {}) | await admin.delete_groups(applications)
-        for name, error in results.items():
-            if error is not None and error.code not in (
-                ErrorCode.GROUP_ID_NOT_FOUND,
-                ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
-            ):
-                log.warning("cleanup of a terminated query failed", name=name, reason=error)
+        # A renewal that began before the queries were stopped would create their groups again. Later ones omit them.
+        async with self._renewing:
+            pass
+        await self._cleanup.delete(application_ids)
 
     async def _stop(self, query_ids: Collection[str]) -> None:
         await asyncio.gather(*(self.running[query_id].stop() for query_id in query_ids))

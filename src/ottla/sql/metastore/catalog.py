@@ -12,6 +12,8 @@ class Catalog:
     def __init__(self) -> None:
         self.definitions: dict[str, Definition] = {}
         self.queries: dict[str, Query] = {}
+        self.terminated: list[str] = []
+        """The ``application`` of each query that was terminated, oldest first. No later query has the same."""
         self.paused: set[str] = set()
         """The ids of the queries that are paused."""
         self.authors: dict[str, str] = {}
@@ -65,7 +67,8 @@ class Catalog:
         if change.dropped is not None:
             self.definitions.pop(change.dropped, None)
         for query_id in change.terminated:
-            self.queries.pop(query_id, None)
+            if (query := self.queries.pop(query_id, None)) is not None:
+                self.terminated.append(query.application)
         self.paused.update(change.paused)
         self.paused.difference_update(change.resumed, change.terminated)
         for name, data_type in change.types.items():
