@@ -321,7 +321,7 @@ class Node:
 
     def _follow_config(self, loader: MetadataLoader) -> None:
         loader.add_listener(self._dynamic.on_image)
-        quotas = QuotaEnforcement(self.config.quotas, self._listeners, self._clock, self._supervisor)
+        quotas = QuotaEnforcement(self.config, self._listeners, self._clock, self._supervisor)
         loader.add_listener(quotas.on_image)
         self._dynamic.subscribe(self._listeners.set_config)
         self._dynamic.subscribe(self._cordon)

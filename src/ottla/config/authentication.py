@@ -11,7 +11,7 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.config.definitions import require_broker_key
+from ottla.config.definitions import SERVICES_CLIENT_PREFIX, require_broker_key
 from ottla.config.key import ConfigError
 from ottla.config.roles import NodeRoles
 from ottla.security.sasl.bearer import BearerSettings, ClaimRules
@@ -22,6 +22,7 @@ from ottla.settings.errors import SettingError
 
 JAAS: Final = "sasl.jaas.config"
 UNSECURED_TOKENS: Final = "ottla.sasl.oauthbearer.allow.unsecured.tokens"
+_STRONGEST_FIRST: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN")
 _CLASS_KEYS: Final = (
     "sasl.server.callback.handler.class",
     "sasl.client.callback.handler.class",
@@ -114,6 +115,42 @@ class ListenerSettings:
     def error(self, key: str, reason: str) -> ConfigError:
         name = self.given_key(key)
         return ConfigError(name, f"{name}: {reason}")
+
+
+def service_login_name(config: NodeRoles) -> str | None:
+    """Return the user name with which the services of `ottla start` log in, or None if they have no password."""
+    given = config.properties
+    if name := given.get(f"{SERVICES_CLIENT_PREFIX}sasl.username"):
+        return name
+    try:
+        if text := given.get(SERVICES_CLIENT_PREFIX + JAAS):
+            return next((entry.options.get("username") for entry in parse_jaas(text)), None)
+    except ValueError:  # The start of the services reports it.
+        return None
+    first = next(iter(config.broker_listeners), None)
+    has_own_login = any(key.startswith(f"{SERVICES_CLIENT_PREFIX}sasl.") for key in given)
+    if has_own_login or first is None or not first.protocol.startswith("SASL"):
+        return None
+    login = node_login(given, first.name)
+    return None if login is None else login["sasl.username"]
+
+
+def node_login(given: Mapping[str, str], listener: str) -> dict[str, str] | None:
+    """Return the node's own password on a listener as client settings. The mechanism between nodes is preferred."""
+    settings = ListenerSettings(given, listener)
+    between_nodes = settings["sasl.mechanism.inter.broker.protocol"]
+    mechanisms = [name for name in _STRONGEST_FIRST if name in settings["sasl.enabled.mechanisms"]]
+    for mechanism in sorted(mechanisms, key=lambda name: name != between_nodes):
+        text = ListenerSettings(given, listener, mechanism).text(JAAS)
+        entries = [entry for entry in (parse_jaas(text) if text else ()) if entry.name == LOGIN_MODULES[mechanism]]
+        options = entries[0].options if entries else {}
+        if options.get("username") and options.get("password"):
+            return {
+                "sasl.mechanism": mechanism,
+                "sasl.username": options["username"],
+                "sasl.password": options["password"],
+            }
+    return None
 
 
 def read_authentication(config: NodeRoles) -> AuthenticationConfig:

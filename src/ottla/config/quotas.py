@@ -1,9 +1,11 @@
-"""The windows over which client quotas are measured. The quotas themselves are in the cluster's metadata."""
+"""How client quotas are measured, and which user is exempt. The quotas themselves are in the cluster's metadata."""
 
 from collections.abc import Callable
 from typing import Self
 
 from msgspec import Struct
+
+from ottla.config.roles import NodeRoles
 
 
 class QuotaConfig(Struct, frozen=True, kw_only=True):
@@ -19,3 +21,15 @@ class QuotaConfig(Struct, frozen=True, kw_only=True):
             sample_ms=read("quota.window.size.seconds") * 1000,
             mutation_burst_seconds=read("controller.quota.window.num") * read("controller.quota.window.size.seconds"),
         )
+
+
+def service_user(config: NodeRoles) -> str | None:
+    """Return the user of this node's services, to which no default quota applies (decision 0102).
+
+    Return None unless they log in with a password: the name in a token or a certificate is known only at the login.
+    """
+    if not config.is_secured:
+        return None
+    from ottla.config.authentication import service_login_name  # noqa: PLC0415 - only with security
+
+    return service_login_name(config)

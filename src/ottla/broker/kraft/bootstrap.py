@@ -14,6 +14,7 @@ from ottla.broker.logs.format import FormatError, NodeIdentity, check_metadata_l
 from ottla.broker.server.dispatch import ServeRoutes
 from ottla.config.broker import BrokerConfig
 from ottla.config.key import ConfigError
+from ottla.config.quotas import service_user
 from ottla.metadata.controller import ControllerSettings
 from ottla.metadata.image import Endpoint
 from ottla.metadata.record import MetadataRecord
@@ -184,6 +185,7 @@ def make_raft_driver(
                 default_replication_factor=config.topics.default_replication_factor,
                 broker_session_timeout_ms=config.registration.session_timeout_ms,
                 mutation_burst_seconds=config.quotas.mutation_burst_seconds,
+                service_user=service_user(config),
                 idle_record_interval_ms=idle_interval_ms(config),
                 leader_rebalance_interval_ms=config.replication.leader_rebalance_interval_ms,
                 growing_topics=growing_topics(config.groups, config.transactions, config.remote_storage),

@@ -36,8 +36,10 @@ VERIFICATION_FROM: Final = 4
 class QuotaThrottler:
     """One for each broker, shared by its listeners for clients."""
 
-    def __init__(self, config: QuotaConfig, clock: Clock, supervisor: Supervisor) -> None:
-        self._usage = ClientUsage(samples=config.samples, sample_ms=config.sample_ms)
+    def __init__(
+        self, config: QuotaConfig, clock: Clock, supervisor: Supervisor, service_user: str | None = None
+    ) -> None:
+        self._usage = ClientUsage(samples=config.samples, sample_ms=config.sample_ms, service_user=service_user)
         self._clock = clock
         self._supervisor = supervisor
         self._lookup: asyncio.Task[None] | None = None

@@ -3,7 +3,8 @@
 from typing import TYPE_CHECKING
 
 from ottla.broker.server.listeners import Listeners
-from ottla.config.quotas import QuotaConfig
+from ottla.config.broker import BrokerConfig
+from ottla.config.quotas import service_user
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.image import ClusterImage
 from ottla.runtime.clock import Clock
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 class QuotaEnforcement:
     """Follows the quotas in the metadata image."""
 
-    def __init__(self, config: QuotaConfig, listeners: Listeners, clock: Clock, supervisor: Supervisor) -> None:
+    def __init__(self, config: BrokerConfig, listeners: Listeners, clock: Clock, supervisor: Supervisor) -> None:
         self._config = config
         self._listeners = listeners
         self._clock = clock
@@ -33,6 +34,9 @@ class QuotaEnforcement:
         if self._throttler is None:
             from ottla.broker.quotas import throttler  # noqa: PLC0415 - only with quotas
 
-            self._throttler = throttler.QuotaThrottler(self._config, self._clock, self._supervisor)
+            config = self._config
+            self._throttler = throttler.QuotaThrottler(
+                config.quotas, self._clock, self._supervisor, service_user(config)
+            )
         self._throttler.set_quotas(quotas)
         self._listeners.set_throttler(self._throttler if quotas else None)

@@ -3,10 +3,9 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from ottla.config.authentication import JAAS, ListenerSettings
+from ottla.config.authentication import ListenerSettings, node_login
 from ottla.config.definitions import SERVICES_CLIENT_PREFIX
 from ottla.runtime.logging import get_logger
-from ottla.security.sasl.jaas import LOGIN_MODULES, parse_jaas
 from ottla.services.security.settings import (
     AUTHENTICATION,
     BASIC,
@@ -122,17 +121,8 @@ def _login(given: Mapping[str, str], listener: str, passwords: list[str], client
     """Return the defaults of the service user: its mechanism, or without any user the node's own credentials."""
     if any(key.startswith("sasl.") for key in clients):
         return {} if "sasl.mechanisms" in clients else {"sasl.mechanism": next(iter(passwords), "OAUTHBEARER")}
-    between_nodes = ListenerSettings(given, listener)["sasl.mechanism.inter.broker.protocol"]
-    for mechanism in sorted(passwords, key=lambda name: name != between_nodes):
-        text = ListenerSettings(given, listener, mechanism).text(JAAS)
-        entries = [entry for entry in (parse_jaas(text) if text else ()) if entry.name == LOGIN_MODULES[mechanism]]
-        options = entries[0].options if entries else {}
-        if options.get("username") and options.get("password"):
-            return {
-                "sasl.mechanism": mechanism,
-                "sasl.username": options["username"],
-                "sasl.password": options["password"],
-            }
+    if (login := node_login(given, listener)) is not None:
+        return login
     raise NoServiceUser(
         f"listener {listener} needs a login: set {SERVICES_CLIENT_PREFIX}sasl.username and "
         f"{SERVICES_CLIENT_PREFIX}sasl.password"

@@ -72,6 +72,8 @@ class ControllerSettings(Struct, frozen=True, kw_only=True):
     """-1: as many replicas as there are brokers, up to three."""
     broker_session_timeout_ms: int = 9000
     mutation_burst_seconds: int = 11
+    service_user: str | None = None
+    """The user to which no default quota applies."""
     idle_record_interval_ms: int = 0
     """The interval at which an idle leader writes a NoOp record; 0: never."""
     leader_rebalance_interval_ms: int = 300_000
@@ -95,7 +97,7 @@ class ControllerState:
         self.next_offset = image.provenance.offset + 1
         """The offset of the next record."""
         self.sessions = BrokerSessions(settings.broker_session_timeout_ms, own_broker_id=settings.node_id)
-        self.mutations = MutationBuckets(settings.mutation_burst_seconds)
+        self.mutations = MutationBuckets(settings.mutation_burst_seconds, settings.service_user)
         self.last_append_ms = 0
         self.next_rebalance_ms = 0
         self.next_growth_ms: int | None = None

@@ -44,9 +44,9 @@ class Limit(NamedTuple):
     scope: tuple[str | None, str | None]
 
 
-def find_limit(quotas: Quotas, key: str, *, user: str, client_id: str) -> Limit | None:
-    """Return the quota of the most specific entity that has ``key``."""
-    for entity in matching_entities(user=user, client_id=client_id):
+def find_limit(quotas: Quotas, key: str, *, user: str, client_id: str, service_user: str | None = None) -> Limit | None:
+    """Return the quota of the most specific entity that has ``key``. No default applies to the ``service_user``."""
+    for entity in matching_entities(user=user, client_id=client_id, with_defaults=user != service_user):
         values = quotas.get(entity)
         if values is not None and key in values:
             types = dict(entity.parts)
@@ -54,12 +54,16 @@ def find_limit(quotas: Quotas, key: str, *, user: str, client_id: str) -> Limit 
     return None
 
 
-def matching_entities(*, user: str, client_id: str) -> Iterator[QuotaEntity]:
-    """Yield the entities of a client, the most specific one first. Any user entity precedes all client-id ones."""
+def matching_entities(*, user: str, client_id: str, with_defaults: bool = True) -> Iterator[QuotaEntity]:
+    """Yield the entities of a client, the most specific one first. Any user entity precedes all client-id ones.
+
+    Without ``with_defaults``, yield only those that name the user or the client id.
+    """
     for user_part in (((USER, user),), ((USER, None),), ()):
         for client_part in (((CLIENT_ID, client_id),), ((CLIENT_ID, None),), ()):
-            if client_part or user_part:
-                yield QuotaEntity(client_part + user_part)
+            parts = client_part + user_part
+            if parts and (with_defaults or any(name is not None for _, name in parts)):
+                yield QuotaEntity(parts)
 
 
 def user_of(principal: str) -> str:

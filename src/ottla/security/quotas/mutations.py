@@ -34,14 +34,21 @@ class _Bucket(Struct):
 class MutationBuckets:
     """A bucket holds the partitions of ``burst_seconds``."""
 
-    def __init__(self, burst_seconds: int) -> None:
+    def __init__(self, burst_seconds: int, service_user: str | None = None) -> None:
+        self._service_user = service_user
         self._burst_seconds = burst_seconds
         self._buckets: dict[Hashable, _Bucket] = {}
         self._sweep_at_ms = 0
 
     def charge(self, quotas: Quotas, mutator: Mutator, now_ms: int, partitions: int) -> None:
         """Take tokens for the partitions of one topic. Raises THROTTLING_QUOTA_EXCEEDED."""
-        limit = find_limit(quotas, CONTROLLER_MUTATION_RATE, user=mutator.user, client_id=mutator.client_id)
+        limit = find_limit(
+            quotas,
+            CONTROLLER_MUTATION_RATE,
+            user=mutator.user,
+            client_id=mutator.client_id,
+            service_user=self._service_user,
+        )
         if limit is None:
             return
         if now_ms >= self._sweep_at_ms:

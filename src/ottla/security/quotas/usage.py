@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from ottla.security.quotas.entities import Quotas, find_limit
+from ottla.security.quotas.entities import Limit, Quotas, find_limit
 from ottla.security.quotas.keys import (
     CONNECTION_CREATION_RATE,
     CONSUMER_BYTE_RATE,
@@ -25,7 +25,8 @@ class Meter(NamedTuple):
 class ClientUsage:
     """The quotas may change at any time. The recorded usage then counts towards the new values."""
 
-    def __init__(self, *, samples: int, sample_ms: int) -> None:
+    def __init__(self, *, samples: int, sample_ms: int, service_user: str | None = None) -> None:
+        self._service_user = service_user
         self._rates = Rates(samples=samples, sample_ms=sample_ms)
         self._quotas: Quotas = {}
         self._keys: set[str] = set()
@@ -43,7 +44,7 @@ class ClientUsage:
 
     def fetch_bytes_max(self, user: str, client_id: str) -> int | None:
         """Return the limit for one response, or None without a quota. It is the quota of one sample."""
-        limit = find_limit(self._quotas, CONSUMER_BYTE_RATE, user=user, client_id=client_id)
+        limit = self._limit(CONSUMER_BYTE_RATE, user, client_id)
         return None if limit is None else int(limit.value * self._rates.sample_ms / 1000)
 
     def record_fetch(self, user: str, client_id: str, size: int, now_ms: float) -> tuple[bool, int]:
@@ -79,5 +80,10 @@ class ClientUsage:
         return min(throttle_ms, CONNECTION_DELAY_MS_MAX)
 
     def _meter(self, key: str, user: str, client_id: str, now_ms: float) -> Meter | None:
-        limit = find_limit(self._quotas, key, user=user, client_id=client_id) if key in self._keys else None
+        limit = self._limit(key, user, client_id)
         return None if limit is None else Meter(self._rates.of((key, limit.scope), now_ms), limit.value)
+
+    def _limit(self, key: str, user: str, client_id: str) -> Limit | None:
+        if key not in self._keys:
+            return None
+        return find_limit(self._quotas, key, user=user, client_id=client_id, service_user=self._service_user)

@@ -146,3 +146,29 @@ def test_rates_are_forgotten_when_idle_and_limited_in_number(monkeypatch: pytest
     known.of(7, 5000).record(1, 5000)
     assert not known.of(7, 11_000).is_idle(11_000)
     assert len(known) == 1
+
+
+@pytest.mark.parametrize(
+    ("names", "applies"),
+    [
+        ({"user": None}, False),
+        ({"client-id": None}, False),
+        ({"user": None, "client-id": None}, False),
+        ({"user": "services"}, True),
+        ({"user": "services", "client-id": None}, True),
+        ({"client-id": "app"}, True),
+    ],
+)
+def test_only_a_quota_with_a_name_applies_to_the_service_user(names: dict[str, str | None], applies: bool) -> None:
+    quotas = {QuotaEntity.of(names): {PRODUCER_BYTE_RATE: 1.0, CONSUMER_BYTE_RATE: 1.0, CONTROLLER_MUTATION_RATE: 1.0}}
+
+    def limits(service_user: str) -> set[bool]:
+        usage = ClientUsage(samples=11, sample_ms=1000, service_user=service_user)
+        usage.set_quotas(quotas)
+        mutator = Mutator(user="services", client_id="app", strict=False)
+        MutationBuckets(11, service_user).charge(quotas, mutator, 0, 100)
+        is_fetch_limited = usage.fetch_bytes_max("services", "app") is not None
+        return {usage.record_produce("services", "app", MEGABYTE, 0) > 0, is_fetch_limited, mutator.throttle_ms > 0}
+
+    assert limits("services") == {applies}
+    assert limits("another") == {True}
