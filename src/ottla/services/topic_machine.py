@@ -30,6 +30,7 @@ from ottla.model.machine import Decision
 from ottla.runtime.futures import wait_for
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
+from ottla.services.quotas.client_ids import own_clients
 from ottla.services.replication import replication_factor
 
 log = get_logger(__name__)
@@ -71,7 +72,7 @@ class TopicDriver:
     def __init__(self, machine: TopicMachine, topic: MachineTopic, client_config: Mapping[str, Any]) -> None:
         self._machine = machine
         self._topic = topic
-        self._config = dict(client_config)
+        self._config = own_clients(client_config)
         self._consumer = Consumer.from_config(
             self._config, dialect="java", auto_offset_reset="earliest", isolation_level="read_committed"
         )
