@@ -23,17 +23,25 @@ def _protocols(value: Any) -> None:
         raise ValueError("TLSv1.2 and TLSv1.3 are supported")
 
 
+def _cipher_suites(value: Any) -> tuple[str, ...]:
+    suites = tuple(str(suite).strip() for suite in parse_list(value or ""))
+    if not all(re.fullmatch(r"TLS_\w+", suite) for suite in suites):
+        raise ValueError(f"use Java's names, such as TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, or {_OWN_CONTEXT}")
+    return suites
+
+
 _TLS_LIMITS: Final[dict[str, Read]] = {
     "ssl.endpoint.identification.algorithm": only("valid values are https and none", "https", "none"),
     "enable.ssl.certificate.verification": parse_boolean,
     "ssl.enabled.protocols": _protocols,
     "ssl.protocol": _protocols,
+    "ssl.cipher.suites": _cipher_suites,
     **dict.fromkeys(
         ("ssl.truststore.type", "ssl.keystore.type"),
         only("valid values are PEM, JKS and PKCS12", "pem", "jks", "pkcs12"),
     ),
     **dict.fromkeys(
-        ("ssl.cipher.suites", "ssl.curves.list", "ssl.sigalgs.list", "ssl.crl.location", "ssl.engine.factory.class"),
+        ("ssl.curves.list", "ssl.sigalgs.list", "ssl.crl.location", "ssl.engine.factory.class"),
         only(_OWN_CONTEXT),
     ),
     **dict.fromkeys(("ssl.providers", "ssl.engine.location", "ssl.provider"), only(_OWN_CONTEXT, "default")),
@@ -138,6 +146,7 @@ def tls_settings(config: Mapping[str, Any]) -> Tls:
         key_password=config.get("ssl.key.password"),
         keystore_password=config.get("ssl.keystore.password"),
         truststore_password=config.get("ssl.truststore.password"),
+        cipher_suites=_cipher_suites(config.get("ssl.cipher.suites")),
         cert_chain_and_key="\n".join(parts) or None,
         check_hostname=normalized(config.get("ssl.endpoint.identification.algorithm", "https")) == "https",
         verify=parse_boolean(config.get("enable.ssl.certificate.verification", True)),

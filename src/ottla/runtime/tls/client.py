@@ -5,14 +5,16 @@ Java's and C clients, a certificate is not refused because it lacks an extension
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from msgspec import Struct
 
-from ottla.settings.errors import ConfigError
+from ottla.settings.errors import ConfigError, SettingError
 
 if TYPE_CHECKING:
     from ssl import SSLContext
+
+_Result = TypeVar("_Result")
 
 
 class Tls(Struct, frozen=True, kw_only=True):
@@ -32,6 +34,8 @@ class Tls(Struct, frozen=True, kw_only=True):
     verify: bool = True
     truststore_password: str | None = None
     keystore_password: str | None = None
+    cipher_suites: tuple[str, ...] = ()
+    """The only suites to offer, under Java's names; empty for Python's defaults."""
 
     def __repr__(self) -> str:
         """Return the settings without keys and passwords."""
@@ -47,6 +51,7 @@ class Tls(Struct, frozen=True, kw_only=True):
         context.check_hostname = self.check_hostname and self.verify
         if not self.verify:
             context.verify_mode = ssl.CERT_NONE
+        self._restrict(context)
         self._load_certificate(context)
         return context
 
@@ -56,43 +61,61 @@ class Tls(Struct, frozen=True, kw_only=True):
 
         if self._trust_store() is None:
             _require_pem(ca_file=self.ca_file)
-        self._load_certificate(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self._restrict(context)
+        self._load_certificate(context)
+
+    def _restrict(self, context: "SSLContext") -> None:
+        if self.cipher_suites:
+            from ottla.runtime.tls.cipher_suites import restrict_cipher_suites  # noqa: PLC0415 - rare
+
+            try:
+                restrict_cipher_suites(context, self.cipher_suites)
+            except SettingError as error:
+                raise ConfigError(str(error)) from None
 
     def _trusting(self) -> "SSLContext":
         import os  # noqa: PLC0415 - for clients that encrypt
         import ssl  # noqa: PLC0415
 
+        from ottla.security.tls import pem  # noqa: PLC0415
+
         directory = self.ca_file if self.ca_file and os.path.isdir(self.ca_file) else None
         store = self._trust_store()
         file = None if directory or store else self.ca_file
-        data = store + (self.ca_data or "") if store else self.ca_data
+        data = "".join(pem.encode("CERTIFICATE", certificate) for certificate in store or ())
+        if self.ca_data:
+            # The line break keeps a text without any ASCII from selecting the system's certificates.
+            data += "\n" + pem.with_line_breaks(self.ca_data)
         try:
-            return ssl.create_default_context(cafile=file, capath=directory, cadata=data)
+            return ssl.create_default_context(cafile=file, capath=directory, cadata=data or None)
         except (OSError, ValueError):
             _require_pem(ca_file=file)
             source = f"ca_file={file!r}" if file else "ca_data"
             raise ConfigError(f"{source} contains no PEM certificate") from None
 
-    def _trust_store(self) -> str | None:
+    def _trust_store(self) -> list[bytes] | None:
         from ottla.security.tls.key_stores import trusted_certificates  # noqa: PLC0415 - for clients that encrypt
 
-        return _from_store("ca_file", self.ca_file, lambda store: trusted_certificates(store, self.truststore_password))
+        password = self.truststore_password
+        return _from_store("ca_file", self.ca_file, lambda store: trusted_certificates(store, password).certificates)
 
     def _load_certificate(self, context: "SSLContext") -> None:
-        from ottla.security.tls.key_stores import chain_and_key  # noqa: PLC0415 - for clients that encrypt
+        from ottla.security.tls import key_stores, pem  # noqa: PLC0415 - for clients that encrypt
 
         # Without a password OpenSSL would ask for one on the terminal.
         password = self.key_password or self.keystore_password or ""
         stored = _from_store(
-            "cert_file", self.cert_file, lambda store: chain_and_key(store, self.keystore_password, password)
+            "cert_file", self.cert_file, lambda store: key_stores.keys(store, self.keystore_password, password)
         )
         try:
             if stored:
-                load_pem(context, stored, password)
+                for chain in stored.chains:
+                    load_pem(context, chain, password)
             elif self.cert_file:
                 context.load_cert_chain(self.cert_file, self.key_file, password)
             elif self.cert_chain_and_key:
-                load_pem(context, self.cert_chain_and_key, password)
+                load_pem(context, pem.with_line_breaks(self.cert_chain_and_key), password)
         except (OSError, ValueError) as error:
             _require_pem(cert_file=self.cert_file, key_file=self.key_file)
             source = f"cert_file={self.cert_file!r}" if self.cert_file else "cert_chain_and_key"
@@ -111,8 +134,8 @@ def relax_verification(context: "SSLContext") -> None:
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
 
 
-def _from_store(argument: str, file: str | None, to_pem: Callable[[bytes], str]) -> str | None:
-    """Return the PEM text of a JKS or PKCS12 store, or None for any other file. Raises ``ConfigError``."""
+def _from_store(argument: str, file: str | None, read: Callable[[bytes], _Result]) -> _Result | None:
+    """Return what ``read`` finds in a JKS or PKCS12 store, or None for any other file. Raises ``ConfigError``."""
     from ottla.security.tls.key_stores import is_key_store  # noqa: PLC0415 - for clients that encrypt
 
     if not file:
@@ -120,7 +143,7 @@ def _from_store(argument: str, file: str | None, to_pem: Callable[[bytes], str])
     try:
         with open(file, "rb") as opened:
             content = opened.read()
-        return to_pem(content) if is_key_store(content) else None
+        return read(content) if is_key_store(content) else None
     except OSError:  # It is reported when the file is read as PEM.
         return None
     except ValueError as error:

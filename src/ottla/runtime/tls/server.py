@@ -6,17 +6,18 @@ would reject. Open connections keep the certificate with which they began.
 """
 
 import os
-import re
 import ssl
+from contextlib import suppress
 from datetime import UTC, datetime
 from math import inf
 from time import monotonic
 from typing import Final, NamedTuple
 
 from ottla.runtime.logging import get_logger
+from ottla.runtime.tls.cipher_suites import restrict_cipher_suites
 from ottla.runtime.tls.client import load_pem, relax_verification
 from ottla.security.identity import ANONYMOUS, AuthenticationFailed, Identity
-from ottla.security.tls import key_stores
+from ottla.security.tls import key_stores, pem
 from ottla.security.tls.certificates import alternative_names_of, first_certificate, hosts_of, subject_of, why_not_valid
 from ottla.security.tls.principal_mapping import PrincipalMapping
 from ottla.security.tls.settings import TLS_1_2, TLS_1_3, ServerTlsSettings, Store
@@ -31,7 +32,6 @@ RETRY_SECONDS: Final = 30.0
 _HANDSHAKE_ROUNDS: Final = 4
 _VERSIONS: Final = {TLS_1_2: ssl.TLSVersion.TLSv1_2, TLS_1_3: ssl.TLSVersion.TLSv1_3}
 _VERIFY_MODES: Final = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
-_PEM_BLOCK: Final = re.compile(r"(-----BEGIN [A-Z0-9 ]+-----)([A-Za-z0-9+/=\s]+)(-----END [A-Z0-9 ]+-----)")
 
 
 class _Loaded(NamedTuple):
@@ -40,6 +40,8 @@ class _Loaded(NamedTuple):
     certificate: bytes | None
     rejection: str | None = None
     """Why other nodes with these stores cannot connect to this one."""
+    remarks: tuple[SettingError, ...] = ()
+    """What an operator may not expect of the stores."""
 
 
 class ServerTls:
@@ -55,9 +57,10 @@ class ServerTls:
         self._retry_at = inf
 
     def warnings(self) -> list[str]:
-        """Return the reason why clients will reject the certificate, if there is one. It does not stop a start."""
+        """Return the problems of the stores that do not stop a start, such as an expired certificate."""
         keystore, reason = self._settings.keystore, _not_valid(self._loaded) or self._loaded.rejection
-        return [] if keystore is None or reason is None else [str(_unusable(keystore, reason))]
+        rejections = [] if keystore is None or reason is None else [_unusable(keystore, reason)]
+        return [str(problem) for problem in (*rejections, *self._loaded.remarks)]
 
     def server_context(self) -> ssl.SSLContext:
         """Return the context for a connection that is accepted now."""
@@ -118,7 +121,8 @@ class ServerTls:
 
     def _load_replacement(self, settings: ServerTlsSettings) -> _Loaded:
         """Load stores whose certificate is valid, and keeps the names on which ACLs and clients depend."""
-        loaded, old = _load(settings), self._loaded.certificate
+        loaded = _load(settings, needs_trust=self._loaded.client.cert_store_stats()["x509"] > 0)
+        old = self._loaded.certificate
         if old is None or loaded.certificate is None or settings.keystore is None:
             return loaded
         key, new = settings.keystore.key, loaded.certificate
@@ -153,7 +157,7 @@ def _stamp(path: str) -> tuple[int, int, int] | None:
     return status.st_ino, status.st_ctime_ns, status.st_size
 
 
-def _load(settings: ServerTlsSettings) -> _Loaded:
+def _load(settings: ServerTlsSettings, *, needs_trust: bool = False) -> _Loaded:
     server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     server.verify_mode = _VERIFY_MODES[settings.client_auth]
     server.options |= ssl.OP_NO_RENEGOTIATION
@@ -162,12 +166,16 @@ def _load(settings: ServerTlsSettings) -> _Loaded:
         relax_verification(context)
         context.minimum_version = _VERSIONS[settings.protocols[0]]
         context.maximum_version = _VERSIONS[settings.protocols[-1]]
-        _set_cipher_suites(context, settings.cipher_suites)
-    _trust(settings.truststore, server, client)
+        restrict_cipher_suites(context, settings.cipher_suites)
+    needs_trust = needs_trust or settings.client_auth == "required" or settings.is_between_nodes
+    remarks = _trust(settings.truststore, server, client, is_needed=needs_trust)
     if settings.keystore is None:
-        return _Loaded(server, client, None)
-    certificate = _present(settings.keystore, settings.key_password, server, client)
-    return _Loaded(server, client, certificate, _rejection(server, client) if settings.is_between_nodes else None)
+        return _Loaded(server, client, None, remarks=tuple(remarks))
+    keys = _present(settings.keystore, settings.key_password, server, client)
+    if keys.remark is not None:
+        remarks.append(_unusable(settings.keystore, keys.remark))
+    rejection = _rejection(server, client) if settings.is_between_nodes else None
+    return _Loaded(server, client, first_certificate(keys.chains[0]), rejection, tuple(remarks))
 
 
 def _not_valid(loaded: _Loaded) -> str | None:
@@ -193,63 +201,88 @@ def _rejection(server: ssl.SSLContext, client: ssl.SSLContext) -> str | None:
     return None
 
 
-def _set_cipher_suites(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
-    names = [_openssl_name(suite) for suite in suites]
-    known = {cipher["name"] for cipher in context.get_ciphers()}
-    for suite, name in zip(suites, names, strict=True):
-        if name not in known:
-            raise SettingError("ssl.cipher.suites", f"{suite} is unknown or too weak")
-    if names:
-        context.set_ciphers(":".join(names))
-
-
-def _openssl_name(suite: str) -> str:
-    """Translate a name such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 to ECDHE-RSA-AES128-GCM-SHA256."""
-    name = re.sub(r"^TLS_|WITH_|CBC_|(?<=AES)_|(?<=POLY1305)_SHA256", "", suite)
-    return name.replace("_", "-")
-
-
-def _trust(store: Store | None, server: ssl.SSLContext, client: ssl.SSLContext) -> None:
+def _trust(
+    store: Store | None, server: ssl.SSLContext, client: ssl.SSLContext, *, is_needed: bool
+) -> list[SettingError]:
+    """Give the contexts the trusted certificates of a store. Return remarks about them."""
     if store is None:
         client.load_default_certs()
         if server.verify_mode != ssl.CERT_NONE:
             server.load_default_certs(ssl.Purpose.CLIENT_AUTH)
-        return
+        return []
     try:
-        content = _read(store)
-        is_binary = key_stores.is_key_store(content)
-        pem = key_stores.trusted_certificates(content, store.password) if is_binary else _pem_text(content)
+        trusted = _trusted_certificates(store)
         for context in (server, client):
-            context.load_verify_locations(cadata=pem)
+            context.load_verify_locations(cadata=b"".join(trusted.certificates))
+        return [_unusable(store, remark) for remark in (*trusted.remarks, *_outside_validity(trusted.certificates))]
+    except key_stores.NothingTrusted as error:
+        if is_needed:
+            raise _unusable(store, str(error)) from None
+        # Apache Kafka starts too, and serves the clients that present no certificate.
+        return [_unusable(store, f"no certificate is trusted: {error}")]
     except ssl.SSLError:
-        raise _unusable(store, "it contains no valid certificate") from None
+        raise _unusable(store, "it contains a certificate that is not valid") from None
     except ValueError as error:
         raise _unusable(store, str(error)) from None
 
 
-def _present(store: Store, key_password: str | None, *contexts: ssl.SSLContext) -> bytes:
-    """Give the contexts the key and the chain of a store. Return the certificate."""
+def _trusted_certificates(store: Store) -> key_stores.Trusted:
+    content = _read(store)
+    if key_stores.is_key_store(content):
+        return key_stores.trusted_certificates(content, store.password)
+    certificates = pem.certificates(_pem_text(content))
+    if not certificates:
+        raise ValueError("it contains no valid certificate")
+    return key_stores.as_anchors(certificates)
+
+
+def _outside_validity(trusted: list[bytes]) -> list[str]:
+    """Name the certificates that Java would trust whatever their dates, unless the store also has a renewed one."""
+    now = datetime.now(UTC)
+    reasons = {}
+    valid = set()
+    for certificate in trusted:
+        # A bundle of public authorities may have names that only OpenSSL can read.
+        with suppress(ValueError):
+            reason = why_not_valid(certificate, now)
+            if reason is None:
+                valid.add(subject_of(certificate))
+            else:
+                reasons[subject_of(certificate)] = reason
+    return [f"{subject} is not trusted: {reason}" for subject, reason in reasons.items() if subject not in valid]
+
+
+def _present(store: Store, key_password: str | None, *contexts: ssl.SSLContext) -> key_stores.Keys:
+    """Give the contexts the keys and the chains of a store, and return them."""
     # Without a password OpenSSL would ask for one on the terminal.
     password = key_password or store.password or ""
     try:
-        content = _read(store)
-        is_binary = key_stores.is_key_store(content)
-        pem = key_stores.chain_and_key(content, store.password, password) if is_binary else _pem_text(content)
-        certificate = first_certificate(pem)
-        if "PRIVATE KEY-----" not in pem:
-            raise ValueError("there is no private key: the key and the certificate chain must be in one file")
-        for context in contexts:
-            load_pem(context, pem, password)
-        # OpenSSL accepts names that this module cannot read. Find that out now, not when a certificate is replaced.
-        subject_of(certificate), alternative_names_of(certificate), why_not_valid(certificate, datetime.now(UTC))
+        keys = _keys(store, password)
+        for chain in keys.chains:
+            certificate = first_certificate(chain)
+            for context in contexts:
+                load_pem(context, chain, password)
+            # OpenSSL accepts names that this module cannot read. Find that out now, not when a store is replaced.
+            subject_of(certificate), alternative_names_of(certificate), why_not_valid(certificate, datetime.now(UTC))
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
             raise _unusable(store, "the private key does not belong to the first certificate") from None
-        hint = "ssl.key.password is missing or wrong" if "ENCRYPTED" in pem else error.reason or "it is not valid PEM"
+        is_encrypted = "ENCRYPTED" in chain
+        hint = "ssl.key.password is missing or wrong" if is_encrypted else error.reason or "it is not valid PEM"
         raise _unusable(store, f"the private key or a certificate cannot be loaded: {hint}") from None
     except (OSError, ValueError) as error:
         raise _unusable(store, str(error)) from None
-    return certificate
+    return keys
+
+
+def _keys(store: Store, key_password: str) -> key_stores.Keys:
+    content = _read(store)
+    if key_stores.is_key_store(content):
+        return key_stores.keys(content, store.password, key_password)
+    text = _pem_text(content)
+    if "PRIVATE KEY-----" not in text:
+        raise ValueError("there is no private key: the key and the certificate chain must be in one file")
+    return key_stores.Keys(chains=[text])
 
 
 def _read(store: Store) -> bytes:
@@ -264,16 +297,9 @@ def _read(store: Store) -> bytes:
 
 
 def _pem_text(content: bytes) -> str:
-    """Return PEM with the line breaks that OpenSSL needs: a value in a properties file has lost them."""
-    text = content.decode("ascii", errors="ignore")
-    if "-----BEGIN " not in text:
+    if b"-----BEGIN " not in content:
         raise ValueError("it is not PEM, PKCS12 or JKS")
-    return _PEM_BLOCK.sub(_wrapped, text)
-
-
-def _wrapped(block: re.Match[str]) -> str:
-    lines = re.findall(".{1,64}", "".join(block[2].split()))
-    return "\n".join(("", block[1], *lines, block[3], ""))
+    return pem.with_line_breaks(content.decode("ascii", errors="ignore"))
 
 
 def _unusable(store: Store, reason: str) -> SettingError:

@@ -1,136 +1,169 @@
-"""Reads Java's key stores and trust stores, JKS and PKCS12, as PEM text.
+"""Decides, as Java does, which certificates of a JKS or PKCS12 store are trusted and which keys are presented.
 
-As in Java, the content decides the format: ``keytool`` has written PKCS12 since Java 9, whatever the file's name.
+The content decides the format: ``keytool`` has written PKCS12 since Java 9, whatever the file's name, and Java opens
+either format under either type. Every function raises only ``StoreError``.
 """
 
-import base64
-import hashlib
-import hmac
+import struct
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from msgspec import Struct
 
-_JKS_MAGIC: Final = b"\xfe\xed\xfe\xed"
+from ottla.security.tls import jks, pem
+from ottla.security.tls.certificates import key_type_of, signs_without_being_authority, subject_of
+from ottla.security.tls.entries import Contents, Entry, StoreError
+
+_JCEKS_MAGIC: Final = b"\xce\xce\xce\xce"
 _PKCS12_VERSION: Final = b"\x02\x01\x03"
-_JKS_KEY_ENTRY: Final = 1
-_JKS_DIGEST_SALT: Final = b"Mighty Aphrodite"
-_SHA1_SIZE: Final = 20
+_PREFERRED_KEY_TYPES: Final = ("EC", "Ed25519", "Ed448", "RSA", "RSASSA-PSS")
+"""In the order of the signature schemes that Java and OpenSSL offer."""
+_NO_AUTHORITY: Final = (
+    "is not trusted: it may sign certificates, but lacks basicConstraints=CA:TRUE, which Java requires"
+)
+_NOT_MARKED: Final = (
+    "its certificates are trusted here, but Java ignores them because they are not marked as trusted; "
+    "for Java programs, use a PEM file or make the store with `keytool -importcert`"
+)
+_HASH_MAP_BUCKETS: Final = 16
+_HASH_MAP_LOAD: Final = 0.75
 
 
-class Entry(Struct, frozen=True):
-    """Certificates in DER. With a ``key``, they are its chain."""
+class NothingTrusted(StoreError):
+    """A trust store is intact, but has no trusted certificate."""
+
+
+class Trusted(Struct, frozen=True, kw_only=True):
+    """The trust anchors of a store in DER; at least one."""
 
     certificates: list[bytes]
-    key: bytes | None = None
-    """In PKCS#8; in a JKS entry still encrypted."""
+    remarks: list[str]
+    """For the operator, such as why a certificate is left out."""
+
+
+class Keys(Struct, frozen=True, kw_only=True):
+    """The keys of a store that a handshake can use: one of each type, the preferred one first."""
+
+    chains: list[str]
+    """Each is the PEM text of a certificate chain and its key."""
+    remark: str | None = None
+    """Names the keys that are not used."""
+
+    def __repr__(self) -> str:
+        return f"Keys({len(self.chains)})"
 
 
 def is_key_store(content: bytes) -> bool:
-    """Return True for JKS and PKCS12, which is a DER sequence that starts with its version."""
-    return content.startswith(_JKS_MAGIC) or (content.startswith(b"\x30") and _PKCS12_VERSION in content[2:9])
+    """Return True for Java's formats. PKCS12 is a DER sequence that starts with its version."""
+    is_pkcs12 = content.startswith(b"\x30") and _PKCS12_VERSION in content[2:9]
+    return is_pkcs12 or content.startswith((jks.MAGIC, _JCEKS_MAGIC))
 
 
-def trusted_certificates(content: bytes, password: str | None) -> str:
-    """Return the certificates that a store makes Java trust: of a chain only the first. Raises ``ValueError``."""
-    entries = _entries(content, password)
-    if not (trusted := [certificate for entry in entries for certificate in entry.certificates[:1]]):
-        raise ValueError("the store has no certificate")
-    return "".join(_pem("CERTIFICATE", certificate) for certificate in trusted)
+def trusted_certificates(content: bytes, password: str | None) -> Trusted:
+    """Return the certificate entries, and the first certificate of each key's chain."""
+    with _reporting_corruption():
+        contents = _read(content, password)
+    entries = [entry for entry in contents.entries if entry.certificates and entry.is_visible_to_java]
+    if entries:
+        return as_anchors([entry.certificates[0] for entry in entries])
+    if contents.needs_password:
+        raise NothingTrusted("the certificates of this PKCS12 store are encrypted, and its password is not set")
+    if contents.entries or not contents.unmarked:
+        raise NothingTrusted("the store has no trusted certificate")
+    # The output of `openssl pkcs12 -nokeys` can serve no other purpose, and 0.3.0 trusted it (decision 0098).
+    trusted = as_anchors(contents.unmarked)
+    return Trusted(certificates=trusted.certificates, remarks=[*trusted.remarks, _NOT_MARKED])
 
 
-def chain_and_key(content: bytes, password: str | None, key_password: str) -> str:
-    """Return the first key of a store with its certificates. Raises ``ValueError``."""
-    for entry in _entries(content, password):
-        if (key := entry.key) is not None:
-            if content.startswith(_JKS_MAGIC):
-                key = _decrypt_jks_key(key, key_password)
-            chain = "".join(_pem("CERTIFICATE", certificate) for certificate in entry.certificates)
-            return chain + _pem("PRIVATE KEY", key)
-    raise ValueError("the store has no private key")
+def as_anchors(certificates: list[bytes]) -> Trusted:
+    """Leave out the certificates that OpenSSL would accept as authorities, and Java does not."""
+    with _reporting_corruption():
+        left_out = [certificate for certificate in certificates if signs_without_being_authority(certificate)]
+        remarks = [f"{subject_of(certificate)} {_NO_AUTHORITY}" for certificate in left_out]
+    if len(left_out) == len(certificates):
+        raise NothingTrusted(remarks[0])
+    kept = [certificate for certificate in certificates if certificate not in left_out]
+    return Trusted(certificates=kept, remarks=remarks)
 
 
-def _entries(content: bytes, password: str | None) -> list[Entry]:
-    return list((_jks_entries if content.startswith(_JKS_MAGIC) else _pkcs12_entries)(content, password))
+def keys(content: bytes, password: str | None, key_password: str) -> Keys:
+    """Return the keys that Java's default key manager would present; at least one."""
+    with _reporting_corruption():
+        contents = _read(content, password)
+        entries = [entry for entry in contents.entries if entry.decrypt_key is not None]
+        if not entries:
+            raise StoreError("the store has no private key")
+        entries = [entry for entry in entries if entry.certificates]
+        if not entries:
+            reason = (
+                "its password is not set" if contents.needs_password else "the store has no certificate for its key"
+            )
+            raise StoreError(reason)
+        chosen = _choose(entries)
+        chains = [_chain_and_key(entry, key_password) for entry in chosen]
+    if len(chosen) == len(entries):
+        return Keys(chains=chains)
+    unused = [entry for entry in entries if entry not in chosen]
+    return Keys(chains=chains, remark=f"it has several keys: {_aliases(chosen)} is used, but not {_aliases(unused)}")
 
 
-def _pem(label: str, der: bytes) -> str:
-    return f"-----BEGIN {label}-----\n{base64.encodebytes(der).decode()}-----END {label}-----\n"
+def _read(content: bytes, password: str | None) -> Contents:
+    if content.startswith(jks.MAGIC):
+        return jks.read(content, password)
+    if content.startswith(_JCEKS_MAGIC):
+        raise StoreError(
+            "JCEKS is not supported; convert the file with "
+            "`keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 -deststoretype pkcs12`"
+        )
+    from ottla.security.tls import pkcs12  # noqa: PLC0415 - only for this format
+
+    return pkcs12.read(content, password)
 
 
-def _pkcs12_entries(content: bytes, password: str | None) -> Iterator[Entry]:
+@contextmanager
+def _reporting_corruption() -> Iterator[None]:
+    """The readers unpack the structure that they expect, and so fail with a generic error on any other."""
     try:
-        from cryptography.hazmat.primitives import serialization  # noqa: PLC0415 - optional
-        from cryptography.hazmat.primitives.serialization import pkcs12  # noqa: PLC0415
-    except ImportError:
-        raise ValueError("a PKCS12 store needs `pip install 'ottla[pkcs12]'`") from None
-    try:
-        key, own, others = pkcs12.load_key_and_certificates(content, password.encode() if password else None)
-    except ValueError:
-        raise ValueError("the store's password is wrong, or the file is corrupt") from None
-    der = serialization.Encoding.DER
-    certificates = [certificate.public_bytes(der) for certificate in others]
-    if key is not None and own is not None:
-        plain = key.private_bytes(der, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-        yield Entry([own.public_bytes(der), *certificates], plain)
-    yield from (Entry([certificate]) for certificate in certificates)
+        yield
+    except StoreError:
+        raise
+    except (ValueError, IndexError):
+        raise StoreError("the store is truncated or corrupt") from None
 
 
-def _jks_entries(content: bytes, password: str | None) -> Iterator[Entry]:
-    body, digest = content[:-_SHA1_SIZE], content[-_SHA1_SIZE:]
-    # Without a password Java does not check the digest either.
-    if password and not hmac.compare_digest(digest, _sha1(password, _JKS_DIGEST_SALT + body)):
-        raise ValueError("the store's password is wrong, or the file is corrupt")
-    reader = _Reader(body)
-    reader.take(8)  # The magic number and the version.
-    for _ in range(reader.integer(4)):
-        kind = reader.integer(4)
-        reader.sized(2)  # The alias.
-        reader.take(8)  # The creation time.
-        key = reader.sized(4) if kind == _JKS_KEY_ENTRY else None
-        certificates = []
-        for _ in range(1 if key is None else reader.integer(4)):
-            reader.sized(2)  # The type, X.509.
-            certificates.append(reader.sized(4))
-        yield Entry(certificates, key)
+def _choose(entries: list[Entry]) -> list[Entry]:
+    by_type: dict[str, Entry] = {}
+    for entry in _in_hash_map_order(entries):
+        by_type.setdefault(key_type_of(entry.certificates[0]), entry)
+    chosen = [by_type[key_type] for key_type in _PREFERRED_KEY_TYPES if key_type in by_type]
+    if not chosen:
+        raise StoreError(
+            f"keys of the type {', '.join(by_type)} are not supported; make one with `keytool -genkeypair -keyalg RSA`"
+        )
+    return chosen
 
 
-def _decrypt_jks_key(encrypted_key_info: bytes, password: str) -> bytes:
-    """The key is XORed with a chain of digests, and stands between the chain's seed and its own digest."""
-    info = _Reader(_Reader(encrypted_key_info).der_value())
-    info.der_value()  # The algorithm, of which JKS has one.
-    protected = info.der_value()
-    block, encrypted, digest = protected[:_SHA1_SIZE], protected[_SHA1_SIZE:-_SHA1_SIZE], protected[-_SHA1_SIZE:]
-    stream = bytearray()
-    while len(stream) < len(encrypted):
-        stream += (block := _sha1(password, block))
-    key = bytes(byte ^ mask for byte, mask in zip(encrypted, stream, strict=False))
-    if not hmac.compare_digest(digest, _sha1(password, key)):
-        raise ValueError("the key's password is wrong")
-    return key
+def _in_hash_map_order(entries: list[Entry]) -> list[Entry]:
+    """Java takes the first suitable key from a ``HashMap`` of aliases. Another key would be another principal."""
+    buckets = _HASH_MAP_BUCKETS
+    while len(entries) > buckets * _HASH_MAP_LOAD:
+        buckets *= 2
+
+    def bucket(entry: Entry) -> int:
+        code = 0
+        for (unit,) in struct.iter_unpack(">H", entry.alias.encode("utf-16-be")):
+            code = (31 * code + unit) & 0xFFFFFFFF
+        return (code ^ code >> 16) % buckets
+
+    return sorted(entries, key=bucket)
 
 
-def _sha1(password: str, data: bytes) -> bytes:
-    return hashlib.sha1(password.encode("utf-16-be") + data).digest()  # noqa: S324 - the format prescribes it
+def _chain_and_key(entry: Entry, key_password: str) -> str:
+    assert entry.decrypt_key is not None
+    chain = "".join(pem.encode("CERTIFICATE", certificate) for certificate in entry.certificates)
+    return chain + pem.encode("PRIVATE KEY", entry.decrypt_key(key_password))
 
 
-class _Reader:
-    def __init__(self, data: bytes) -> None:
-        self._data = data
-        self._position = 0
-
-    def take(self, size: int) -> bytes:
-        start, self._position = self._position, self._position + size
-        if self._position > len(self._data):
-            raise ValueError("the store is truncated")
-        return self._data[start : self._position]
-
-    def integer(self, size: int) -> int:
-        return int.from_bytes(self.take(size), "big")
-
-    def sized(self, prefix_size: int) -> bytes:
-        return self.take(self.integer(prefix_size))
-
-    def der_value(self) -> bytes:
-        _tag, length = self.take(2)
-        return self.take(length) if length < 0x80 else self.sized(length - 0x80)
+def _aliases(entries: list[Entry]) -> str:
+    return " or ".join(repr(entry.alias) for entry in entries)

@@ -11,7 +11,6 @@ from ottla.settings.errors import SettingError
 TLS_1_2: Final = "TLSv1.2"
 TLS_1_3: Final = "TLSv1.3"
 _OBSOLETE_PROTOCOLS: Final = ("TLSv1", "TLSv1.1", "SSLv3", "SSLv2Hello")
-_TLS_1_3_SUITES: Final = ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256")
 _JAVA_ONLY: Final = ("ssl.engine.factory.class", "ssl.provider", "security.providers")
 
 Lookup = Callable[[str], str | None]
@@ -39,7 +38,7 @@ class ServerTlsSettings(Struct, frozen=True, kw_only=True):
     client_auth: str = "none"
     protocols: tuple[str, ...] = (TLS_1_2, TLS_1_3)
     cipher_suites: tuple[str, ...] = ()
-    """The suites for TLS 1.2 under their IANA names; empty for OpenSSL's defaults."""
+    """The suites under their IANA names; empty for OpenSSL's defaults."""
     mapping_rules: str = "DEFAULT"
     check_hostname: bool = True
     """For connections to other servers."""
@@ -77,6 +76,11 @@ class ServerTlsSettings(Struct, frozen=True, kw_only=True):
         )
 
 
+def is_for_tls_1_3(suite: str) -> bool:
+    """Return True for a name such as TLS_AES_256_GCM_SHA384, which has no key exchange."""
+    return suite.startswith("TLS_") and "_WITH_" not in suite
+
+
 def _choice(lookup: Lookup, key: str, *valid: str) -> str:
     """Return one of the ``valid`` values; the first is the default."""
     text = lookup(key)
@@ -100,24 +104,18 @@ def _store(lookup: Lookup, prefix: str, pem_keys: tuple[str, ...]) -> Store | No
 
 
 def _protocols_and_suites(lookup: Lookup) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the versions that are enabled and have a cipher suite, and the suites for TLS 1.2."""
+    """Return the versions that are enabled and have a cipher suite, and the suites."""
     enabled = _list(lookup, "ssl.enabled.protocols") or (TLS_1_2, TLS_1_3)
     protocols = [name for name in (TLS_1_2, TLS_1_3) if name in enabled]
     if not protocols or not set(enabled) <= {*protocols, *_OBSOLETE_PROTOCOLS}:
         raise SettingError("ssl.enabled.protocols", f"{','.join(enabled)}: only {TLS_1_2} and {TLS_1_3} are supported")
     suites = _list(lookup, "ssl.cipher.suites")
-    older = tuple(suite for suite in suites if suite not in _TLS_1_3_SUITES)
     if suites:
-        has_suites = {TLS_1_2: bool(older), TLS_1_3: len(older) < len(suites)}
-        protocols = [name for name in protocols if has_suites[name]]
+        with_suites = {TLS_1_3 if is_for_tls_1_3(suite) else TLS_1_2 for suite in suites}
+        protocols = [name for name in protocols if name in with_suites]
         if not protocols:
             raise SettingError("ssl.cipher.suites", f"no suite is for {' or '.join(enabled)}")
-        if TLS_1_3 in protocols and not set(_TLS_1_3_SUITES) <= set(suites):
-            raise SettingError(
-                "ssl.cipher.suites",
-                f"single suites of {TLS_1_3} cannot be disabled: list all of {', '.join(_TLS_1_3_SUITES)}, or none",
-            )
-    return tuple(protocols), older
+    return tuple(protocols), suites
 
 
 def _list(lookup: Lookup, key: str) -> tuple[str, ...]:

@@ -98,7 +98,7 @@ def test_files_that_cannot_be_used_are_named(partition: Path) -> None:
     certificate = {"cert_file": file("b.pem")}
     for tls, message in (
         (Tls(ca_file=file("none")), "ca_file=.*none': No such file"),
-        (Tls(ca_file=file("store.p12")), r"store.p12': .*(password is wrong|ottla\[pkcs12\])"),
+        (Tls(ca_file=file("store.p12")), r"store.p12': .*password is not set"),
         (Tls(ca_file=file("names")), "is not PEM"),
         (Tls(**certificate, key_file=file("none")), "key_file=.*none': No such file"),
         (Tls(**certificate, key_file=file("ca.key")), "belongs to another certificate"),

@@ -105,7 +105,7 @@ REJECTED: list[dict[str, str]] = [
         "bearer.auth.client.secret": "b",
     },
     {"schema.registry.ssl.truststore.type": "PKCS11"},
-    {"schema.registry.ssl.cipher.suites": "TLS_AES_128_GCM_SHA256"},
+    {"schema.registry.ssl.cipher.suites": "ECDHE+AESGCM"},
     {"schema.registry.ssl.truststore.locaton": "ca.pem"},
     {"ssl.key.location": "client.key"},
     {"max.retries": "-1"},

@@ -60,14 +60,15 @@ def test_pkcs12_is_recognized_by_its_content(authority: Authority) -> None:
     tls = load(authority, settings | {"ssl.keystore.password": "hunter2", "ssl.truststore.password": "hunter2"})
     assert tls.own_identity().principal == "User:CN=broker"
     assert len(tls.server_context().get_ca_certs()) == 1
-    with pytest.raises(SettingError, match=r"ssl\.truststore\.location: .*password is wrong"):
+    assert ["Java ignores them" in warning for warning in tls.warnings()] == [True]
+    with pytest.raises(SettingError, match=r"ssl\.truststore\.location: .*password is not set"):
         load(authority, settings | {"ssl.keystore.password": "hunter2"})
 
 
 def test_pkcs12_names_its_extra(authority: Authority, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives", None)
+    monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives.ciphers", None)
     with pytest.raises(SettingError, match=r"pip install 'ottla\[pkcs12\]'"):
-        load(authority, {KEYSTORE: "broker.jks"})
+        load(authority, {KEYSTORE: "broker.jks", "ssl.keystore.password": "hunter2"})
 
 
 def test_cipher_suites_have_javas_names_and_choose_the_versions(authority: Authority) -> None:
@@ -93,7 +94,6 @@ def test_cipher_suites_have_javas_names_and_choose_the_versions(authority: Autho
         ({"ssl.keystore.key": "hunter2"}, "ssl.keystore.certificate.chain: it is missing"),
         ({"ssl.truststore.certificates": "hunter2"}, "cannot be set together"),
         ({"ssl.cipher.suites": "TLS_RSA_WITH_RC4_128_MD5"}, "unknown or too weak"),
-        ({"ssl.cipher.suites": "TLS_AES_256_GCM_SHA384"}, "single suites of TLSv1.3 cannot be disabled"),
         ({"ssl.enabled.protocols": "TLSv1.1"}, "only TLSv1.2 and TLSv1.3"),
         ({"ssl.client.auth": "yes"}, "is not one of"),
         ({"ssl.provider": "BCFIPS"}, "cannot be loaded"),
