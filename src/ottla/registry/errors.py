@@ -5,13 +5,15 @@ error, and our explanation follows it.
 """
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from ottla.services.http import HttpError
 
 INVALID_SCHEMA: Final = 42201
 INVALID_RULE_SET: Final = 42210
 UNKNOWN_LEADER: Final = 50004
+REFERRERS_MAX: Final = 5
+"""So many are named in one message."""
 
 
 class RegistryError(HttpError):
@@ -108,9 +110,26 @@ def not_permitted(message: str) -> RegistryError:
     return RegistryError(422, 42205, message)
 
 
-def reference_exists(subject: str, referrers: str) -> RegistryError:
-    message = f"One or more references exist to the schema: '{subject}' is referenced by {referrers}"
-    return RegistryError(422, 42206, message)
+class Referrer(NamedTuple):
+    """A version that refers to another."""
+
+    subject: str
+    version: int
+    deleted: bool
+
+    def __str__(self) -> str:
+        return f"{self.subject!r} version {self.version}{' (soft deleted)' if self.deleted else ''}"
+
+
+class ReferenceExists(RegistryError):
+    """A version cannot be deleted. ``referrers`` is empty if the user may not see any of them."""
+
+    def __init__(self, subject: str, referrers: Sequence[Referrer]) -> None:
+        named = ", ".join(map(str, referrers[:REFERRERS_MAX])) or "another subject"
+        message = f"One or more references exist to the schema: '{subject}' is referenced by {named}"
+        super().__init__(422, 42206, message)
+        self.subject = subject
+        self.referrers = list(referrers)
 
 
 def invalid_subject(subject: str) -> RegistryError:

@@ -41,7 +41,10 @@ class Registry:
         self._driver = driver = TopicDriver(subjects, topic, settings.clients)
         self._authenticator = authenticator_for(settings.security, settings.clients, "registry")
         access, peers = SubjectAccess(subjects, settings.topic), Peers(settings.security, settings.clients)
-        apis = SchemasApi(subjects, driver.submit, access), SettingsApi(subjects, driver.submit, self._cluster_id)
+        apis = (
+            SchemasApi(subjects, driver.submit, access),
+            SettingsApi(subjects, driver.submit, self._cluster_id, access),
+        )
         self._election = None if settings.identity is None else Election(settings)
         forwarding = (
             None if self._election is None else Forwarding(self._election, driver.catch_up, apis[0].known, peers)

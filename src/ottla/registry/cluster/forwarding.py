@@ -18,6 +18,7 @@ from ottla.registry import errors
 from ottla.registry.cluster.election import Election
 from ottla.registry.cluster.group_protocol import Identity
 from ottla.registry.rest.api import Handler
+from ottla.registry.rest.requests import FORWARDED
 from ottla.runtime.http_client import Endpoint, HttpClient, TransportError
 from ottla.services.security.peers import Peers
 
@@ -25,7 +26,6 @@ PRIMARY_SECONDS: Final = 25.0
 """How long a write waits for a primary. One that was killed is given up by the group after 10 seconds."""
 ANSWER_SECONDS: Final = 60.0
 AGAIN_SECONDS: Final = 0.2
-FORWARDED: Final = "x-forward"
 PASSED_ON: Final = ("content-type", "accept", "authorization")
 
 

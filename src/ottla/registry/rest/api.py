@@ -12,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from ottla.model.machine import Decision
-from ottla.registry.errors import INVALID_RULE_SET, INVALID_SCHEMA, RegistryError
+from ottla.registry.errors import INVALID_RULE_SET, INVALID_SCHEMA, ReferenceExists, RegistryError
 from ottla.registry.rest.authorization import SubjectAccess
 from ottla.registry.rest.requests import (
     SEARCH_MAX,
@@ -21,7 +21,6 @@ from ottla.registry.rest.requests import (
     properties_of,
     read_draft,
     subject_of,
-    subject_param,
     tags_refused,
 )
 from ottla.registry.rest.responses import Describer, answer, text_answer
@@ -154,7 +153,13 @@ class SchemasApi:
 
     async def _delete_subject(self, request: Request) -> Response:
         subject, permanent = self._subject(request), flag(request, "permanent")
-        return answer(await self._submit(lambda: self._subjects.delete_subject(subject, permanent=permanent)))
+        return await self._delete(request, lambda: self._subjects.delete_subject(subject, permanent=permanent))
+
+    async def _delete(self, request: Request, decide: Callable[[], Decision[TopicRecord, T]]) -> Response:
+        try:
+            return answer(await self._submit(decide))
+        except ReferenceExists as error:
+            raise await self.access.without_hidden_referrers(request, error) from None
 
     async def _with_properties(self, request: Request) -> Response:
         wanted, deleted = properties_of(request), flag(request, "deleted")
@@ -181,12 +186,14 @@ class SchemasApi:
     async def _referenced_by(self, request: Request) -> Response:
         subject, version = self._subject(request), path_value(request, "version")
         stored = self._subjects.version(subject, version, deleted=True)
-        return answer(page(request, self._subjects.referenced_by(stored, deleted=flag(request, "deleted"))))
+        referrers = self._subjects.referenced_by(stored, deleted=flag(request, "deleted"))
+        visible = await self.access.visible(request, referrers, attrgetter("subject"))
+        return answer(page(request, sorted({referrer.id for referrer in visible})))
 
     async def _delete_version(self, request: Request) -> Response:
         subject, version = self._subject(request), path_value(request, "version")
         permanent = flag(request, "permanent")
-        return answer(await self._submit(lambda: self._subjects.delete_version(subject, version, permanent=permanent)))
+        return await self._delete(request, lambda: self._subjects.delete_version(subject, version, permanent=permanent))
 
     async def _tags(self, _: Request) -> Response:
         raise tags_refused()
@@ -208,12 +215,18 @@ class SchemasApi:
         texts = await self._texts(request, [(stored.subject, stored.schema) for stored in versions])
         described = list(map(Describer(request).version, versions, texts))
         if flag(request, "aliases"):
-            aliases = self._subjects.aliases()
+            aliases = await self._aliases(request)
             described = [
                 document | {"aliases": names} if (names := aliases.get(document["subject"])) else document
                 for document in described
             ]
         return answer(described)
+
+    async def _aliases(self, request: Request) -> dict[str, list[str]]:
+        """Return the aliases of each subject that the user may describe."""
+        aliases = self._subjects.aliases()
+        visible = set(await self.access.visible(request, [name for names in aliases.values() for name in names], str))
+        return {subject: [name for name in names if name in visible] for subject, names in aliases.items()}
 
     async def _types(self, _: Request) -> Response:
         return answer(list(TYPES))
@@ -230,7 +243,7 @@ class SchemasApi:
         return text_answer(await self._text(request, f":{context}:", schema))
 
     async def _schema_of_id(self, request: Request) -> tuple[str, Schema]:
-        context, schema = self._subjects.by_id(number_of(request), subject_param(request))
+        context, schema = self._subjects.by_id(number_of(request), await self.access.id_scope(request))
         await self.access.require_use(request, [(context, number_of(request))])
         return context, schema
 
@@ -244,7 +257,7 @@ class SchemasApi:
 
     async def _uses(self, request: Request) -> list[StoredSchema]:
         deleted = flag(request, "deleted")
-        uses = self._subjects.uses_of_id(number_of(request), subject_param(request), deleted=deleted)
+        uses = self._subjects.uses_of_id(number_of(request), await self.access.id_scope(request), deleted=deleted)
         return await self.access.visible(request, uses, attrgetter("subject"))
 
     async def _by_guid(self, request: Request) -> Response:
@@ -257,8 +270,8 @@ class SchemasApi:
 
     async def _schemas_of_guid(self, request: Request) -> list[tuple[str, int, Schema]]:
         found = self._subjects.by_guid(path_value(request, "guid"))
-        await self.access.require_use(request, [(context, number) for context, number, _ in found])
-        return found
+        visible = await self.access.require_use(request, [(context, number) for context, number, _ in found])
+        return [(context, number, schema) for context, number, schema in found if (context, number) in visible]
 
     # Compatibility
 

@@ -1,29 +1,28 @@
-"""The authorization rules of the registry. Kafka has no ACLs for subjects, so a subject has those of its topic.
+"""The authorization rules of the registry. A subject has the ACLs of its topic (``services.security.subjects``).
 
-``orders-key`` and ``orders-value`` belong to the topic ``orders``, in every context. Any other subject counts as a
-topic of its own name, which need not exist. Administrators and users with Write on the registry's topic, as its
-instances do, may use all subjects.
+Administrators and users with Write on the registry's topic, as its instances do, may use all subjects. No response
+names a subject that the user may not describe, except among the references of a schema that the user may read.
 """
 
-import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
-from typing import Final, TypeVar
+from operator import attrgetter
+from typing import TypeVar
 
 from starlette.requests import Request
 
-from ottla.registry.rest.requests import owner_of, read_config, read_draft, subject_of
+from ottla.registry.errors import ReferenceExists
+from ottla.registry.rest.requests import FORWARDED, owner_of, read_config, read_draft, subject_of, subject_param
 from ottla.registry.store import contexts
+from ottla.registry.store.records import StoredSchema
 from ottla.registry.store.subjects import Subjects
 from ottla.security.acls.model import Operation
 from ottla.services.http import HttpError, path_value
 from ottla.services.security.callers import Caller, topic
 from ottla.services.security.routes import Rule, authenticated, caller_of
+from ottla.services.security.subjects import topic_of
 
 T = TypeVar("T")
-
-_PART: Final = re.compile(r"-(key|value)\Z")
-_NAME_LENGTH_MAX: Final = 1000
 
 
 class SubjectAccess:
@@ -40,11 +39,12 @@ class SubjectAccess:
         describe = partial(self._subject, Operation.DESCRIBE)
         table: list[tuple[Rule, str, Collection[str]]] = [
             (authenticated, "GET POST", ["/"]),
-            (authenticated, "GET", ["/config", "/mode", "/contexts", "/schemas/types"]),
+            (authenticated, "GET", ["/config", "/mode", "/schemas/types"]),
             (authenticated, "GET", [f"/v1/metadata/{name}" for name in ("id", "version", "deployment")]),
             (authenticated, unsupported, ["/associations", "/associations:{rest}", "/associations/{rest:path}"]),
             (authenticated, unsupported, ["/dek-registry/{rest:path}", f"{version}/tags"]),
-            # Their handlers call ``visible`` or ``require_use``.
+            # Their handlers filter with the methods below.
+            (authenticated, "GET", ["/contexts"]),
             (authenticated, "GET", ["/subjects", "/schemas", "/schemas/guids/{guid}", "/schemas/guids/{guid}/ids"]),
             (authenticated, "GET", [of_id, f"{of_id}/schema", f"{of_id}/subjects", f"{of_id}/versions"]),
             (describe, "GET", [f"{subject}/metadata", f"{subject}/versions", version]),
@@ -70,19 +70,44 @@ class SubjectAccess:
         allowed = await caller.visible_topics(filter(None, topics))
         return [item for item, name in zip(items, topics, strict=True) if name in allowed]
 
-    async def require_use(self, request: Request, places: Iterable[tuple[str, int]]) -> None:
-        """Raise ``HttpError`` unless the caller may describe a subject that has one of these contexts and ids."""
+    async def visible_contexts(self, request: Request) -> list[str]:
+        """Return the default context, and those with a subject that the caller may describe."""
+        state = self._subjects.state
+        if await self._manages(caller_of(request)):
+            return state.contexts()
+        used = {contexts.split(subject)[0] for subject in await self.visible(request, list(state.subjects), str)}
+        return [context for context in state.contexts() if context == contexts.DEFAULT or context in used]
+
+    async def id_scope(self, request: Request) -> str:
+        """Return the parameter ``subject``, which selects the context of an id; of a hidden one only the context."""
+        subject = subject_param(request)
+        context, name = contexts.split(subject)
+        if not name or await self.visible(request, [subject], str):
+            return subject
+        return contexts.inside(context, "")
+
+    async def require_use(self, request: Request, places: Collection[tuple[str, int]]) -> set[tuple[str, int]]:
+        """Return the contexts and ids that a subject has which the caller may describe. Raises ``HttpError`` for none.
+
+        That is a 403 and no 404, since consumers skip the records of a schema that does not exist.
+        """
         caller, wanted = caller_of(request), set(places)
         if not caller.is_restricted:
-            return
+            return wanted
         numbers = {number for _, number in wanted}
-        subjects = [
-            stored.subject
-            for stored in self._subjects.state.every()
-            if stored.id in numbers and (contexts.split(stored.subject)[0], stored.id) in wanted
-        ]
-        if not await caller.visible_topics(filter(None, map(topic_of, subjects))) and not await self._manages(caller):
-            raise HttpError(403, f"not authorized: {caller.name} needs Describe on a topic that uses this schema")
+        uses = [stored for stored in self._subjects.state.every() if stored.id in numbers and _place(stored) in wanted]
+        if visible := await self.visible(request, uses, attrgetter("subject")):
+            return set(map(_place, visible))
+        if await self._manages(caller):
+            return wanted
+        raise HttpError(403, f"not authorized: {caller.name} needs Describe on a topic that uses this schema")
+
+    async def without_hidden_referrers(self, request: Request, error: ReferenceExists) -> ReferenceExists:
+        """Return the error with only the subjects that the user may describe."""
+        # Another instance forwards the request of a user with a client certificate under its own certificate.
+        if caller_of(request).is_restricted and FORWARDED in request.headers and "authorization" not in request.headers:
+            return ReferenceExists(error.subject, [])
+        return ReferenceExists(error.subject, await self.visible(request, error.referrers, attrgetter("subject")))
 
     async def _subject(self, operation: Operation, caller: Caller, request: Request) -> None:
         named = contexts.plain(path_value(request, "subject"))
@@ -123,7 +148,5 @@ class SubjectAccess:
             await caller.require(operation, *resources)
 
 
-def topic_of(subject: str) -> str | None:
-    """Return the topic whose ACLs a subject has. A context or a pattern has none."""
-    name = _PART.sub("", contexts.split(subject)[1])
-    return name if 0 < len(name) <= _NAME_LENGTH_MAX and not name.startswith(":") else None
+def _place(stored: StoredSchema) -> tuple[str, int]:
+    return contexts.split(stored.subject)[0], stored.id

@@ -17,6 +17,8 @@ from ottla.registry.store.state import State
 from ottla.registry.store.subjects import DIGITS_MAX, RECORD_BYTES_MAX, Draft
 from ottla.services.http import flag, path_value, read_json
 
+FORWARDED: Final = "x-forward"
+"""The header of a write that another instance has forwarded to the primary."""
 SEARCH_MAX: Final = 1000
 """As many schemas are returned at once."""
 TEXT_CHARACTERS_MAX: Final = 2 * RECORD_BYTES_MAX

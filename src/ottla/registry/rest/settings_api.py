@@ -10,8 +10,10 @@ from ottla import __version__
 from ottla.registry import errors
 from ottla.registry.errors import RegistryError
 from ottla.registry.rest.api import Handler, Submit
+from ottla.registry.rest.authorization import SubjectAccess
 from ottla.registry.rest.requests import owner_of, page, read_config
 from ottla.registry.rest.responses import answer
+from ottla.registry.store.records import TOPIC
 from ottla.registry.store.settings import Config
 from ottla.registry.store.subjects import Subjects
 from ottla.services.http import flag, path_value, read_json
@@ -23,7 +25,14 @@ GROUP: Final = "schema-registry"
 class SettingsApi:
     """The routes for all but schemas."""
 
-    def __init__(self, subjects: Subjects, submit: "Submit[Any]", cluster_id: Callable[[], Awaitable[str]]) -> None:
+    def __init__(
+        self,
+        subjects: Subjects,
+        submit: "Submit[Any]",
+        cluster_id: Callable[[], Awaitable[str]],
+        access: SubjectAccess | None = None,
+    ) -> None:
+        self._access = access or SubjectAccess(subjects, TOPIC)
         self._subjects = subjects
         self._submit = submit
         self._cluster_id = cluster_id
@@ -98,9 +107,8 @@ class SettingsApi:
 
     async def _contexts(self, request: Request) -> Response:
         prefix = request.query_params.get("contextPrefix", "")
-        return answer(
-            page(request, [context for context in self._subjects.state.contexts() if context.startswith(prefix)])
-        )
+        visible = await self._access.visible_contexts(request)
+        return answer(page(request, [context for context in visible if context.startswith(prefix)]))
 
     async def _delete_context(self, request: Request) -> Response:
         context = path_value(request, "context")

@@ -259,9 +259,9 @@ class Subjects:
             raise errors.id_not_found(guid)
         return found
 
-    def referenced_by(self, stored: StoredSchema, *, deleted: bool = False) -> list[int]:
-        """Return the ids of the schemas that refer to this version."""
-        return sorted({user.id for user in self.state.users([stored], deleted=deleted)})
+    def referenced_by(self, stored: StoredSchema, *, deleted: bool = False) -> list[StoredSchema]:
+        """Return the versions that refer to this one."""
+        return self.state.users([stored], deleted=deleted)
 
     def check(self, subject: str, draft: Draft, version: str | None, work: SchemaWork | None = None) -> list[str]:
         """Return why a schema could not follow: one version, or without one all that registering compares it with."""
@@ -555,11 +555,8 @@ class Subjects:
     def _check_unused(self, chosen: Sequence[StoredSchema], *, deleted: bool) -> None:
         users = self.state.users(chosen, deleted=deleted)
         if users:
-            named = ", ".join(
-                f"{user.subject!r} version {user.version}{' (soft deleted)' if user.deleted else ''}"
-                for user in users[:5]
-            )
-            raise errors.reference_exists(chosen[0].subject, named)
+            referrers = [errors.Referrer(user.subject, user.version, user.deleted) for user in users]
+            raise errors.ReferenceExists(chosen[0].subject, referrers)
 
     def _check_writable(self, owner: str | None) -> str:
         """Return the mode of a subject that may be changed."""
