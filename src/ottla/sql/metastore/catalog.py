@@ -1,9 +1,22 @@
 """The streams, tables, types and persistent queries that exist."""
 
+from msgspec import Struct
+
 from ottla.formats.types.model import DataType
 from ottla.sql.errors import SqlError, quoting
 from ottla.sql.plan.commands import Change, Definition, Query
 from ottla.sql.plan.relation import Relation
+
+
+class Hidden(Struct, frozen=True, kw_only=True):
+    """What a user's view of the catalog omits. No response may contain any of it."""
+
+    names: frozenset[str] = frozenset()
+    """Of streams and tables. All users share one namespace, so these names are taken."""
+    queries: dict[str, Query] = {}
+    """By id. A hidden query may compute a visible stream or table, and then ends with it."""
+    topics: frozenset[str] = frozenset()
+    """The topics that the user may not describe. The user's own streams, tables and queries may have some."""
 
 
 class Catalog:
@@ -21,6 +34,14 @@ class Catalog:
         self.revoked: dict[str, str] = {}
         """By query id, the reason of a pause for a permission that its author has lost."""
         self.types: dict[str, DataType] = {}
+        self.creators: dict[str, str] = {}
+        """By the name of a stream or table, the principal that has created or last replaced it."""
+        self.query_creators: dict[str, str] = {}
+        """The same by query id. Unlike in ``authors``, super users are recorded, and a revocation changes nothing."""
+        self.statement_topics: dict[str, set[str]] = {}
+        """By the name of a stream or table, the topics of its statement: its own, and those of its query."""
+        self.hidden = Hidden()
+        """Empty, except in a user's view."""
 
     def find(self, name: str) -> Relation:
         """Return a stream or table. Raises ``SqlError``."""
@@ -30,6 +51,11 @@ class Catalog:
             known = f"; available: {', '.join(sorted(self.definitions))}" if self.definitions else ""
             raise SqlError(f"unknown stream or table {name!r}{known}{quoting(name, self.definitions)}")
         return self.definitions[name].relation
+
+    def has(self, relation: Relation) -> bool:
+        """Return True if a stream or table has not been altered, replaced or dropped since it was found."""
+        known = self.definitions.get(relation.name)
+        return known is not None and known.relation is relation
 
     def query(self, query_id: str) -> Query:
         """Return a query by its id in any case. Raises ``SqlError``."""
@@ -42,23 +68,41 @@ class Catalog:
     def query_of(self, name: str) -> Query | None:
         """Return the query that was created with a stream or table, unless it was terminated."""
         definition = self.definitions.get(name)
-        return None if definition is None else self.queries.get(definition.query_id or "")
+        if definition is None or definition.query_id is None:
+            return None
+        return self.any_query(definition.query_id)
+
+    def any_query(self, query_id: str) -> Query | None:
+        """Return a query by its exact id, also a hidden one."""
+        return self.queries.get(query_id) or self.hidden.queries.get(query_id)
 
     def written_by(self, name: str) -> list[Query]:
         """Return the queries that write a stream or table."""
-        return [query for query in self.queries.values() if query.sink is not None and query.sink.name == name]
+        return [query for query in self.queries.values() if query.sink is not None and self._is(name, query.sink)]
 
     def read_by(self, name: str) -> list[Query]:
         """Return the queries that read a stream or table."""
-        return [query for query in self.queries.values() if name in query.reads]
+        return [
+            query for query in self.queries.values() if any(self._is(name, source) for source in query.plan.sources)
+        ]
+
+    def hides_progress(self, query: Query) -> bool:
+        """Return True if the user may not describe all topics of a query, which its lag and its errors are about."""
+        return not self.hidden.topics.isdisjoint(query.topics)
+
+    def topics(self) -> set[str]:
+        """Return the topics of all streams, tables and queries, and of their statements."""
+        return set().union(*self.statement_topics.values(), *(query.topics for query in self.queries.values()))
 
     def authored_by(self, change: Change) -> Query | None:
         """Return the query whose author a change sets: one that it starts, or that it resumes after a revocation."""
         revoked = (self.queries.get(query_id) for query_id in change.resumed if query_id in self.revoked)
         return change.query or next(revoked, None)
 
-    def apply(self, change: Change) -> None:
-        """Apply a change. What it names may be missing, after a command that could not be replayed."""
+    def apply(self, change: Change, user: str | None = None) -> None:
+        """Apply the change of a principal. What it names may be missing, after a command that could not be replayed."""
+        # Earlier releases stored only the authors of queries.
+        self._set_creators(change, user or change.author)
         self._set_authors(change)
         if change.definition is not None:
             self.definitions[change.definition.relation.name] = change.definition
@@ -77,6 +121,27 @@ class Catalog:
             else:
                 self.types[name] = data_type
 
+    def _is(self, name: str, used: Relation) -> bool:
+        """Return True if a query's relation is this one. The query may have outlived another one of the same name."""
+        known = self.definitions.get(name)
+        return used.name == name and known is not None and used.topic == known.relation.topic
+
+    def _set_creators(self, change: Change, user: str | None) -> None:
+        if (definition := change.definition) is not None:
+            relation = definition.relation
+            previous = self.definitions.get(relation.name)
+            is_altered = previous is not None and previous.text == definition.text and change.query is None
+            if not is_altered:
+                _set(self.creators, relation.name, user)
+                self.statement_topics[relation.name] = {relation.topic} if change.query is None else change.query.topics
+        if change.dropped is not None:
+            self.creators.pop(change.dropped, None)
+            self.statement_topics.pop(change.dropped, None)
+        if (authored := self.authored_by(change)) is not None:
+            _set(self.query_creators, authored.id, user)
+        for query_id in change.terminated:
+            self.query_creators.pop(query_id, None)
+
     def _set_authors(self, change: Change) -> None:
         authored = self.authored_by(change)
         revoked = () if change.revocation is None else change.paused
@@ -87,3 +152,10 @@ class Catalog:
             self.authors[authored.id] = change.author
         if change.revocation is not None:
             self.revoked |= dict.fromkeys(revoked, change.revocation)
+
+
+def _set(principals: dict[str, str], name: str, principal: str | None) -> None:
+    if principal is None:
+        principals.pop(name, None)
+    else:
+        principals[name] = principal

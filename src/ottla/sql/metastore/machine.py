@@ -40,6 +40,7 @@ class Outcome(Struct, frozen=True):
 
     message: str
     query_id: str | None
+    user: str | None = None
 
 
 class Metastore:
@@ -59,12 +60,12 @@ class Metastore:
         self._faults: dict[str, str | None] = {}
         """Why each query cannot be built, or None if it can. It is filled on demand."""
 
-    def decide(self, request: Request, token: str = "") -> Decision[TopicRecord, Accepted]:
-        """Resolve a statement to a command. Raises ``SqlError``."""
+    def decide(self, request: Request, token: str = "", view: Catalog | None = None) -> Decision[TopicRecord, Accepted]:
+        """Resolve a statement to a command, against its user's ``view`` of the current catalog. Raises ``SqlError``."""
         statement = request.parsed.statement
         assert isinstance(statement, CommandStatement)
         try:
-            change = resolve(request, self.catalog, self.offset + 1)
+            change = resolve(request, view or self.catalog, self.offset + 1)
         except SqlError as error:
             self._check_writable()
             if not isinstance(error, Needless):
@@ -74,7 +75,7 @@ class Metastore:
             self._check_writable()
         if change.query is not None:
             build_query(change.query, Topology("check"), Environment())
-        value = encode_command(request.parsed.text, change, self._last_command, token)
+        value = encode_command(request.parsed.text, change, self._last_command, token, request.user)
         record = TopicRecord(msgspec.json.encode(command_id(statement)), value)
         return Decision(records=(record,), response=Accepted(command_id(statement), change))
 
@@ -103,7 +104,7 @@ class Metastore:
             if command.version <= TEXT_VERSION:
                 self._replay_text(command.statement, offset)
             else:
-                self._change(msgspec.json.decode(record.key, type=str), command.resolved())
+                self._change(msgspec.json.decode(record.key, type=str), command.resolved(), command.user)
         except Exception as error:
             reason = f"command {offset} ({command.statement[:200]}) cannot be replayed: {error}"
             self._unreadable = self._unreadable or f"{reason}. Run the release that has written it, or a later one"
@@ -149,13 +150,13 @@ class Metastore:
             return any(source.name not in self.catalog.definitions for source in statement.query.sources)
         return isinstance(statement, nodes.Drop | nodes.ControlQuery)
 
-    def _change(self, command_id: str, change: Change) -> None:
-        self.catalog.apply(change)
+    def _change(self, command_id: str, change: Change, user: str | None = None) -> None:
+        self.catalog.apply(change, user)
         started = None if change.query is None else change.query.id
         for query_id in filter(None, (started, *change.terminated)):
             self._faults.pop(query_id, None)
         self.done.pop(command_id, None)
-        self.done[command_id] = Outcome(change.message, started)
+        self.done[command_id] = Outcome(change.message, started, user)
         if len(self.done) > COMMANDS_KEPT:
             del self.done[next(iter(self.done))]
 
@@ -168,5 +169,5 @@ def with_author(decision: Decision[TopicRecord, Accepted], author: str | None) -
     command = msgspec.json.decode(record.value or b"", type=Command)
     assert command.follows is not None
     change = msgspec.structs.replace(command.resolved(), author=author)
-    value = encode_command(command.statement, change, command.follows, command.token)
+    value = encode_command(command.statement, change, command.follows, command.token, command.user)
     return Decision(records=(TopicRecord(record.key, value),), response=decision.response)

@@ -56,6 +56,8 @@ class Request(Struct, frozen=True):
     inferred: Inferred | None = None
     """For CREATE STREAM or TABLE, the result of ``infer_columns``."""
     dialect: Dialect = Dialect.KSQL
+    user: str | None = None
+    """The principal that has sent it, and becomes the creator of what it creates."""
 
 
 def resolve(request: Request, catalog: Catalog, number: int) -> Change:
@@ -160,7 +162,7 @@ def _insert_select(statement: nodes.InsertSelect, request: Request, catalog: Cat
             raise SqlError(f"QUERY_ID must have 1 to 100 letters, digits and underscores, not {chosen!r}")
         if _RESERVED_QUERY_ID.match(query_id):
             raise SqlError(f"QUERY_ID {chosen!r} is reserved for generated ids: choose another")
-        if query_id in catalog.queries:
+        if catalog.any_query(query_id) is not None:
             raise SqlError(f"query {query_id} exists already")
         query = replace(query, id=query_id, application=f"{query_id}_{number}")
     return Change(message=f"Created query with ID {query.id}", query=query)
@@ -168,6 +170,9 @@ def _insert_select(statement: nodes.InsertSelect, request: Request, catalog: Cat
 
 def _replaced(statement: nodes.CreateSource | nodes.CreateAs, request: Request, catalog: Catalog) -> Relation | None:
     """Return the relation that a statement replaces, if any."""
+    if statement.name in catalog.hidden.names:
+        taken = f"{statement.name} exists already, over a topic that you may not describe: choose another name"
+        raise Needless(taken) if statement.if_not_exists else SqlError(taken)
     # A stored text has won its name, also from a command that another server wrote at the same moment.
     if statement.name not in catalog.definitions or request.dialect is Dialect.V1:
         return None

@@ -54,6 +54,12 @@ class Query(_Stored, frozen=True, kw_only=True):
     def reads(self) -> list[str]:
         return [source.name for source in self.plan.sources]
 
+    @property
+    def topics(self) -> set[str]:
+        """The topics that it reads and writes, without its internal ones."""
+        written = (None if self.sink is None else self.sink.topic, self.plan.late_topic)
+        return {*(source.topic for source in self.plan.sources), *filter(None, written)}
+
 
 class Change(_Stored, frozen=True, kw_only=True):
     """What a statement does to the catalog."""
@@ -84,6 +90,8 @@ class Command(Struct, frozen=True, kw_only=True):
     token: str = ""
     """By this its writer recognizes it."""
     change: Raw = Raw(b"null")
+    user: str | None = None
+    """The principal that has sent the statement. Earlier releases ignore it here, and would reject it in ``change``."""
 
     def resolved(self) -> Change:
         """Return the change. Raises ``ValueError`` if this release cannot read it."""
@@ -95,8 +103,8 @@ class Command(Struct, frozen=True, kw_only=True):
         return change
 
 
-def encode_command(text: str, change: Change, follows: int, token: str) -> bytes:
+def encode_command(text: str, change: Change, follows: int, token: str, user: str | None = None) -> bytes:
     resolved = Raw(msgspec.json.encode(change))
     return msgspec.json.encode(
-        Command(statement=text, version=COMMAND_VERSION, follows=follows, token=token, change=resolved)
+        Command(statement=text, version=COMMAND_VERSION, follows=follows, token=token, change=resolved, user=user)
     )

@@ -72,10 +72,9 @@ def edited(record: TopicRecord, old: bytes, new: bytes) -> TopicRecord:
 
 @given(st.lists(st.sampled_from(COMMANDS), max_size=12))
 def test_the_log_gives_the_state_that_was_decided(commands: list[str]) -> None:
-    log = CommandLog(STREAM)
+    log = CommandLog()
     decided = type(log.catalog)()
-    decided.definitions |= log.catalog.definitions
-    for command in commands:
+    for command in (STREAM, *commands):
         with suppress(SqlError):
             decided.apply(log.run(command).change)
     assert vars(replayed(log.records).catalog) == vars(decided)
