@@ -73,6 +73,11 @@ class _Registration(Struct, frozen=True):
     id: int
 
 
+class _ContextId(Struct, frozen=True):
+    context: str
+    id: int
+
+
 class _SchemaResponse(Struct, frozen=True):
     text: str = field(name="schema")
     type: str | None = field(name="schemaType", default=None)
@@ -174,6 +179,15 @@ class RegistryClient:
         path = f"/subjects?subjectPrefix={quote(f':*:{subject}', safe='')}"
         names = _converted(self.ask("GET", path), list[str], path)
         return [name for name in names if name == in_context_of(name, subject)]
+
+    def subjects_of(self, number: int | UUID, subject: str | None = None) -> list[str]:
+        """Return the subjects, deleted ones too, with the result of ``schema``. Raises ``RegistryClientError``."""
+        if isinstance(number, int):
+            path = f"/schemas/ids/{number}/subjects?deleted=true&subject={quote(subject or '', safe='')}"
+            return _converted(self.ask("GET", path), list[str], path)
+        path = f"/schemas/guids/{number}/ids"
+        places = _converted(self.ask("GET", path), list[_ContextId], path)
+        return [name for place in places for name in self.subjects_of(place.id, f":{place.context}:")]
 
     def ask(self, method: str, path: str, body: Any = None) -> Any:
         """Send one request of the registry's API. Return the response. Raises ``RegistryClientError``."""

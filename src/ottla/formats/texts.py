@@ -11,7 +11,7 @@ import msgspec
 
 from ottla.formats.deserializer import reader_of
 from ottla.formats.framing import Headers, Part, schema_header
-from ottla.formats.registry.cache import SchemaCache, SchemaNeeded, UnknownSchemaError
+from ottla.formats.registry.cache import Admits, SchemaCache, SchemaNeeded, UnknownSchemaError
 from ottla.formats.registry.readers import Message, SchemaReaders, locate
 from ottla.formats.registry_client import (
     RegisteredSchema,
@@ -89,8 +89,8 @@ class SchemaTexts:
     """Shows keys and values as JSON whose schemas the registry has. What it does not know, and everything while it does
     not answer, stays bytes."""
 
-    def __init__(self, registry: RegistryClient) -> None:
-        self._cache = SchemaCache(lambda: registry)
+    def __init__(self, registry: RegistryClient, admits: Admits | None = None) -> None:
+        self._cache = SchemaCache(lambda: registry, admits)
         self._readers = lru_cache(SUBJECTS_MAX)(self._readers_of)
         self._failed_at = -inf
 

@@ -12,7 +12,7 @@ A reader that may block calls ``load``. One that runs on an event loop calls ``p
 import asyncio
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from threading import Lock
@@ -34,6 +34,9 @@ from ottla.formats.registry_client import (
 UNKNOWN_MAX: Final = 100_000
 """More than the records that wait in a query, each of which may begin with bytes that look like another id."""
 T = TypeVar("T")
+
+Admits = Callable[[SchemaKey], Awaitable[bool]]
+"""Decides whether a reader may use a schema."""
 
 
 class UnknownSchemaError(RegistryClientError, ValueError):
@@ -58,9 +61,13 @@ class SchemaNeeded(Exception):
 class SchemaCache:
     """The schemas of one registry. Beyond ``SCHEMAS_MAX`` the oldest are dropped. Safe to share between threads."""
 
-    def __init__(self, registry: Callable[[], RegistryClient]) -> None:
-        """``registry`` returns the client. It is not called before a schema has to be fetched."""
+    def __init__(self, registry: Callable[[], RegistryClient], admits: Admits | None = None) -> None:
+        """``registry`` returns the client. It is not called before a schema has to be fetched.
+
+        To ``prefetch``, a schema that ``admits`` rejects is unknown.
+        """
         self._registry = registry
+        self._admits = admits
         self._schemas: OrderedDict[SchemaKey, RegisteredSchema] = OrderedDict()
         self._unknown: OrderedDict[SchemaKey, float] = OrderedDict()
         """When the registry last said that it does not have a schema, by ``time.monotonic``."""
@@ -142,6 +149,10 @@ class SchemaCache:
                 else:
                     missing.append((name, subject))
         for key in choose(missing):
+            if self._admits is not None and not await self._admits(key):
+                with self._lock:
+                    _put(self._unknown, key, time.monotonic(), UNKNOWN_MAX)
+                continue
             with suppress(UnknownSchemaError):  # ``get`` raises it for each of its records.
                 await asyncio.to_thread(self.load, *key)
 

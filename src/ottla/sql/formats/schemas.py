@@ -12,9 +12,15 @@ from typing import Final, NamedTuple, TypeVar
 from uuid import UUID
 
 from ottla.formats.framing import Headers, Part
-from ottla.formats.registry.cache import SchemaCache
+from ottla.formats.registry.cache import Admits, SchemaCache
 from ottla.formats.registry.readers import Message, SchemaReaders
-from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError, topic_subject
+from ottla.formats.registry_client import (
+    RegisteredSchema,
+    RegistryClient,
+    RegistryClientError,
+    SchemaKey,
+    topic_subject,
+)
 from ottla.formats.texts import SchemaTexts
 from ottla.sql.errors import SqlError
 
@@ -53,14 +59,28 @@ class SchemaMissing(Exception):
 class Schemas:
     """The schemas that this server has fetched or registered."""
 
-    def __init__(self, client: RegistryClient | None) -> None:
+    def __init__(self, client: RegistryClient | None, admits: Admits | None = None) -> None:
         self._client = client
-        self._cache = SchemaCache(self._required_client)
+        self._admits = admits
+        self._cache = SchemaCache(self._required_client, admits)
         self._ids: dict[WriterSchema | SchemaCopy, int] = {}
 
     @property
     def has_registry(self) -> bool:
         return self._client is not None
+
+    def limited(self, admits: Admits) -> "Schemas":
+        """Return schemas of the same registry, with which a record can be read only if ``admits`` accepts its id."""
+        return Schemas(self._client, admits)
+
+    async def subjects_of(self, key: SchemaKey) -> list[str]:
+        """Return the subjects of a record's schema; none if it is unknown. Raises ``RegistryClientError``."""
+        try:
+            return await asyncio.to_thread(self._required_client().subjects_of, *key)
+        except RegistryClientError as error:
+            if error.missing:
+                return []
+            raise
 
     def require(self) -> None:
         """Raise ``SqlError`` if there is no registry."""
@@ -137,7 +157,7 @@ class Schemas:
 
     def texts(self) -> SchemaTexts | None:
         """Return a reader of any registered schema, if there is a registry."""
-        return None if self._client is None else SchemaTexts(self._client)
+        return None if self._client is None else SchemaTexts(self._client, self._admits)
 
     async def delete(self, subject: str) -> None:
         """Soft-delete a subject, if it exists. Raises ``SqlError`` as ``fetch`` does."""
