@@ -144,10 +144,10 @@ def test_pull_queries_reach_the_partitions_of_another_server(setup: Setup, tmp_p
             return all("[1,4242]" in alice.sql(server.url, lookup).text for server in (first, second))
 
         wait_until(both_answer, seconds=120, what="the row at both servers", pause=0.2)
-        assert setup.user("bob").sql(second.url, lookup).status == 403
+        assert "unknown stream or table 'T'" in setup.user("bob").sql(second.url, lookup).text
         group = alice.sql(first.url, "SHOW QUERIES EXTENDED;").json[0]["queryDescriptions"][0]["consumerGroupId"]
         scan = msgspec.msgpack.encode(Forwarded(application=group, scan=Scan(store="any"), partitions=[0]))
-        assert setup.user("bob").ask(first.url, "/internal/scan", scan).status == 403
+        assert "the user may not describe it" in setup.user("bob").ask(first.url, "/internal/scan", scan).text
 
 
 class Jobs:

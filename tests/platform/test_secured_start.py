@@ -32,7 +32,7 @@ from ottla.config.authorization import STANDARD_AUTHORIZER
 from ottla.operations.acls import create_acls
 from ottla.security.acls.model import Operation
 
-PASSWORDS = {name: f"{SECRET}-of-{name}" for name in ("admin", "alice", "bob", "prometheus", "service")}
+PASSWORDS = {name: f"{SECRET}-of-{name}" for name in ("admin", "alice", "auditor", "bob", "prometheus", "service")}
 PATHS = {"registry": "/subjects", "connect": "/", "sql": "/info", "console": "/api/v1/topics"}
 STREAMS = """
     CREATE STREAM payroll (id INT KEY, salary INT) WITH (KAFKA_TOPIC='payroll', VALUE_FORMAT='AVRO', PARTITIONS=1);
@@ -96,7 +96,10 @@ def platform(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Platform]:
                 bob = on_topics("bob", "shop", Operation.READ)
                 bob += on_topics("bob", "connect-configs", Operation.DESCRIBE)
                 watcher = on_topics("prometheus", "connect-configs", Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
-                await create_acls(admin, [*alice, *bob, *watcher, on_cluster("prometheus", Operation.DESCRIBE)])
+                auditor = on_topics("auditor", "payroll", Operation.DESCRIBE)
+                await create_acls(
+                    admin, [*alice, *auditor, *bob, *watcher, on_cluster("prometheus", Operation.DESCRIBE)]
+                )
 
         asyncio.run(grant())
         scraper = running.user("prometheus")
@@ -161,8 +164,8 @@ def test_a_websocket_needs_credentials_and_permissions(platform: Platform) -> No
     rejection = first_event(platform, User(platform.ca_file), "SELECT * FROM orders EMIT CHANGES;")
     assert isinstance(rejection, events.RejectConnection)
     assert rejection.status_code == 401
-    for stream, expected in (("orders", "AMOUNT"), ("payroll", "User:bob needs Read on Topic:payroll")):
-        frame = first_event(platform, platform.user("bob"), f"SELECT * FROM {stream} EMIT CHANGES;")
+    for source, expected in (("orders", "AMOUNT"), ("TOPIC 'payroll'", "User:bob needs Read on Topic:payroll")):
+        frame = first_event(platform, platform.user("bob"), f"SELECT * FROM {source} EMIT CHANGES;")
         assert isinstance(frame, events.TextMessage)
         assert expected in frame.data
 
@@ -170,14 +173,9 @@ def test_a_websocket_needs_credentials_and_permissions(platform: Platform) -> No
 @pytest.mark.parametrize(
     ("name", "statement", "needs"),
     [
-        ("alice", "SELECT * FROM payroll;", "Read on Topic:payroll"),
         ("alice", "SELECT * FROM TOPIC 'payroll';", "Read on Topic:payroll"),
-        ("alice", "SELECT * FROM (SELECT * FROM payroll) AS hidden;", "Read on Topic:payroll"),
-        ("alice", "SELECT missing FROM payroll;", "Read on Topic:payroll"),
         ("alice", "PRINT payroll FROM BEGINNING;", "Read on Topic:payroll"),
         ("alice", "PRINT 'connect-configs';", "Read on Topic:connect-configs"),
-        ("alice", "EXPLAIN SELECT * FROM payroll;", "Read on Topic:payroll"),
-        ("alice", "CREATE STREAM c WITH (KAFKA_TOPIC='shop-c') AS SELECT * FROM payroll;", "Read on Topic:payroll"),
         ("alice", "CREATE STREAM c WITH (KAFKA_TOPIC='other') AS SELECT * FROM orders;", "Write on Topic:other"),
         (
             "alice",
@@ -189,9 +187,6 @@ def test_a_websocket_needs_credentials_and_permissions(platform: Platform) -> No
         ),
         ("alice", "CREATE STREAM c WITH (KAFKA_TOPIC='payroll', VALUE_FORMAT='AVRO');", "Read on Topic:payroll"),
         ("alice", "CREATE STREAM c WITH (KAFKA_TOPIC='shop', VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID=1);", "Alter on"),
-        ("alice", "INSERT INTO payroll VALUES (2, 2);", "Write on Topic:payroll"),
-        ("alice", "INSERT INTO payroll SELECT id, amount AS salary FROM orders;", "Write on Topic:payroll"),
-        ("alice", "DROP STREAM payroll;", "Describe on Topic:payroll"),
         ("alice", "DROP STREAM orders DELETE TOPIC;", "Delete on Topic:shop-orders"),
         ("alice", "ASSERT TOPIC payroll;", "Describe on Topic:"),
         ("alice", "TERMINATE ALL;", "Alter on Cluster"),
@@ -206,6 +201,27 @@ def test_a_websocket_needs_credentials_and_permissions(platform: Platform) -> No
 def test_sql_refuses_what_the_acls_forbid(platform: Platform, name: str, statement: str, needs: str) -> None:
     reply = platform.user(name).sql(platform.urls["sql"], statement)
     assert (reply.status, f"User:{name} needs {needs}" in reply.text) == (403, True), reply
+
+
+@pytest.mark.parametrize(
+    ("statement", "operation"),
+    [
+        ("SELECT * FROM payroll;", "Read"),
+        ("SELECT * FROM (SELECT * FROM payroll) AS hidden;", "Read"),
+        ("SELECT missing FROM payroll;", "Read"),
+        ("EXPLAIN SELECT * FROM payroll;", "Read"),
+        ("CREATE STREAM c WITH (KAFKA_TOPIC='shop-c') AS SELECT * FROM payroll;", "Read"),
+        ("INSERT INTO payroll VALUES (2, 2);", "Write"),
+        ("INSERT INTO payroll SELECT * FROM payroll;", "Read"),
+        ("ALTER STREAM payroll ADD COLUMN bonus INT;", "Write"),
+    ],
+)
+def test_a_stream_is_unknown_without_describe_and_refused_with_it(
+    platform: Platform, statement: str, operation: str
+) -> None:
+    hidden, described = (platform.user(name).sql(platform.urls["sql"], statement) for name in ("alice", "auditor"))
+    assert (hidden.status, "unknown stream or table 'PAYROLL'" in hidden.text) == (400, True), hidden
+    assert (described.status, f"needs {operation} on Topic:payroll" in described.text) == (403, True), described
 
 
 def test_sql_runs_and_lists_what_the_acls_allow(platform: Platform) -> None:
@@ -229,7 +245,9 @@ def test_sql_runs_and_lists_what_the_acls_allow(platform: Platform) -> None:
     (hidden,) = [
         query["id"] for query in admin.sql(url, "SHOW QUERIES;").json[0]["queries"] if "SALARIES" in query["id"]
     ]
-    assert [alice.sql(url, f"{verb} {hidden};").status for verb in ("EXPLAIN", "PAUSE", "TERMINATE")] == [400, 403, 403]
+    for verb in ("EXPLAIN", "PAUSE", "TERMINATE"):
+        assert "unknown query" in alice.sql(url, f"{verb} {hidden};").text
+    assert platform.user("auditor").sql(url, f"PAUSE {hidden};").status == 403
     assert admin.sql(url, "SHOW CONNECTORS;").json[0]["connectors"] == []
     assert alice.sql(url, "DROP STREAM copied;").json
 
@@ -257,8 +275,9 @@ def test_the_other_routes_of_sql_are_checked(platform: Platform) -> None:
     url, alice, admin = platform.urls["sql"], platform.user("alice"), platform.user("admin")
     lookup = "SELECT * FROM salaries WHERE id = 1;"
     wait_until(lambda: "987654" in admin.sql(url, lookup).text, seconds=120, what="the table", pause=0.2)
-    assert alice.sql(url, lookup).status == 403  # The server has the plan of this text.
-    assert alice.ask(url, "/inserts-stream", b'{"target": "payroll"}\n{"id": 1, "salary": 1}\n').status == 403
+    for user, status in ((alice, 400), (platform.user("auditor"), 403)):
+        assert user.sql(url, lookup).status == status  # The server has the plan of this text.
+        assert user.ask(url, "/inserts-stream", b'{"target": "payroll"}\n{"id": 1, "salary": 1}\n').status == status
     assert alice.ask(url, "/ksql/terminate", {}).status == 403
     assert alice.ask(url, "/status").status == 403
 

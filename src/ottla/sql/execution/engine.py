@@ -15,20 +15,21 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.security.acls.model import Operation
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.security.authors import AuthoredJob, Authors
-from ottla.services.security.callers import UNRESTRICTED, Caller
+from ottla.services.security.callers import UNRESTRICTED, Caller, topic
 from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicRecord
-from ottla.sql.errors import SqlError
+from ottla.sql.errors import ReadOnly, SqlError
 from ottla.sql.execution import provisioning
 from ottla.sql.execution.authorization import (
     authored_queries,
     authorize_change,
+    authorize_relations,
     authorize_select,
     authorize_statement,
     authorize_topic,
-    find_for,
     permissions_of,
+    read_only_error,
     require_topics,
-    result_of,
+    visible_catalog,
 )
 from ottla.sql.execution.cluster import cluster_of
 from ottla.sql.execution.inserts import Inserter, Record
@@ -40,6 +41,8 @@ from ottla.sql.execution.query_jobs import PushSpecification
 from ottla.sql.execution.remote_queries import RemotePullQuery, RemotePushQuery
 from ottla.sql.execution.sampling import SCAN_SECONDS_MAX, TopicScan, sample_topic
 from ottla.sql.formats.samples import Sample
+from ottla.sql.formats.schema_access import schemas_for
+from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.inference import infer_columns
 from ottla.sql.metastore.machine import Accepted, Metastore, with_author
 from ottla.sql.metastore.options import topic_options
@@ -52,6 +55,7 @@ from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.parser.ast import Select, all_sources
 from ottla.sql.parser.statements import parse
 from ottla.sql.plan.commands import Change, Query
+from ottla.sql.plan.relation import Relation
 from ottla.sql.plan.steps import Plan
 from ottla.sql.planner.pull_queries import PullPlan, is_lookup, plan_pull_query
 from ottla.sql.planner.queries import Options, plan_query
@@ -93,11 +97,11 @@ class Engine:
         self.metastore = Metastore()
         self.catalog = self.metastore.catalog
         clients = self.cluster.settings.clients
-        topic = MachineTopic(
+        commands = MachineTopic(
             name=f"{PREFIX}_command_topic", config=(("cleanup.policy", "delete"), ("retention.ms", "-1"))
         )
         self._changed = asyncio.Event()
-        self._driver = TopicDriver(_Followed(self.metastore, self._changed), topic, clients)
+        self._driver = TopicDriver(_Followed(self.metastore, self._changed), commands, clients)
         self._executing = asyncio.Lock()
         self._lookups = LookupPlans()
         self._authors = Authors(clients)
@@ -153,7 +157,7 @@ class Engine:
         """Execute a ``CommandStatement``. Raises ``SqlError`` and ``KafkaError``."""
         statement, properties = parsed.statement, self._with_defaults(properties)
         if isinstance(statement, nodes.CreateAs | nodes.InsertSelect):
-            await self._provide_processing_log(statement.query)
+            await self._provide_processing_log(statement.query, caller)
         accepted = await self._submit(parsed, properties, caller)
         query = accepted.change.query
         if query is not None and len(query.plan.sources) > 1 and (job := self.queries.running.get(query.id)):
@@ -165,16 +169,21 @@ class Engine:
         async with self._executing:
             for _ in range(ATTEMPTS):
                 await self._driver.catch_up()
-                if (accepted := await self._attempt(parsed, properties, caller)) is not None:
+                try:
+                    accepted = await self._attempt(parsed, properties, caller)
+                except ReadOnly as error:
+                    raise await read_only_error(caller, error) from None
+                if accepted is not None:
                     return accepted
         raise SqlError(f"the commands of other servers have overtaken this one {ATTEMPTS} times: retry it")
 
     async def plan(self, parsed: nodes.Parsed, properties: Properties, caller: Caller = UNRESTRICTED) -> Query:
         """Return the persistent query that a statement would start. Raises ``SqlError``."""
         assert isinstance(parsed.statement, nodes.CreateAs | nodes.InsertSelect)
-        await self._provide_processing_log(parsed.statement.query)
+        await self._provide_processing_log(parsed.statement.query, caller)
         await authorize_statement(caller, parsed.statement, self.catalog)
-        query = resolve(Request(parsed, self._with_defaults(properties)), self.catalog, self.metastore.offset + 1).query
+        view = await visible_catalog(caller, self.catalog, parsed.statement)
+        query = resolve(Request(parsed, self._with_defaults(properties)), view, self.metastore.offset + 1).query
         assert query is not None
         return query
 
@@ -186,7 +195,8 @@ class Engine:
             statement.name not in self.catalog.definitions or statement.or_replace
         ):
             inferred = await infer_columns(statement, self.cluster.schemas, properties, partial(self._sample, caller))
-        decision = self.metastore.decide(Request(parsed, properties, inferred), token)
+        view = await visible_catalog(caller, self.catalog, statement)
+        decision = self.metastore.decide(Request(parsed, properties, inferred, user=caller.principal), token, view)
         assert decision.response is not None
         change, queries = decision.response.change, dict(self.catalog.queries)
         dropped = change.dropped and self.catalog.find(change.dropped)
@@ -229,20 +239,23 @@ class Engine:
             self._changed.clear()
             await self.queries.reconcile(self.catalog)
 
-    async def _provide_processing_log(self, select: Select) -> None:
-        """Create the stream over the processing log when a query first reads it."""
+    async def _provide_processing_log(self, select: Select, caller: Caller) -> None:
+        """Create the stream over the processing log when a query first reads it. The caller needs Read on the log."""
         log = self.cluster.settings.processing_log
         names = {source.name for source in all_sources(select) if source.topic is None and not source.branches}
-        names -= self.catalog.definitions.keys()
-        if log.topic is not None and log.stream in names:
+        if log.topic is None or log.stream not in names:
+            return
+        known = self.catalog.definitions.get(log.stream)
+        if known is None or known.relation.topic == log.topic:
+            await caller.require(Operation.READ, topic(log.topic))
+        if known is None:
             await self.execute(parse(create_statement(log, exists=log.topic in await self.cluster.topics()))[0], {})
 
     # Rows
 
     async def inserter(self, name: str, caller: Caller = UNRESTRICTED) -> Inserter:
         """Prepare to write rows to a stream or table. Raises ``SqlError``."""
-        relation = find_for(caller, self.catalog, name)
-        await require_topics(caller, Operation.WRITE, [relation])
+        relation = (await authorize_relations(caller, Operation.WRITE, [name], self.catalog)).find(name)
         inserter = Inserter(relation, self.cluster.schemas)
         try:
             await self.cluster.admin.describe_topics([relation.topic])
@@ -272,7 +285,9 @@ class Engine:
         query = self.catalog.query_of(name)
         if query is None or not self.queries.runs(query):
             return None
-        return name, await self._pull_query(plan, query, self._with_defaults(properties), caller)
+        lookup = self._pull_query(plan, query, self._with_defaults(properties))
+        await authorize_relations(caller, Operation.READ, [name], self.catalog)
+        return name, lookup
 
     async def query(
         self, select: Select, query_id: str, properties: Properties, text: str = "", caller: Caller = UNRESTRICTED
@@ -282,21 +297,22 @@ class Engine:
         A pull query that no store answers is a push query that ends.
         """
         properties = self._with_defaults(properties)
-        await self._provide_processing_log(select)
-        await authorize_select(caller, select, self.catalog)
+        await self._provide_processing_log(select, caller)
+        sources = await authorize_select(caller, select, self.catalog)
         start: Start = "earliest" if properties.get(OFFSET_RESET) == "earliest" else "latest"
         if select.emit is None:
-            if is_lookup(select) and self._needs_store(select.source.name):
+            if is_lookup(select) and self._needs_store(sources.find(select.source.name)):
                 return await self._pull(select, properties, text, caller)
             start = "snapshot"
+        schemas = schemas_for(caller, self.cluster.schemas, refuse_values=True)
         options = Options(
             persistent=False,
             coalesce=coalesces(properties),
             limits=collection_limits(properties),
             bounded=select.emit is None,
-            topics=await infer_topics(select, self.cluster.schemas, partial(self._sample, caller)),
+            topics=await infer_topics(select, schemas, partial(self._sample, caller)),
         )
-        plan = await self._plan(select, options, caller)
+        plan = await self._plan(select, sources, options, caller)
         await require_topics(caller, Operation.READ, plan.sources)
         table = next((source for source in plan.sources if source.kind == "TABLE"), None)
         if options.bounded and table is not None and properties.get(TABLE_SCANS) == "false":
@@ -312,19 +328,20 @@ class Engine:
         )
         return RemotePushQuery(self._pool, specification)
 
-    async def _plan(self, select: Select, options: Options, caller: Caller) -> Plan:
+    async def _plan(self, select: Select, sources: Catalog, options: Options, caller: Caller) -> Plan:
         """Plan a client's query. If that fails, it may name fields that the samples of its topics lack."""
         try:
-            return plan_query(select, self.catalog.find, options)
+            return plan_query(select, sources.find, options)
         except SqlError:
             if not options.topics:
                 raise
         # Sampling has checked that the caller may read these topics.
         scan = TopicScan(self.cluster)
         sample = partial(self._sample, caller)
-        topics = await with_rare_fields(select, options.topics, self.cluster.schemas, sample, scan.values)
+        schemas = schemas_for(caller, self.cluster.schemas, refuse_values=True)
+        topics = await with_rare_fields(select, options.topics, schemas, sample, scan.values)
         try:
-            return plan_query(select, self.catalog.find, replace(options, topics=topics))
+            return plan_query(select, sources.find, replace(options, topics=topics))
         except SqlError as error:
             if not scan.is_incomplete:
                 raise
@@ -333,17 +350,21 @@ class Engine:
                 "declare the columns with CREATE STREAM"
             ) from None
 
-    def _needs_store(self, name: str) -> bool:
+    def _needs_store(self, relation: Relation) -> bool:
         """Return True for a table. ksqlDB has no Debezium tables, so one without a store is read from its topic."""
-        relation = self.catalog.find(name)
-        return relation.kind == "TABLE" and not (relation.value_format.envelope and self.catalog.query_of(name) is None)
+        if relation.kind != "TABLE":
+            return False
+        return not relation.value_format.envelope or self.catalog.query_of(relation.name) is not None
 
     async def _pull(self, select: Select, properties: Properties, text: str, caller: Caller) -> RemotePullQuery:
         name = select.source.name
         # The plan must be for the columns of the query that runs, which may be about to be replaced.
-        while (query := self.catalog.query_of(name)) is not None and not self.queries.runs(query):
+        while True:
+            table = (await authorize_relations(caller, Operation.READ, [name], self.catalog)).find(name)
+            query = self.catalog.query_of(name)
+            if self.catalog.has(table) and (query is None or self.queries.runs(query)):
+                break
             await self.queries.reconcile(self.catalog)
-        table = self.catalog.find(name)
         if query is None:
             raise SqlError(
                 f"{table.name} is not materialized by a persistent query, so it does not support pull queries. Add "
@@ -354,18 +375,15 @@ class Engine:
         if plan.keys is None and not plan.is_range_scan and properties.get(TABLE_SCANS) == "false":
             raise SqlError(f"this query scans the table, but {TABLE_SCANS} is false: give each key column a value")
         self._lookups.add(text, self.metastore.offset, select, table, plan)
-        return await self._pull_query(plan, query, properties, caller)
+        return self._pull_query(plan, query, properties)
 
-    async def _pull_query(
-        self, plan: PullPlan, query: Query, properties: Properties, caller: Caller
-    ) -> RemotePullQuery:
+    def _pull_query(self, plan: PullPlan, query: Query, properties: Properties) -> RemotePullQuery:
         job = self.queries.running[query.id]
-        await require_topics(caller, Operation.READ, [result_of(query)])
         return RemotePullQuery(plan, job, stale=properties.get(STANDBY_READS) == "true")
 
-    async def _sample(self, caller: Caller, topic: str) -> Sample:
-        await authorize_topic(caller, topic, self.cluster)
-        return await sample_topic(topic, self.cluster)
+    async def _sample(self, caller: Caller, name: str) -> Sample:
+        await authorize_topic(caller, name, self.cluster, internal=False)
+        return await sample_topic(name, self.cluster)
 
     def _with_defaults(self, properties: Properties) -> Properties:
         return {**self.cluster.settings.properties, **properties}

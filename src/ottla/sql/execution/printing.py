@@ -9,7 +9,7 @@ from ottla.client import Consumer, RecordBatch, TopicPartition
 from ottla.formats.framing import Headers, Part
 from ottla.formats.registry_client import RegistryClientError
 from ottla.runtime.slicing import time_sliced
-from ottla.sql.errors import SqlError, suggestion
+from ottla.sql.errors import SqlError
 from ottla.sql.execution.cluster import Cluster
 from ottla.sql.formats.detection import FormatDetector, Readings
 from ottla.sql.functions.java_text import timestamp_text
@@ -38,8 +38,7 @@ class TopicPrinter:
         name = self._statement.topic
         topics = {topic.name: topic for topic in await self._cluster.admin.list_topics(internal=True)}
         if name not in topics:
-            same = next((f"; did you mean {known}?" for known in topics if known.lower() == name.lower()), None)
-            raise SqlError(f"topic {name!r} does not exist{same or suggestion(name, topics, 0)}")
+            raise SqlError(f"topic {name!r} does not exist")
         consumer = Consumer.from_config(
             self._cluster.settings.clients,
             dialect="java",

@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, Mapping
 from typing import Final
 
 from ottla.client import Consumer, ConsumerRecord, TopicPartition
-from ottla.sql.errors import SqlError, suggestion
+from ottla.sql.errors import SqlError
 from ottla.sql.execution.cluster import Cluster
 from ottla.sql.formats.samples import Sample, Sampled
 
@@ -24,8 +24,7 @@ async def sample_topic(name: str, cluster: Cluster) -> Sample:
     """Return a sample of the committed records. Raises ``SqlError`` and ``KafkaError``."""
     topics = await cluster.topics()
     if name not in topics:
-        same = next((f"; did you mean {known}?" for known in topics if known.lower() == name.lower()), None)
-        raise SqlError(f"topic {name!r} does not exist{same or suggestion(name, topics, 0)}")
+        raise SqlError(f"topic {name!r} does not exist")
     partitions = [TopicPartition(name, number) for number in topics[name].partitions]
     consumer = Consumer.from_config(
         cluster.settings.clients, dialect="java", isolation_level="read_committed", prefetch_bytes=BYTES_MAX

@@ -15,6 +15,7 @@ from ottla.monitoring.jobs import DROP_SECONDS, SQL_PROTOCOL_TYPE, Drops, JobSta
 from ottla.monitoring.reports import CONNECT_SECONDS, NoReport, fetch_report
 from ottla.runtime.http_client import Endpoint, HttpClient
 from ottla.runtime.supervisor import Supervisor
+from ottla.security.acls.model import CLUSTER, Operation
 from ottla.services.security.callers import Caller
 from ottla.sql.execution.authorization import visible_catalog
 from ottla.sql.execution.engine import Engine
@@ -62,11 +63,13 @@ class QueryHealth:
         if self._cluster_id is None:
             self._cluster_id = (await engine.cluster.admin.describe_cluster()).cluster_id
         omitted: list[str] = []
+        view = await visible_catalog(caller, engine.catalog)
+        visible = {query.id for query in view.queries.values() if not view.hides_progress(query)}
         jobs = await self._own_jobs()
-        if not local and jobs:
+        if not local and any(job.name in visible for job in jobs):
             jobs += await self._jobs_of_others(omitted)
-        visible = (await visible_catalog(caller, engine.catalog)).queries
-        if not engine.catalog.queries.keys() <= visible.keys():
+        # The note must not show that other queries exist, except to users with permission to list their groups.
+        if view.hidden.queries or len(visible) < len(view.queries) or not await caller.may(Operation.DESCRIBE, CLUSTER):
             omitted.append("the queries whose topics the user may not describe")
         return ServiceReport(
             cluster_id=self._cluster_id,

@@ -19,6 +19,7 @@ from starlette.types import Receive, Scope, Send
 from ottla.client import KafkaError
 from ottla.runtime.slicing import time_sliced
 from ottla.services.http import HttpError, HttpLimits
+from ottla.services.security.callers import Caller
 from ottla.services.security.routes import caller_of
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.engine import Engine
@@ -52,26 +53,30 @@ async def insert_rows(engine: Engine, request: Request) -> Response:
         if max(body.count(b"\n"), body.count(b"\r")) > LINES_MAX:
             reason = f"the body has more than {LINES_MAX} lines: send several requests, or omit Content-Length"
             raise HttpError(400, reason, BAD_REQUEST)
-    lines = _lines(request.stream())
+    lines, caller = _lines(request.stream()), caller_of(request)
     try:
         first = msgspec.json.decode(await anext(lines, b""), type=InsertsRequest)
         first.check()
         checked_properties(first.properties or {})
-        inserter = await engine.inserter(_name(_target(first)), caller_of(request))
+        inserter = await engine.inserter(_name(_target(first)), caller)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise HttpError(400, f'the first line must be {{"target": "NAME"}}: {error}', BAD_REQUEST) from None
     except (SqlError, KafkaError) as error:
         raise HttpError(400, str(error), BAD_REQUEST) from None
-    return _Acknowledgments(engine, inserter, lines, accepted_type(request.headers, (DELIMITED, JSON)) or DELIMITED)
+    media_type = accepted_type(request.headers, (DELIMITED, JSON)) or DELIMITED
+    return _Acknowledgments(engine, caller, inserter, lines, media_type)
 
 
 class _Acknowledgments(Response):
     """Reads the rest of the request while it responds. ``StreamingResponse`` would discard the body."""
 
-    def __init__(self, engine: Engine, inserter: Inserter, lines: AsyncIterator[bytes], media_type: str) -> None:
+    def __init__(
+        self, engine: Engine, caller: Caller, inserter: Inserter, lines: AsyncIterator[bytes], media_type: str
+    ) -> None:
         super().__init__(media_type=media_type)
         del self.headers["content-length"]
         self._engine = engine
+        self._caller = caller
         self._inserter = inserter
         self._lines = lines
         self._outcomes: asyncio.Queue[_Outcome | None] = asyncio.Queue(LINES_MAX)
@@ -96,8 +101,8 @@ class _Acknowledgments(Response):
     async def _write(self, line: bytes) -> _Outcome:
         try:
             relation = self._inserter.relation
-            if self._engine.catalog.find(relation.name) is not relation:  # It was altered or replaced meanwhile.
-                self._inserter = await self._engine.inserter(relation.name)
+            if not self._engine.catalog.has(relation):  # Its name may now be that of a stream over another topic.
+                self._inserter = await self._engine.inserter(relation.name, self._caller)
             record = self._inserter.of_json({_name(key): value for key, value in _decode_row(line).items()})
             return await self._engine.write_soon(self._inserter.relation.topic, record)
         except (ValueError, RecursionError, KafkaError, ConnectionError) as error:

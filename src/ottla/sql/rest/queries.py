@@ -17,16 +17,16 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 from ottla.client import KafkaError
 from ottla.runtime.logging import get_logger
 from ottla.runtime.slicing import time_sliced
-from ottla.security.acls.model import Operation
 from ottla.services.http import HttpError, read_json
 from ottla.services.security.callers import Caller
 from ottla.services.security.routes import caller_of
 from ottla.sql.errors import SqlError, StateMissing
-from ottla.sql.execution.authorization import authorize_topic, require_topics, result_of
+from ottla.sql.execution.authorization import HIDDEN_FAILURE, authorize_topic, may_scan, visible_catalog
 from ottla.sql.execution.engine import Engine
 from ottla.sql.execution.printing import TopicPrinter
 from ottla.sql.execution.processing_log import Losses
 from ottla.sql.execution.remote_queries import RemotePullQuery, RemotePushQuery
+from ottla.sql.formats.schema_access import schemas_for
 from ottla.sql.parser.ast import Select
 from ottla.sql.parser.statement_ast import Print
 from ottla.sql.properties import Properties, checked_properties
@@ -123,10 +123,10 @@ class QueryRoutes:
         """Give another server the rows of local partitions, for its pull query."""
         try:
             forwarded = msgspec.msgpack.decode(await request.body(), type=Forwarded)
-            if (query := self._engine.queries.of_application(forwarded.application)) is None:
-                raise StateMissing(f"this server does not run {forwarded.application}")
-            await require_topics(caller_of(request), Operation.READ, [result_of(query.specification.query)])
-            return Response(await query.scan(forwarded), media_type=MSGPACK)
+            job = self._engine.queries.of_application(forwarded.application)
+            if job is None or not await may_scan(caller_of(request), job.specification.query):
+                raise StateMissing(f"this server does not run {forwarded.application}, or the user may not describe it")
+            return Response(await job.scan(forwarded), media_type=MSGPACK)
         except msgspec.DecodeError as error:
             raise HttpError(400, f"invalid request body: {error}", BAD_REQUEST) from None
         except StateMissing as error:
@@ -145,7 +145,7 @@ class QueryRoutes:
             if len(body.text) <= TEXT_MAX and (
                 lookup := await self._engine.repeated_lookup(body.text, properties, caller)
             ):
-                return await _pulled(lookup[1], transient_id(lookup[0]), form, caller)
+                return await self._pulled(lookup[1], transient_id(lookup[0]), form, caller)
             statements = await statements_of(body, self._engine.catalog.types)
             if len(statements) != 1 or not isinstance(statement := statements[0].statement, Select | Print):
                 raise StatementError("expected one SELECT or PRINT; send other statements to /ksql", body.text)
@@ -161,7 +161,7 @@ class QueryRoutes:
         query_id = transient_id(select.source.name)
         query = await self._engine.query(select, query_id, properties, text, caller)
         if isinstance(query, RemotePullQuery):
-            return await _pulled(query, query_id, form, caller)
+            return await self._pulled(query, query_id, form, caller)
         reads_table = any(source.kind == "TABLE" for source in query.plan.sources)
         header = form.header(query_id, query.columns, select.emit is None and reads_table)
         close = await self._open(TransientQuery(query_id, text, query.plan, properties, caller.key), query)
@@ -169,9 +169,21 @@ class QueryRoutes:
             self._pushed(query, header, form, select.limit, is_push=select.emit is not None), form.media_type, close
         )
 
+    async def _pulled(self, query: RemotePullQuery, query_id: str, form: Form, caller: Caller) -> Result:
+        try:
+            return await _pull_result(query, query_id, form, caller)
+        except StateMissing:
+            # A lookup needs permission only for the table, and the failure of its query may name the sources.
+            persistent = query.table.specification.query
+            if (await visible_catalog(caller, self._engine.catalog)).hides_progress(persistent):
+                raise StateMissing(f"the state of {persistent.id} is not available; {HIDDEN_FAILURE}") from None
+            raise
+
     async def _print(self, statement: Print, text: str, form: Form, caller: Caller) -> Result:
-        await authorize_topic(caller, statement.topic, self._engine.cluster)
-        query_id, printer = transient_id(statement.topic), TopicPrinter(statement, self._engine.cluster)
+        cluster = self._engine.cluster
+        await authorize_topic(caller, statement.topic, cluster, internal=True)
+        query_id = transient_id(statement.topic)
+        printer = TopicPrinter(statement, replace(cluster, schemas=schemas_for(caller, cluster.schemas)))
         close = await self._open(TransientQuery(query_id, text, None, {}, caller.key), printer)
         return Result(self._printed(printer, query_id, form), "text/plain", close)
 
@@ -263,7 +275,7 @@ def _is_set(parameter: str, connection: HTTPConnection) -> bool:
     return value == "true"
 
 
-async def _pulled(query: RemotePullQuery, query_id: str, form: Form, caller: Caller) -> Result:
+async def _pull_result(query: RemotePullQuery, query_id: str, form: Form, caller: Caller) -> Result:
     header = form.header(query_id, query.columns, True)
     present = header.present
     rows = [form.before + form.row(present(row)) + form.behind async for row in time_sliced(await query.rows())]

@@ -1,4 +1,4 @@
-"""SHOW QUERIES and EXPLAIN. States are those of the queries on this server."""
+"""SHOW QUERIES and EXPLAIN. States are those of the queries on this server. ``catalog`` is the user's view."""
 
 import asyncio
 from collections.abc import Sequence
@@ -7,10 +7,11 @@ from msgspec.structs import replace
 
 from ottla.runtime.slicing import time_sliced
 from ottla.services.security.callers import Caller
-from ottla.sql.execution.authorization import visible_catalog
+from ottla.sql.execution.authorization import HIDDEN_FAILURE
 from ottla.sql.execution.engine import Engine
 from ottla.sql.execution.query_jobs import QueryStatus
 from ottla.sql.execution.remote_queries import RemotePullQuery
+from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query
 from ottla.sql.parser.ast import Select
@@ -34,18 +35,18 @@ class QueryDescriptions:
         self._engine = engine
         self._transient = transient
 
-    async def show(self, caller: Caller) -> Entity:
-        statuses, catalog = await statuses_of(self._engine), await visible_catalog(caller, self._engine.catalog)
+    async def show(self, caller: Caller, catalog: Catalog) -> Entity:
+        statuses = await statuses_of(self._engine, catalog)
         persistent = [entities.persistent_query(query, statuses.get(query.id)) for query in catalog.queries.values()]
         push = [
             entities.push_query(query.id, query.text) for query in (await self._transient.of(caller)).push_queries()
         ]
         return {"@type": "queries", "queries": persistent + push}
 
-    async def describe_all(self, caller: Caller) -> Entity:
-        statuses, catalog = await statuses_of(self._engine), await visible_catalog(caller, self._engine.catalog)
+    async def describe_all(self, caller: Caller, catalog: Catalog) -> Entity:
+        statuses = await statuses_of(self._engine, catalog)
         queries = list(catalog.queries.values())
-        tasks = await asyncio.gather(*map(self._tasks, queries))
+        tasks = await asyncio.gather(*(self._tasks(query, catalog) for query in queries))
         persistent = [
             self._running(query, statuses.get(query.id), own)
             async for query, own in time_sliced(zip(queries, tasks, strict=True))
@@ -53,7 +54,9 @@ class QueryDescriptions:
         push = list(map(self._pushing, (await self._transient.of(caller)).push_queries()))
         return {"@type": "query_descriptions", "queryDescriptions": persistent + push}
 
-    async def explain(self, statement: Explain, text: str, properties: Properties, caller: Caller) -> Entity:
+    async def explain(
+        self, statement: Explain, text: str, properties: Properties, caller: Caller, catalog: Catalog
+    ) -> Entity:
         """Describe a query, or plan the statement ``text`` without running it. Raises ``SqlError``."""
         engine, subject = self._engine, statement.subject
         if isinstance(subject, Select):
@@ -63,8 +66,9 @@ class QueryDescriptions:
         elif (transient := (await self._transient.of(caller)).find(subject)) is not None:
             description = self._pushing(transient)
         else:
-            query = (await visible_catalog(caller, engine.catalog)).query(subject)
-            description = self._running(query, (await statuses_of(engine)).get(query.id), await self._tasks(query))
+            query = catalog.query(subject)
+            status = (await statuses_of(engine, catalog)).get(query.id)
+            description = self._running(query, status, await self._tasks(query, catalog))
         return {"@type": "queryDescription", "queryDescription": description}
 
     async def _select(self, select: Select, text: str, properties: Properties, caller: Caller) -> Entity:
@@ -88,9 +92,9 @@ class QueryDescriptions:
             "consumerGroupId": group,
         }
 
-    async def _tasks(self, query: Query) -> list[TaskStatus]:
+    async def _tasks(self, query: Query, catalog: Catalog) -> list[TaskStatus]:
         running = self._engine.queries.running.get(query.id)
-        return [] if running is None else await running.tasks()
+        return [] if running is None or catalog.hides_progress(query) else await running.tasks()
 
     def _running(self, query: Query, status: QueryStatus | None, tasks: Sequence[TaskStatus]) -> Entity:
         status = status or QueryStatus()
@@ -107,15 +111,17 @@ class QueryDescriptions:
         return {"state": state, "ksqlHostQueryStatus": {entities.host_name(self._engine.cluster.settings): state}}
 
 
-async def statuses_of(engine: Engine) -> dict[str, QueryStatus]:
-    """Ask each persistent query for its status."""
-    running = dict(engine.queries.running)
-    await asyncio.gather(*(query.refresh() for query in running.values()))
-    revoked = engine.catalog.revoked
-    return {
-        query_id: replace(query.status, failure=revoked[query_id]) if query_id in revoked else query.status
-        for query_id, query in running.items()
-    }
+async def statuses_of(engine: Engine, catalog: Catalog) -> dict[str, QueryStatus]:
+    """Ask each persistent query of a user's view for its status."""
+    running = {query_id: job for query_id, job in engine.queries.running.items() if query_id in catalog.queries}
+    await asyncio.gather(*(job.refresh() for job in running.values()))
+    statuses = {}
+    for query_id, job in running.items():
+        status = job.status
+        if catalog.hides_progress(catalog.queries[query_id]):
+            status = QueryStatus(state=status.state, failure=status.failure and HIDDEN_FAILURE)
+        statuses[query_id] = replace(status, failure=catalog.revoked.get(query_id, status.failure))
+    return statuses
 
 
 def topology_of(query: Query, application_id: str) -> Topology:

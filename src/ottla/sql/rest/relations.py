@@ -35,7 +35,7 @@ async def describe(engine: Engine, catalog: Catalog, name: str, *, extended: boo
     catalog.find(name)
     (described,) = await _descriptions(engine, catalog, [catalog.definitions[name]], extended=extended)
     if extended:
-        described["topicOffsetCount"] = await _offset_count(engine, described["topic"])  # ksqlDB does not have it.
+        described["topicOffsetCount"] = await _offset_count(engine, catalog, described["topic"])  # Not in ksqlDB.
     return {"@type": "sourceDescription", "sourceDescription": described}
 
 
@@ -57,7 +57,7 @@ def _of_kind(catalog: Catalog, kind: str) -> list[Definition]:
 async def _descriptions(
     engine: Engine, catalog: Catalog, definitions: list[Definition], *, extended: bool
 ) -> list[Entity]:
-    statuses, topics = await statuses_of(engine), await engine.cluster.topics()
+    statuses, topics = await statuses_of(engine, catalog), await _topics(engine, catalog)
     descriptions = []
     async for definition in time_sliced(definitions):
         writers = catalog.written_by(definition.relation.name) if extended else []
@@ -94,9 +94,14 @@ def _description(
     }
 
 
-async def _offset_count(engine: Engine, name: str) -> int | None:
+async def _topics(engine: Engine, catalog: Catalog) -> dict[str, TopicMetadata]:
+    """Return the cluster's topics, without those of the user's own streams that the user may no longer describe."""
+    return {name: topic for name, topic in (await engine.cluster.topics()).items() if name not in catalog.hidden.topics}
+
+
+async def _offset_count(engine: Engine, catalog: Catalog, name: str) -> int | None:
     """Return the number of offsets in a topic, which bounds that of its records; None if it cannot be read."""
-    topic = (await engine.cluster.topics()).get(name)
+    topic = (await _topics(engine, catalog)).get(name)
     if topic is None:
         return None
     try:

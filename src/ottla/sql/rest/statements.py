@@ -151,7 +151,7 @@ class StatementRoutes:
 
     async def _listing(self, statement: Listing, text: str, session: Session) -> Entity:
         caller = session.caller
-        catalog = await visible_catalog(caller, self._engine.catalog)
+        catalog = await visible_catalog(caller, self._engine.catalog, statement)
         match statement:
             case nodes.Show():
                 return await self._show(statement, session, catalog)
@@ -166,7 +166,8 @@ class StatementRoutes:
                 return connector | {"sources": await relations.over_topics(self._engine, catalog, connector["topics"])}
             case nodes.Explain():
                 explained = text[len("EXPLAIN") :].lstrip()
-                return await self._queries.explain(statement, explained, checked_properties(session.properties), caller)
+                properties = checked_properties(session.properties)
+                return await self._queries.explain(statement, explained, properties, caller, catalog)
             case _:
                 assert_never(statement)
 
@@ -180,11 +181,12 @@ class StatementRoutes:
             case "TOPICS" | "ALL TOPICS":
                 return await topics.show(engine.cluster.admin, caller, hidden=what == "ALL TOPICS", extended=extended)
             case "QUERIES":
-                return await (self._queries.describe_all(caller) if extended else self._queries.show(caller))
+                listing = self._queries.describe_all if extended else self._queries.show
+                return await listing(caller, catalog)
             case "FUNCTIONS":
                 return functions.show()
             case "TYPES":
-                return entities.types(engine.catalog)
+                return entities.types(catalog)
             case "VARIABLES":
                 return entities.variables(session.variables)
             case "PROPERTIES":

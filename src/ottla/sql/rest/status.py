@@ -14,8 +14,11 @@ from ottla.client import KafkaError
 from ottla.client._internal import decode_assignment_user_data
 from ottla.runtime.slicing import time_sliced
 from ottla.services.http import HttpError, json_response, path_value
-from ottla.sql.errors import SqlError
+from ottla.services.security.routes import caller_of
+from ottla.sql.errors import ReadOnly, SqlError
+from ottla.sql.execution.authorization import read_only_error, visible_catalog
 from ottla.sql.execution.engine import Engine
+from ottla.sql.metastore.machine import Outcome
 from ottla.sql.plan.commands import Query
 from ottla.sql.properties import known_property
 from ottla.sql.rest import entities
@@ -53,8 +56,10 @@ class StatusRoutes:
     async def metadata_id(self, _: Request) -> Response:
         return _response(await self._scope())
 
-    async def health(self, _: Request) -> Response:
+    async def health(self, request: Request) -> Response:
         ready, fault = self._engine.not_ready() is None, self._engine.metastore.read_only_reason()
+        if fault is not None:
+            fault = str(await read_only_error(caller_of(request), ReadOnly(fault)))
         try:
             await self._engine.cluster.admin.describe_cluster()
             reachable = True
@@ -83,18 +88,20 @@ class StatusRoutes:
             raise HttpError(400, str(error), BAD_REQUEST) from None
         return _response(value=True)
 
-    async def commands(self, _: Request) -> Response:
-        return _response({"commandStatuses": dict.fromkeys(self._engine.metastore.done, "SUCCESS")})
+    async def commands(self, request: Request) -> Response:
+        return _response({"commandStatuses": dict.fromkeys(await self._outcomes(request), "SUCCESS")})
 
     async def command(self, request: Request) -> Response:
         command_id = unquote(request.url.path.removeprefix("/status/"))
-        if command_id not in self._engine.metastore.done:
+        outcomes = await self._outcomes(request)
+        if command_id not in outcomes:
             raise HttpError(404, f"unknown command {command_id!r}", NOT_FOUND)
-        return _response(entities.status(self._engine.metastore.done[command_id]))
+        return _response(entities.status(outcomes[command_id]))
 
-    async def cluster(self, _: Request) -> Response:
+    async def cluster(self, request: Request) -> Response:
         """Report this server and the members of the queries' groups, which have the heartbeats of all servers."""
         engine, now_ms = self._engine, time.time_ns() // 1_000_000
+        visible = (await visible_catalog(caller_of(request), engine.catalog)).queries
         queries = {engine.queries.application_id(query): query for query in engine.catalog.queries.values()}
         hosts: dict[str, dict[str, Entity]] = {entities.host_name(engine.cluster.settings): {}}
         groups = await engine.cluster.admin.describe_groups(queries) if queries else {}
@@ -104,10 +111,18 @@ class StatusRoutes:
                     user_data = decode_assignment_user_data(member.raw_assignment) or b""
                     assignment = msgspec.msgpack.decode(user_data, type=GroupAssignment)
                     placements = hosts.setdefault(assignment.own.application_server or member.host, {})
-                    placements[queries[group_id].id] = _placement(queries[group_id], group_id, assignment)
+                    if (query := queries[group_id]).id in visible:
+                        placements[query.id] = _placement(query, group_id, assignment)
         lags = {"stateStoreLags": {}, "updateTimeMs": 0}
         common: Entity = {"hostAlive": True, "lastStatusUpdateMs": now_ms, "hostStoreLags": lags}
         return _response({"clusterStatus": {host: common | {"activeStandbyPerQuery": hosts[host]} for host in hosts}})
+
+    async def _outcomes(self, request: Request) -> dict[str, Outcome]:
+        """Return the commands of the request's user; for an administrator, all."""
+        caller, done = caller_of(request), self._engine.metastore.done
+        if await caller.is_administrator():
+            return done
+        return {name: outcome for name, outcome in done.items() if outcome.user and outcome.user == caller.principal}
 
     async def _cluster_id(self) -> str | None:
         if self._known_cluster_id is None:
