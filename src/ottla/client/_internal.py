@@ -12,6 +12,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 _MODULES: Final = {
+    "ottla.client._admin.groups": ("group_operations",),
     "ottla.client._admin.security": ("Operation", "ResourceType", "ScramMechanism"),
     "ottla.client._cluster.cluster": ("Cluster",),
     "ottla.client._cluster.retry": ("is_retriable",),
@@ -39,6 +40,7 @@ _MODULES: Final = {
 _MODULE_OF: Final = {name: module for module, names in _MODULES.items() for name in names}
 
 if TYPE_CHECKING:
+    from ottla.client._admin.groups import group_operations
     from ottla.client._admin.security import Operation, ResourceType, ScramMechanism
     from ottla.client._cluster.cluster import Cluster
     from ottla.client._cluster.retry import is_retriable

@@ -259,6 +259,26 @@ async def _remove_alone(cluster: Cluster, group_id: str, member_id: str) -> Kafk
     return outcome(answer.error_code, None, f"member {member_id!r}", None)
 
 
+async def group_operations(cluster: Cluster, name: str) -> int:
+    """Return the bits of the operations that the client may perform on a group, even if it does not exist (KIP-430).
+
+    There are none without Describe. Raises ``KafkaError``.
+    """
+
+    def request(peer: Peer) -> tuple[Message, int]:
+        # Later versions answer with an error for a missing group, and without the operations.
+        version = min(peer.version_of(ApiKey.DESCRIBE_GROUPS), 5)
+        return DescribeGroupsRequest(groups=[name], include_authorized_operations=True), version
+
+    answer = await _ask(cluster, name, ApiKey.DESCRIBE_GROUPS, request)
+    if not isinstance(answer, KafkaError):
+        operations: int = answer[0].groups[0].authorized_operations
+        return operations
+    if answer.code is not ErrorCode.GROUP_AUTHORIZATION_FAILED:
+        raise answer
+    return 0
+
+
 async def _described(cluster: Cluster, name: str) -> GroupDescription | KafkaError:
     """Describe a group: try the newer group protocol first, then share groups, then classic groups."""
     for api_key, kind in ((ApiKey.CONSUMER_GROUP_DESCRIBE, "consumer"), (ApiKey.SHARE_GROUP_DESCRIBE, "share")):

@@ -12,7 +12,7 @@ class Permissions(Protocol):
     """The decisions of Kafka's authorizer for one user."""
 
     async def allowed(self, operation: Operation, resources: Collection[Resource]) -> set[Resource]:
-        """Return the topics, or the cluster, on which the operation is allowed now.
+        """Return the topics, the groups or the cluster on which the operation is allowed now.
 
         Raises ``HttpError`` 401 if the user's credentials are no longer valid, and 503 if Kafka does not decide.
         """
@@ -54,6 +54,10 @@ class Caller:
     async def is_administrator(self) -> bool:
         """Return True if the user may change the cluster's ACLs, and so can obtain any permission."""
         return await self.may(Operation.ALTER, CLUSTER)
+
+    async def permitted(self, operation: Operation, resources: Iterable[Resource]) -> set[Resource]:
+        """Return the resources on which the operation is allowed."""
+        return await self._allowed(operation, set(resources))
 
     async def visible_topics(self, names: Iterable[str]) -> set[str]:
         """Return the names that the user may describe."""

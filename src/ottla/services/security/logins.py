@@ -11,9 +11,9 @@ from time import monotonic
 from typing import Any, Final
 
 from ottla.client import AuthenticationError, KafkaError
-from ottla.client._internal import Cluster, Sasl, admin_options, applicable
+from ottla.client._internal import Cluster, Sasl, admin_options, applicable, group_operations
 from ottla.runtime.logging import get_logger
-from ottla.security.acls.model import CLUSTER, Operation, Resource
+from ottla.security.acls.model import CLUSTER, Operation, Resource, ResourceType
 from ottla.services.http_errors import HttpError
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages.describe_cluster_request import DescribeClusterRequest
@@ -115,7 +115,10 @@ class LoginPermissions:
 
     async def allowed(self, operation: Operation, resources: Collection[Resource]) -> set[Resource]:
         async with self._logins.session(self._key, self._candidates) as (cluster, _):
-            reported = await _topic_operations(cluster, [resource for resource in resources if resource != CLUSTER])
+            reported = await _topic_operations(cluster, [item for item in resources if item[0] is ResourceType.TOPIC])
+            groups = [item for item in resources if item[0] is ResourceType.GROUP]
+            operations = await asyncio.gather(*(group_operations(cluster, group.name) for group in groups))
+            reported.update(zip(groups, operations, strict=True))
             if CLUSTER in resources:
                 request = DescribeClusterRequest(include_cluster_authorized_operations=True)
                 response = await cluster.ask_any(ApiKey.DESCRIBE_CLUSTER, request)
