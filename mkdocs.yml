@@ -24,6 +24,7 @@ nav:
       - connect.md
       - connect/cdc-tutorial.md
       - connect/workers.md
+      - connect/teams.md
       - connect/files.md
       - connect/spooldir.md
       - connect/datagen.md

@@ -13,7 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from harness.clusters import ottla_command
-from harness.processes import end, first_line, free_port, spawn
+from harness.processes import end, first_line, free_port, spawn, wait_until
+from ottla.client import TopicPartition
+from ottla.client.sync import Consumer
 
 START_SECONDS = 60.0
 
@@ -44,6 +46,23 @@ def connect_cluster(
     finally:
         for worker in workers:
             worker.kill()
+
+
+def committed_records(client: Mapping[str, str], topic: str) -> list[tuple[bytes | None, bytes | None]]:
+    """Return the keys and values in the first partition of a topic, once the transactions that are open have ended."""
+    partition = TopicPartition(topic, 0)
+    with Consumer.from_config({**client, "isolation.level": "read_uncommitted"}, dialect="java") as consumer:
+        end_offset = consumer.end_offsets([partition])[partition]
+    records: list[tuple[bytes | None, bytes | None]] = []
+    with Consumer.from_config({**client, "isolation.level": "read_committed"}, dialect="java") as consumer:
+        consumer.assign({partition: 0})
+
+        def has_read_all() -> bool:
+            records.extend((record.key, record.value) for record in consumer.get_many(seconds=0.05))
+            return consumer.position(partition) >= end_offset
+
+        wait_until(has_read_all, seconds=START_SECONDS, what=f"the records of {topic}")
+    return records
 
 
 class ConnectWorker:

@@ -26,7 +26,7 @@ class Reply(NamedTuple):
 class User:
     """A client with an ``Authorization`` header, a client certificate, or neither."""
 
-    def __init__(self, ca_file: str, authorization: str | None = None, store: str | None = None) -> None:
+    def __init__(self, ca_file: str | None, authorization: str | None = None, store: str | None = None) -> None:
         self.authorization = authorization
         self.context = ssl.create_default_context(cafile=ca_file)
         self.context.verify_flags &= ~ssl.VERIFY_X509_STRICT
@@ -34,7 +34,7 @@ class User:
             self.context.load_cert_chain(store)
 
     @classmethod
-    def with_password(cls, ca_file: str, name: str, password: str) -> User:
+    def with_password(cls, ca_file: str | None, name: str, password: str) -> User:
         return cls(ca_file, basic_auth(name, password))
 
     def ask(self, url: str, path: str, body: Any = None, *, method: str | None = None) -> Reply:
@@ -66,6 +66,19 @@ def on_topics(user: str, prefix: str, *operations: Operation) -> list[AclBinding
     return [
         AclBinding(ResourceType.TOPIC, prefix, f"User:{user}", operation, pattern_type=PatternType.PREFIXED)
         for operation in operations
+    ]
+
+
+def team_acls(user: str, team: str) -> list[AclBinding]:
+    """Return the ACLs of a member of a team, as docs/connect/teams.md has them."""
+    grants = (
+        (ResourceType.GROUP, f"connect-{team}.", Operation.ALL),
+        (ResourceType.TRANSACTIONAL_ID, f"connect-cluster-{team}.", Operation.WRITE),
+        (ResourceType.TOPIC, f"{team}.", Operation.ALL),
+    )
+    return [
+        AclBinding(kind, prefix, f"User:{user}", operation, pattern_type=PatternType.PREFIXED)
+        for kind, prefix, operation in grants
     ]
 
 

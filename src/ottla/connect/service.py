@@ -5,12 +5,18 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from time import time_ns
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
 from msgspec import UNSET
 
 from ottla.client import Admin, KafkaError
+from ottla.connect.config.client_settings import ConnectorClients, override_errors
+from ottla.connect.config.connector_config import ConnectorConfig
+from ottla.connect.config.connector_settings import OFFSETS_TOPIC
+from ottla.connect.config.converter_settings import LOGIN_PREFIX
 from ottla.connect.config.worker_settings import WorkerSettings, worker_settings
-from ottla.connect.rest.api import AUTHOR_NEEDS, ConnectApi, write_error
+from ottla.connect.rest.access import author_needs
+from ottla.connect.rest.api import ConnectApi, write_error
 from ottla.connect.rest.metrics import add_worker_metrics
 from ottla.connect.runtime.config_store import Configs
 from ottla.connect.runtime.log_levels import LEVELS, LogLevels
@@ -29,7 +35,8 @@ from ottla.services.metrics import ServiceMetrics
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.security.authenticator import authenticator_for
 from ottla.services.security.authors import AuthoredJob, Authors
-from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicMachine
+from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicMachine, TopicRecord
+from ottla.settings.definition import Values
 
 SETTLE_SECONDS: Final = 45.0
 """Longer than a transaction may be open whose process was killed."""
@@ -57,7 +64,7 @@ class Connect:
         self.submit_status = self._status_driver.submit
         self.worker: Worker | None = None
         self._status_writer = StatusWriter(self.statuses, self._status_driver)
-        self._fencing = asyncio.Lock()
+        self._fencing: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._supervisor: Supervisor
         self._api = api = ConnectApi(self)
         self.metrics = ServiceMetrics(
@@ -114,10 +121,23 @@ class Connect:
         for runner in self._runners():
             self._supervisor.spawn(runner.send_log_levels(), "log levels")
 
+    def configured(self, connector: str) -> tuple[Values, ConnectorClients]:
+        """Return a stored connector's settings, and those of its clients. Raises ``ConfigError``."""
+        settings = self.settings.of_team(self.configs.teams.get(connector))
+        restrictions = settings.restrictions
+        values = ConnectorConfig(self.configs.find(connector), restrictions, stored=True).values
+        for refusal in override_errors(values, restrictions.override_policy, restrictions.directories):
+            raise refusal
+        return values, settings.connector_clients.overridden(values)
+
     async def fence_producers(self, connector: str) -> None:
         """Fence all producers that may still write for a source. Raises ``KafkaError``."""
         tasks = range(max(1, self.configs.fenced_counts.get(connector, 1)))
-        async with Admin.from_config(self.settings.connector_clients.admin) as admin:
+        clients = self.settings.connector_clients
+        # Releases without these settings fenced with the worker's admin client, and ACLs may be made for that.
+        if any(key.startswith((OFFSETS_TOPIC, LOGIN_PREFIX)) for key in self.configs.connectors.get(connector, ())):
+            _, clients = self.configured(connector)
+        async with Admin.from_config(clients.admin) as admin:
             results = await admin.fence_producers(
                 [transactional_id(self.settings.group_id, connector, n) for n in tasks]
             )
@@ -129,7 +149,7 @@ class Connect:
 
     async def fence_earlier_tasks(self, connector: str, task_count: int) -> None:
         """Fence a source's producers if its number of tasks has changed: its work is then divided differently."""
-        async with self._fencing:
+        async with self._fencing.setdefault(connector, asyncio.Lock()):
             await self._config_driver.catch_up()
             if self.configs.fenced_counts.get(connector, 1) != task_count:
                 await self.fence_producers(connector)
@@ -140,6 +160,9 @@ class Connect:
         mark = offset_record(connector, {}, None)
         await self.submit_offsets(lambda: Decision(records=(mark,), response=True))
         return self.offsets.every(connector)
+
+    async def copy_offsets(self, records: Sequence[TopicRecord]) -> None:
+        await self._offset_driver.write(records)
 
     def earlier_drops(self, task: TaskId) -> TaskHealth:
         status = self._status_writer.latest(task)
@@ -154,11 +177,15 @@ class Connect:
             self._status_writer.add_topics(task, topics)
 
     def _authored(self) -> list[AuthoredJob]:
-        authors, revoked = self.configs.authors, self.configs.revoked
-        return [AuthoredJob(name, author, AUTHOR_NEEDS) for name, author in authors.items() if name not in revoked]
+        return [
+            AuthoredJob(name, author, author_needs(name, is_member=name in self.configs.members))
+            for name, author in self.configs.authors.items()
+            if name not in self.configs.revoked
+        ]
 
     async def _revoke(self, job: AuthoredJob, reason: str) -> None:
-        reason += ". An administrator can resume it, and becomes its author"
+        who = "A user who manages it" if job.name in self.configs.teams else "An administrator"
+        reason += f". {who} can resume it, and becomes its author"
         await self.submit(lambda: self.configs.revoke(job.name, job.author, reason))
 
     def _status(self, runner: Runner) -> Status:

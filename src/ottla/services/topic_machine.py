@@ -120,19 +120,20 @@ class TopicDriver:
             decision = command()
             assert decision.response is not None, "a command on a topic answers at once"
             if decision.records:
-                await self._append(decision.records)
+                await self._wait_applied(await self.write(decision.records))
             return decision.response
 
-    async def catch_up(self) -> None:
-        """Wait until all that is in the topic now has been applied. Raises ``KafkaTimeoutError``."""
-        await self._wait_applied(await self._consumer.end_offsets(self._applied))
-
-    async def _append(self, records: Sequence[TopicRecord]) -> None:
+    async def write(self, records: Sequence[TopicRecord]) -> dict[TopicPartition, int]:
+        """Append records that depend on no state, and do not wait for them to be applied. Return their end offsets."""
         receipts = [
             await self._producer.send_soon(self._topic.name, record.value, key=record.key) for record in records
         ]
         written = [await receipt for receipt in receipts]
-        await self._wait_applied({TopicPartition(one.topic, one.partition): one.offset + 1 for one in written})
+        return {TopicPartition(record.topic, record.partition): record.offset + 1 for record in written}
+
+    async def catch_up(self) -> None:
+        """Wait until all that is in the topic now has been applied. Raises ``KafkaTimeoutError``."""
+        await self._wait_applied(await self._consumer.end_offsets(self._applied))
 
     async def _wait_applied(self, offsets: Mapping[TopicPartition, int]) -> None:
         loop = asyncio.get_running_loop()

@@ -11,6 +11,7 @@ from ottla.connect.api.errors import BadRecordError, ConfigError, PermanentError
 from ottla.connect.api.findings import Finding
 from ottla.connect.api.functions import predicate, transform
 from ottla.connect.api.records import Header, Record, SinkRecord, SourceOffset, SourcePartition, SourceRecord
+from ottla.connect.api.remotes import Remote
 from ottla.connect.api.stages import Converter, Predicate, Transform
 from ottla.formats.types.model import DataType, Default, Field, array_of, map_of, struct_of
 from ottla.runtime.config_sources.providers import ConfigProvider
@@ -33,6 +34,7 @@ __all__ = [
     "PermanentError",
     "Predicate",
     "Record",
+    "Remote",
     "RetriableError",
     "Setting",
     "SinkConnector",

@@ -13,6 +13,7 @@ from ottla.connect.api.context import SinkContext, SourceContext
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.api.findings import Finding
 from ottla.connect.api.records import SinkRecord, SourceOffset, SourcePartition, SourceRecord
+from ottla.connect.api.remotes import Remote
 from ottla.settings.definition import Definition, Values
 
 
@@ -37,6 +38,15 @@ class Connector(Protocol):
         """Return the local paths that tasks open, each after its setting, for the check of allowed directories."""
         del config
         return ()
+
+    def confine(self, config: Values) -> Iterable[Remote | ConfigError] | None:
+        """Return the servers that a team's connector would connect to, and what it would borrow from the worker.
+
+        Return an error for each credential that a driver would take from the worker's environment, and for each option
+        that runs code or opens a file which ``files`` does not list. None leaves the connector to administrators.
+        """
+        del config
+        return None
 
     def task_count(self, config: Values) -> int:
         """Return how many tasks can share the work; at most ``tasks.max`` are started."""

@@ -22,6 +22,8 @@ class TaskContext(Protocol):
     """The connector's configuration as text, with the values of config providers filled in."""
     directories: AllowedDirectories
     """Open local files through this."""
+    is_confined: bool
+    """True for a team's connector, whose drivers must use no credentials but those of its configuration."""
     kafka: Mapping[str, Any]
     """Settings for an admin client of the worker's cluster, in Java's names."""
 

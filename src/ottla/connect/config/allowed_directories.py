@@ -14,33 +14,41 @@ ALLOWED_DIRECTORIES: Final = "ottla.connect.allowed.directories"
 
 
 class AllowedDirectories(Struct, frozen=True):
-    """An allowlist of resolved directories, each with its subdirectories. An empty list allows every path."""
+    """An allowlist of resolved directories, each with its subdirectories.
+
+    The worker's empty list allows every path. That of a team, which has another ``setting``, allows none.
+    """
 
     directories: tuple[Path, ...] = ()
+    setting: str = ALLOWED_DIRECTORIES
+
+    @property
+    def allows_all(self) -> bool:
+        return not self.directories and self.setting == ALLOWED_DIRECTORIES
 
     @classmethod
-    def parse(cls, text: str) -> Self:
+    def parse(cls, text: str, setting: str = ALLOWED_DIRECTORIES) -> Self:
         """Parse the value of the setting. Raises ``ValueError`` for an entry that is not a directory."""
         names = [name.strip() for name in text.split(",")] if text.strip() else []
         for name in names:
             if not os.path.isdir(name):
-                raise ValueError(f"{ALLOWED_DIRECTORIES}: {name!r} is not a directory")
-        return cls(tuple(Path(os.path.realpath(name)) for name in names))
+                raise ValueError(f"{setting}: {name!r} is not a directory")
+        return cls(tuple(Path(os.path.realpath(name)) for name in names), setting)
 
     def resolve(self, path: str | Path) -> Path:
         """Return the path under which to open a file. Raises ``PermissionError`` if it is not allowed."""
-        if not self.directories:
+        if self.allows_all:
             return Path(path)
         resolved = Path(os.path.realpath(path))
         if not any(directory in resolved.parents for directory in self.directories):
-            listed = ", ".join(map(str, self.directories))
-            raise PermissionError(f"{path} is outside the directories that {ALLOWED_DIRECTORIES} allows: {listed}")
+            listed = ", ".join(map(str, self.directories)) or "none"
+            raise PermissionError(f"{path} is outside the directories that {self.setting} allows: {listed}")
         return resolved
 
     def open(self, path: str | Path, flags: int) -> int:
         """Open a file like ``os.open`` and return its descriptor. Raises ``OSError``."""
         resolved = self.resolve(path)
-        if not self.directories:
+        if self.allows_all:
             return os.open(resolved, flags, 0o666)
         # The resolved path has no links. One that is put there after the check must not be followed.
         root = next(directory for directory in self.directories if directory in resolved.parents)

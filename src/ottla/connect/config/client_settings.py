@@ -8,16 +8,19 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from ottla.client._internal import Kind, applicable, client_options, overridden
+from ottla.client._internal import Kind, applicable, client_options, concerns_security, overridden
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import AllowedDirectories
+from ottla.connect.config.converter_settings import LOGIN_PREFIX
 from ottla.settings.definition import Values
 
 KINDS: Final[tuple[Kind, ...]] = ("producer", "consumer", "admin")
 PREFIXES: Final = tuple(f"{kind}." for kind in KINDS)
 PRINCIPAL_SETTINGS: Final = ("security.protocol", "sasl.mechanism", "sasl.jaas.config")
 """What the override policy `Principal` allows."""
+PASSWORD_SETTINGS: Final = ("sasl.username", "sasl.password")
 _WEAKER_DELIVERY: Final = ("producer.acks", "producer.enable.idempotence")
 _REQUIRED: Final = {"bootstrap.servers": "localhost:9092"}
 """Completes a single setting to a configuration that can be validated."""
@@ -57,6 +60,8 @@ class ConnectorClients(Struct, frozen=True, kw_only=True):
     """For sinks."""
     admin: Mapping[str, Any] = {}
     """For creating the topics of sources, and for reading and changing offsets over the REST API."""
+    password_mechanism: str | None = None
+    """That of the cluster's users, for a connector's own login. None keeps the worker's."""
 
     @property
     def consumer_admin(self) -> dict[str, Any]:
@@ -64,8 +69,12 @@ class ConnectorClients(Struct, frozen=True, kw_only=True):
         return applicable(self.consumer, "admin")
 
     def overridden(self, config: Values) -> "ConnectorClients":
-        """Return the settings with a connector's overrides."""
-        return ConnectorClients(**{kind: overridden(getattr(self, kind), _overrides(config, kind)) for kind in KINDS})
+        """Return the settings with a connector's login and overrides."""
+        login = _login(config)
+        if self.password_mechanism is not None and "sasl.username" in login:
+            login = overridden({"sasl.mechanism": self.password_mechanism}, login)
+        clients = {kind: overridden(getattr(self, kind), login, _overrides(config, kind)) for kind in KINDS}
+        return replace(self, **clients)
 
 
 def connector_clients(inherited: Mapping[str, Any], prefixed: Mapping[str, Any]) -> ConnectorClients:
@@ -82,6 +91,7 @@ def connector_clients(inherited: Mapping[str, Any], prefixed: Mapping[str, Any])
 
 def override_errors(config: Values, policy: str, directories: AllowedDirectories) -> Iterator[ConfigError]:
     """Yield the errors in a connector's ``producer.override.*`` and the like. Warnings are added to ``config``."""
+    yield from _login_errors(config, policy, directories)
     for kind in KINDS:
         overrides = _overrides(config, kind)
         for name in config[f"{kind}.override.*"].keys() - overrides.keys():
@@ -102,6 +112,23 @@ def override_errors(config: Values, policy: str, directories: AllowedDirectories
                     client_options(kind, {**_REQUIRED, name: value}, "java")
             except (PermissionError, ValueError) as error:
                 yield ConfigError(f"{kind}.override.{name}", str(error))
+
+
+def _login_errors(config: Values, policy: str, directories: AllowedDirectories) -> Iterator[ConfigError]:
+    for name, value in _login(config).items():
+        try:
+            if not concerns_security(name):
+                raise ValueError("it is not a security setting: use producer.override. or consumer.override.")
+            if policy == "None" or (policy == "Principal" and name not in (*PRINCIPAL_SETTINGS, *PASSWORD_SETTINGS)):
+                raise ValueError(f"the worker's connector.client.config.override.policy is {policy}")
+            if name.endswith(".location"):
+                directories.resolve(value)
+        except (PermissionError, ValueError) as error:
+            yield ConfigError(LOGIN_PREFIX + name, str(error))
+
+
+def _login(config: Values) -> dict[str, str]:
+    return {name: value for name, value in config[f"{LOGIN_PREFIX}*"].items() if value.strip()}
 
 
 def _overrides(config: Values, kind: Kind) -> dict[str, str]:

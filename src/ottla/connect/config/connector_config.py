@@ -1,7 +1,7 @@
 """A connector's whole configuration, validated: its own settings, converters, transforms and client overrides."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, cached_property
 from typing import Final
@@ -11,12 +11,14 @@ from msgspec import Struct
 from ottla.connect.api.connector import SinkConnector, SourceConnector
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import UNRESTRICTED, AllowedDirectories
-from ottla.connect.config.client_settings import override_errors
-from ottla.connect.config.connector_settings import COMMON, SINK, SOURCE
+from ottla.connect.config.client_settings import KINDS, override_errors
+from ottla.connect.config.confinement import confinement_errors
+from ottla.connect.config.connector_settings import COMMON, OFFSETS_TOPIC, SINK, SOURCE
 from ottla.connect.config.converter_settings import converter_configs
 from ottla.connect.config.misplaced_settings import misplaced_settings
 from ottla.connect.config.providers import ConfigProviders
 from ottla.connect.config.secrets import HIDDEN, hidden, without_secrets
+from ottla.connect.config.teams import Team
 from ottla.connect.config.topic_groups import topic_groups
 from ottla.connect.config.transform_chain import transform_chain
 from ottla.connect.connectors import CONNECTORS
@@ -38,6 +40,23 @@ class Restrictions(Struct, frozen=True, kw_only=True):
     providers: Mapping[str, str] = {}
     """The worker's settings ``config.providers*``."""
     override_policy: str = "All"
+    teams: Mapping[str, Team] = {}
+    team: Team | None = None
+    """The team to which these restrictions confine a connector."""
+
+    def of_team(self, name: str | None) -> "Restrictions":
+        """Return what the connectors of a team may do; for None, those of administrators."""
+        if name is None:
+            return self
+        team = self.teams.get(name) or Team(name=name, is_declared=False)
+        prefixes = tuple(f"config.providers.{provider}." for provider in team.providers)
+        providers = {key: value for key, value in self.providers.items() if key.startswith(prefixes)}
+        return Restrictions(
+            directories=team.allowed_directories,
+            providers=providers | {"config.providers": ",".join(team.providers)},
+            override_policy=self.override_policy,
+            team=team,
+        )
 
 
 class ConnectorConfig:
@@ -51,7 +70,7 @@ class ConnectorConfig:
         stored: bool = False,
         plugin: ConnectorPlugin | None = None,
     ) -> None:
-        """Raises ``ConfigError`` if there is no ``plugin`` and the class is unknown.
+        """Raises ``ConfigError`` if there is no ``plugin`` and the class is unknown, and if a team may not run it.
 
         In a ``stored`` configuration unknown settings are only warnings: Kafka Connect accepts any name.
         """
@@ -67,6 +86,9 @@ class ConnectorConfig:
             others=config.keys() if stored else misplaced.keys(),
         )
         values.warnings += [f"{key} has no effect: {misplaced.get(key, 'it is unknown')}" for key in values.others]
+        if restrictions.team is not None:
+            # Before any converter, transform or check can act on the settings.
+            self._confine(restrictions.team, definition)
         self.converters = converter_configs(self.text, stored=stored)
         values.warnings += [warning for converter in self.converters.values() for warning in converter.warnings]
         self.transforms = transform_chain(values)
@@ -80,10 +102,12 @@ class ConnectorConfig:
     @cached_property
     def errors(self) -> list[ConfigError]:
         """At most one for each setting."""
-        first: dict[str, ConfigError] = {}
-        for error in self._all_errors():
-            first.setdefault(error.key, ConfigError(error.key, self.without_secrets(error.reason)))
-        return list(first.values())
+        return self._first_errors(self._all_errors())
+
+    @property
+    def is_confined(self) -> bool:
+        """True for a team's connector."""
+        return self.restrictions.team is not None
 
     @property
     def warnings(self) -> list[str]:
@@ -100,6 +124,19 @@ class ConnectorConfig:
         passwords = [self.text[key] for key in secret_keys(self.plugin, self.text)]
         return without_secrets(text, self.text, [*self._provided, *passwords])
 
+    def _confine(self, team: Team, definition: Definition) -> None:
+        advice = f". A team has only the providers in {team.setting('config.providers')}"
+        unresolved = [ConfigError(error.key, error.reason + advice) for error in self._unresolved]
+        refusals = [*unresolved, *confinement_errors(team, self.connector, definition, self.text, self.values)]
+        if refusals:
+            raise InvalidSettingsError(self._first_errors([*self.values.errors, *refusals]))
+
+    def _first_errors(self, errors: Iterable[ConfigError]) -> list[ConfigError]:
+        first: dict[str, ConfigError] = {}
+        for error in errors:
+            first.setdefault(error.key, ConfigError(error.key, self.without_secrets(error.reason)))
+        return list(first.values())
+
     def _all_errors(self) -> Iterator[ConfigError]:
         values, directories = self.values, self.restrictions.directories
         yield from self._unresolved
@@ -111,6 +148,8 @@ class ConnectorConfig:
         yield from override_errors(values, self.restrictions.override_policy, directories)
         if self.connector.kind == "sink":
             yield from self._subscription_errors()
+        elif values[OFFSETS_TOPIC].strip():
+            yield from self._offsets_topic_errors()
         yield from self.connector.check(values)
         for key, path in self.connector.files(values):
             try:
@@ -126,13 +165,22 @@ class ConnectorConfig:
         if dead_letters and (dead_letters in topics or re.fullmatch(pattern, dead_letters)):
             yield ConfigError("errors.deadletterqueue.topic.name", "the sink would consume its own dead letters")
 
+    def _offsets_topic_errors(self) -> Iterator[ConfigError]:
+        if len({self.values[f"{kind}.override.*"].get("bootstrap.servers") for kind in KINDS}) > 1:
+            yield ConfigError(OFFSETS_TOPIC, "its producer, consumer and admin client need the same bootstrap.servers")
+
 
 def problems(config: Mapping[str, str], restrictions: Restrictions | None = None) -> list[ConfigError]:
     """Return the errors of a configuration, at most one for each setting. The name may be absent."""
     try:
         return ConnectorConfig(config, restrictions).errors
     except ConfigError as error:
-        return [error]
+        return errors_in(error)
+
+
+def errors_in(error: ConfigError) -> list[ConfigError]:
+    """Return the errors of single settings for which ``ConnectorConfig`` has raised."""
+    return list(error.errors) if isinstance(error, InvalidSettingsError) else [error]
 
 
 def plugin_of(config: Mapping[str, str], *, stored: bool = False) -> ConnectorPlugin:

@@ -6,12 +6,13 @@ A setting is ignored only if the connector behaves the same without it. Any othe
 import re
 from typing import Final
 
-from ottla.connect.config.converter_settings import CONVERTER_SETTINGS
+from ottla.connect.config.converter_settings import CONVERTER_SETTINGS, LOGIN_PREFIX
 from ottla.settings.definition import Definition
-from ottla.settings.setting import Setting, Support, Type, group, ignored, rejected
+from ottla.settings.setting import Setting, Support, Type, group, ignored
 from ottla.settings.values import check_pattern
 
 TASKS_MAX: Final = 256
+OFFSETS_TOPIC: Final = "offsets.storage.topic"
 _TOPIC_NAME: Final = re.compile(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}")
 
 
@@ -27,6 +28,12 @@ COMMON: Final = Definition(
         Setting("connector.class", Type.STRING, "The full or simple class name.", required=True, importance="HIGH"),
         Setting("tasks.max", Type.INT, "The maximum number of tasks.", default=1, minimum=1, maximum=TASKS_MAX),
         *CONVERTER_SETTINGS,
+        Setting(
+            f"{LOGIN_PREFIX}*",
+            Type.STRING,
+            "The connector's own login, for all its Kafka clients and the worker's schema registry: `sasl.username` "
+            "and `sasl.password`, or other security settings of clients.",
+        ),
         Setting("producer.override.*", Type.STRING, "Client settings for a source's records and for dead letters."),
         Setting("consumer.override.*", Type.STRING, "Client settings for the consumers of a sink."),
         Setting("admin.override.*", Type.STRING, "Client settings for topic creation and the offsets API."),
@@ -140,7 +147,13 @@ SOURCE: Final = Definition(
             choices=("poll", "interval", "connector"),
         ),
         Setting("transaction.boundary.interval.ms", Type.LONG, "That interval.", 60_000, minimum=0, maximum=400_000),
-        *rejected("offsets.storage.topic", "the worker's offsets topic is used"),
+        Setting(
+            OFFSETS_TOPIC,
+            Type.STRING,
+            "A topic for the connector's offsets, which its own clients create and use; by default the worker's.",
+            default="",
+            validator=lambda name: check_topic_name(name.strip()) if name.strip() else None,
+        ),
     ),
 )
 

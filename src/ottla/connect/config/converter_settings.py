@@ -10,6 +10,7 @@ from ottla.settings.errors import ConfigError, SettingError
 from ottla.settings.setting import Setting, Type
 from ottla.settings.values import parse_list
 
+LOGIN_PREFIX: Final = "ottla.client."
 _DEFAULTS: Final = {"key": "JsonConverter", "value": "JsonConverter", "header": "SimpleHeaderConverter"}
 CONVERTER_PREFIXES: Final = tuple(f"{part}.converter" for part in _DEFAULTS)
 CONVERTER_REGISTRY: Final = "ottla.converter.registry."
@@ -51,6 +52,15 @@ def with_registry_defaults(config: dict[str, str], registry: Mapping[str, str]) 
                 if key not in own and not any(kind in key for kind in taken)
             }
     return added | config
+
+
+def with_own_login(registry: Mapping[str, str], config: Mapping[str, str]) -> Mapping[str, str]:
+    """Return the settings of the worker's registry with a connector's own password, if it has one."""
+    user, password = (config.get(f"{LOGIN_PREFIX}sasl.{name}") for name in ("username", "password"))
+    if not user or not password:
+        return registry
+    anonymous = {key: value for key, value in registry.items() if "auth." not in key}
+    return anonymous | {"basic.auth.user.info": f"{user}:{password}"}
 
 
 def converter_configs(config: Mapping[str, str], *, stored: bool = False) -> dict[str, ConverterConfig]:

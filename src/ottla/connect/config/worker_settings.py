@@ -4,10 +4,12 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.client._internal import CLIENT_SETTINGS
+from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
-from ottla.connect.config.client_settings import PREFIXES, ConnectorClients, connector_clients
+from ottla.connect.config.client_settings import KINDS, PREFIXES, ConnectorClients, connector_clients
 from ottla.connect.config.connector_config import Restrictions, default_converters
 from ottla.connect.config.converter_settings import (
     CONVERTER_PREFIXES,
@@ -15,12 +17,16 @@ from ottla.connect.config.converter_settings import (
     CONVERTER_SETTINGS,
     converter_configs,
     registry_defaults,
+    with_own_login,
     with_registry_defaults,
 )
 from ottla.connect.config.providers import ConfigProviders
+from ottla.connect.config.teams import TEAM_PREFIX, TEAMS, Shared, check_team_names, parse_teams, without_credentials
+from ottla.model.hosts import canonical_url
 from ottla.services.security.settings import SecuritySettings, split_security
 from ottla.settings.definition import Definition, Values
 from ottla.settings.setting import Setting, Type, group, ignored, rejected
+from ottla.settings.values import parse_list
 
 PORT: Final = 8083
 
@@ -88,6 +94,19 @@ SETTINGS: Final = Definition(
             default="",
         ),
         Setting(
+            TEAMS,
+            Type.LIST,
+            "The teams whose users manage the connectors named `TEAM.*`, as far as their ACLs allow.",
+            (),
+            validator=check_team_names,
+        ),
+        Setting(
+            f"{TEAM_PREFIX}*",
+            Type.STRING,
+            "What a team's connectors may use: `TEAM.hosts`, `TEAM.directories`, `TEAM.config.providers`, "
+            "`TEAM.plugins` and `TEAM.tasks.max`.",
+        ),
+        Setting(
             "connector.client.config.override.policy",
             Type.STRING,
             "Which client settings a connector may override: all, only its principal, or none.",
@@ -135,6 +154,7 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
     """Those of connectors that name none."""
     converter_registry: Mapping[str, str] = {}
     """The settings of one schema registry's client, without a prefix."""
+    registry_needs_login: bool = False
     clients: Mapping[str, Any] = {}
     """For the worker's own clients: its group and its three topics."""
     security: SecuritySettings = SecuritySettings()
@@ -146,6 +166,21 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     """About settings that are accepted but not used."""
 
+    def of_team(self, name: str | None) -> "WorkerSettings":
+        """Return the settings for a team's connectors, which have no credentials; for None, those of administrators."""
+        if name is None:
+            return self
+        restrictions = self.restrictions.of_team(name)
+        assert restrictions.team is not None
+        return replace(
+            self,
+            clients={},
+            connector_clients=restrictions.team.shared.clients,
+            converters=without_credentials(self.converters),
+            converter_registry=without_credentials(self.converter_registry),
+            restrictions=restrictions,
+        )
+
     def with_converters(self, config: Mapping[str, str]) -> dict[str, str]:
         """Return the configuration of a connector with the worker's converters where it has none of its own."""
         config = {**default_converters(config), **config}
@@ -154,7 +189,10 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
             for key, value in self.converters.items()
             if key.partition(".converter")[0] + ".converter" not in config
         }
-        return with_registry_defaults(inherited | config, self.converter_registry)
+        registry = self.converter_registry
+        if self.registry_needs_login:
+            registry = with_own_login(registry, config)
+        return with_registry_defaults(inherited | config, registry)
 
 
 def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
@@ -171,7 +209,8 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
     prefixed = {key: value for key, value in config.items() if key.startswith(PREFIXES)}
     # The worker starts regardless: its connectors may name their own converters.
     converter_warnings = [str(error) for part in converter_configs(converters).values() for error in part.errors]
-    return WorkerSettings(
+    clients = connector_clients(values.others, prefixed)
+    settings = WorkerSettings(
         group_id=values["group.id"],
         configs_topic=values["config.storage.topic"],
         offsets_topic=values["offset.storage.topic"],
@@ -184,15 +223,44 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
         worker_id=f"{values['rest.advertised.host.name'] or '127.0.0.1'}:{values['rest.advertised.port'] or PORT}",
         converters=converters,
         converter_registry=registry_defaults(values[f"{CONVERTER_REGISTRY}*"]),
+        registry_needs_login=any("auth." in key for key in values[f"{CONVERTER_REGISTRY}*"]),
         clients=values.others,
         security=security,
-        connector_clients=connector_clients(values.others, prefixed),
+        connector_clients=replace(clients, password_mechanism=next(iter(security.mechanisms), None)),
         restrictions=restrictions,
         call_timeout_ms=values["task.call.timeout.ms"],
         tracks_topics=values["topic.tracking.enable"],
         allows_topics_reset=values["topic.tracking.allow.reset"],
         warnings=(*values.warnings, *converter_warnings, *providers.warnings),
     )
+    teams = parse_teams(values[TEAMS], values[f"{TEAM_PREFIX}*"], _shared_with_teams(settings))
+    restrictions = replace(restrictions, teams=teams)
+    _check_teams(restrictions)
+    return replace(settings, restrictions=restrictions)
+
+
+def _shared_with_teams(settings: WorkerSettings) -> Shared:
+    clients = {kind: without_credentials(getattr(settings.connector_clients, kind)) for kind in KINDS}
+    registries = without_credentials({**settings.converters, **settings.converter_registry})
+    urls = [url for key, value in registries.items() if key.endswith("url") for url in parse_list(value)]
+    return Shared(
+        clients=replace(settings.connector_clients, **clients),
+        offsets_topic=settings.offsets_topic,
+        registries=tuple(map(canonical_url, urls)),
+        trust_stores=tuple(value for key, value in registries.items() if key.endswith(".location")),
+    )
+
+
+def _check_teams(restrictions: Restrictions) -> None:
+    """Raise ``ConfigError`` if the worker's other settings contradict a team's."""
+    if restrictions.teams and restrictions.override_policy == "None":
+        raise ConfigError(TEAMS, "teams need their own logins, which connector.client.config.override.policy forbids")
+    for team in restrictions.teams.values():
+        for provider in set(team.providers) - set(parse_list(restrictions.providers.get("config.providers", ""))):
+            raise ConfigError(team.setting("config.providers"), f"{provider!r} is not in config.providers")
+        confined = restrictions.of_team(team.name)
+        for warning in ConfigProviders(confined.providers, confined.directories).warnings:
+            raise ConfigError(team.setting("config.providers"), warning)
 
 
 def _replication_factor(values: Values, kind: str) -> int | None:

@@ -15,20 +15,20 @@ from starlette.responses import Response
 from ottla import __version__
 from ottla.client import Admin
 from ottla.connect.config.connector_config import kind_of, masked
+from ottla.connect.rest.access import Access
 from ottla.connect.rest.health import TaskHealthView
 from ottla.connect.rest.herder import Herder
 from ottla.connect.rest.loggers_api import LoggersApi
 from ottla.connect.rest.offsets_api import OffsetsApi
 from ottla.connect.rest.plugins_api import PluginsApi
 from ottla.connect.rest.verify_api import VerifyApi
-from ottla.connect.runtime.config_store import Stored, TargetState
+from ottla.connect.runtime.config_store import NO_AUTHOR, Author, Stored, TargetState
 from ottla.connect.runtime.stored_json import TaskId
 from ottla.monitoring.jobs import ServiceReport
 from ottla.runtime.logging import get_logger
-from ottla.security.acls.model import CLUSTER, Operation
 from ottla.services.health_path import HEALTH_PATH
 from ottla.services.http import HttpError, flag, json_response, path_value, read_json
-from ottla.services.security.callers import Caller, topic
+from ottla.services.security.peers import TEAMS_HEADER
 from ottla.services.security.routes import HttpRoute, Rule, administrator, authenticated, caller_of
 
 log = get_logger(__name__)
@@ -36,8 +36,6 @@ log = get_logger(__name__)
 WARNINGS_MAX: Final = 30
 """In the headers of one response."""
 INITIAL_STATES: Final[dict[str, TargetState]] = {"RUNNING": "STARTED", "PAUSED": "PAUSED", "STOPPED": "STOPPED"}
-AUTHOR_NEEDS: Final = ((Operation.ALTER, CLUSTER),)
-"""The author of a connector must remain an administrator."""
 _STATE_ORDER: Final = {"RUNNING": 0, "FAILED": 1}
 
 
@@ -54,46 +52,48 @@ class ConnectApi:
 
     def __init__(self, connect: Herder) -> None:
         self._connect = connect
+        self._access = Access(connect)
         self._offsets = OffsetsApi(connect)
-        self._plugins = PluginsApi(connect)
+        self._plugins = PluginsApi(connect, self._access)
         self._loggers = LoggersApi(connect)
         self.verifications = VerifyApi(connect)
         self.health = TaskHealthView(connect)
         self._known_cluster_id: str | None = None
 
     def routes(self) -> list[HttpRoute]:
-        """Return the routes. Changes need an administrator: a connector has the worker's credentials and files."""
+        """Return the routes. The handlers of lists leave out what the caller may not see."""
+        reader, manager, named_in_body = self._access.reader, self._access.manager, self._access.team_or_administrator
         connector, plugin = "/connectors/{name}", "/connector-plugins/{plugin}"
         table: dict[tuple[str, str], tuple[Rule, Callable[[Request], Awaitable[Response]]]] = {
             ("GET", "/"): (authenticated, self._root),
             ("GET", "/health"): (authenticated, self._health),
-            ("GET", HEALTH_PATH): (self._reader, self._report),
-            ("GET", "/connectors"): (self._reader, self._names),
-            ("POST", "/connectors"): (administrator, self._create),
-            ("GET", connector): (self._reader, self._described),
-            ("DELETE", connector): (administrator, self._delete),
-            ("GET", f"{connector}/config"): (self._reader, self._config),
-            ("PUT", f"{connector}/config"): (administrator, self._put_config),
-            ("PATCH", f"{connector}/config"): (administrator, self._patch_config),
-            ("GET", f"{connector}/status"): (self._reader, self._status),
-            ("GET", f"{connector}/tasks"): (self._reader, self._tasks),
-            ("GET", f"{connector}/tasks-config"): (self._reader, self._task_configs),
-            ("GET", f"{connector}/tasks/{{task}}/status"): (self._reader, self._task_status),
-            ("POST", f"{connector}/tasks/{{task}}/restart"): (administrator, self._restart_task),
-            ("POST", f"{connector}/restart"): (administrator, self._restart),
-            ("PUT", f"{connector}/pause"): (administrator, self._pause),
-            ("PUT", f"{connector}/resume"): (administrator, self._resume),
-            ("PUT", f"{connector}/stop"): (administrator, self._stop),
-            ("GET", f"{connector}/topics"): (self._reader, self._topics),
-            ("PUT", f"{connector}/topics/reset"): (administrator, self._reset_topics),
-            ("GET", f"{connector}/offsets"): (self._reader, self._offsets.show),
-            ("PATCH", f"{connector}/offsets"): (administrator, self._offsets.alter),
-            ("DELETE", f"{connector}/offsets"): (administrator, self._offsets.reset),
-            ("POST", f"{connector}/verify"): (administrator, self.verifications.verify),
+            ("GET", HEALTH_PATH): (authenticated, self._report),
+            ("GET", "/connectors"): (authenticated, self._names),
+            ("POST", "/connectors"): (named_in_body, self._create),
+            ("GET", connector): (reader, self._described),
+            ("DELETE", connector): (manager, self._delete),
+            ("GET", f"{connector}/config"): (reader, self._config),
+            ("PUT", f"{connector}/config"): (manager, self._put_config),
+            ("PATCH", f"{connector}/config"): (manager, self._patch_config),
+            ("GET", f"{connector}/status"): (reader, self._status),
+            ("GET", f"{connector}/tasks"): (reader, self._tasks),
+            ("GET", f"{connector}/tasks-config"): (reader, self._task_configs),
+            ("GET", f"{connector}/tasks/{{task}}/status"): (reader, self._task_status),
+            ("POST", f"{connector}/tasks/{{task}}/restart"): (manager, self._restart_task),
+            ("POST", f"{connector}/restart"): (manager, self._restart),
+            ("PUT", f"{connector}/pause"): (manager, self._pause),
+            ("PUT", f"{connector}/resume"): (manager, self._resume),
+            ("PUT", f"{connector}/stop"): (manager, self._stop),
+            ("GET", f"{connector}/topics"): (reader, self._topics),
+            ("PUT", f"{connector}/topics/reset"): (manager, self._reset_topics),
+            ("GET", f"{connector}/offsets"): (reader, self._offsets.show),
+            ("PATCH", f"{connector}/offsets"): (manager, self._offsets.alter),
+            ("DELETE", f"{connector}/offsets"): (manager, self._offsets.reset),
+            ("POST", f"{connector}/verify"): (manager, self.verifications.verify),
             ("GET", "/connector-plugins"): (authenticated, self._plugins.every),
             ("GET", f"{plugin}/config"): (authenticated, self._plugins.settings),
-            ("PUT", f"{plugin}/config/validate"): (administrator, self._plugins.validate),
-            ("PUT", f"{plugin}/config/check"): (administrator, self._plugins.check),
+            ("PUT", f"{plugin}/config/validate"): (named_in_body, self._plugins.validate),
+            ("PUT", f"{plugin}/config/check"): (named_in_body, self._plugins.check),
             ("GET", "/admin/loggers"): (administrator, self._loggers.every),
             ("GET", "/admin/loggers/{logger}"): (administrator, self._loggers.show),
             ("PUT", "/admin/loggers/{logger}"): (administrator, self._loggers.set_level),
@@ -104,20 +104,13 @@ class ConnectApi:
             for (method, path), (rule, handler) in table.items()
         ]
 
-    async def _reader(self, caller: Caller, _: Request) -> None:
-        """Require Describe and DescribeConfigs on the config topic, or an administrator.
-
-        Read would reveal the passwords in that topic. Describe alone is too common, as a failed task's trace may quote
-        a record; but without it a broker reports no other permission.
-        """
-        if not await caller.is_administrator():
-            for operation in (Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS):
-                await caller.require(operation, topic(self._connect.settings.configs_topic))
-
     # The worker
 
-    async def _root(self, _: Request) -> Response:
-        return json_response({"version": __version__, "commit": "", "kafka_cluster_id": await self._cluster_id()})
+    async def _root(self, request: Request) -> Response:
+        response = json_response({"version": __version__, "commit": "", "kafka_cluster_id": await self._cluster_id()})
+        if caller_of(request).is_restricted and self._connect.settings.restrictions.teams:
+            response.headers[TEAMS_HEADER] = "true"
+        return response
 
     async def _cluster_id(self) -> str | None:
         if self._known_cluster_id is None:
@@ -125,11 +118,12 @@ class ConnectApi:
                 self._known_cluster_id = (await admin.describe_cluster()).cluster_id
         return self._known_cluster_id
 
-    async def _report(self, _: Request) -> Response:
+    async def _report(self, request: Request) -> Response:
+        visible = await self._access.visible(caller_of(request))
         report = ServiceReport(
             cluster_id=await self._cluster_id(),
             group=self._connect.settings.group_id,
-            jobs=self.health.jobs(),
+            jobs=[job for job in self.health.jobs() if job.name in visible],
             not_ready=self._connect.not_ready(),
         )
         return json_response(report)
@@ -144,7 +138,7 @@ class ConnectApi:
     # Connectors
 
     async def _names(self, request: Request) -> Response:
-        names = sorted(self._connect.configs.connectors)
+        names = sorted(await self._access.visible(caller_of(request)))
         expanded = request.query_params.getlist("expand")
         if not expanded:
             return json_response(names)
@@ -154,11 +148,12 @@ class ConnectApi:
     async def _create(self, request: Request) -> Response:
         new: NewConnector = await read_json(request, NewConnector)
         caller_of(request).audit.describe(connector=new.name)
+        await self._access.require_manager(caller_of(request), new.name)
         state = INITIAL_STATES.get((new.initial_state or "RUNNING").upper())
         if state is None:
             raise HttpError(400, f"initial_state {new.initial_state!r} is not one of {', '.join(INITIAL_STATES)}")
         configs, wanted = self._connect.configs, None if new.initial_state is None else state
-        author = await self._author(request)
+        author = await self._author(request, new.name)
         stored = await self._connect.submit(
             lambda: configs.put(new.name, new.config, new=True, state=wanted, author=author)
         )
@@ -178,16 +173,16 @@ class ConnectApi:
 
     async def _put_config(self, request: Request) -> Response:
         name, config = path_value(request, "name"), await read_json(request)
-        configs, author = self._connect.configs, await self._author(request)
+        configs, author = self._connect.configs, await self._author(request, name)
         return self._stored(name, await self._connect.submit(lambda: configs.put(name, config, author=author)))
 
     async def _patch_config(self, request: Request) -> Response:
         name, changes = path_value(request, "name"), await read_json(request)
-        configs, author = self._connect.configs, await self._author(request)
+        configs, author = self._connect.configs, await self._author(request, name)
         return self._stored(name, await self._connect.submit(lambda: configs.change(name, changes, author)))
 
-    async def _author(self, request: Request) -> str | None:
-        return await self._connect.authors.author_of(caller_of(request), AUTHOR_NEEDS)
+    async def _author(self, request: Request, name: str) -> Author:
+        return await self._access.author(caller_of(request), name)
 
     async def _status(self, request: Request) -> Response:
         return json_response(self._status_of(self._name(request)))
@@ -225,7 +220,8 @@ class ConnectApi:
         return await self._set_target(request, "STOPPED", 204)
 
     async def _set_target(self, request: Request, state: TargetState, status: int) -> Response:
-        name, author = path_value(request, "name"), await self._author(request) if state == "STARTED" else None
+        name = path_value(request, "name")
+        author = await self._author(request, name) if state == "STARTED" else NO_AUTHOR
         await self._connect.submit(lambda: self._connect.configs.set_target(name, state, author))
         return Response(status_code=status)
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Protocol, TypeVar
 
+from ottla.connect.config.client_settings import ConnectorClients
 from ottla.connect.config.worker_settings import WorkerSettings
 from ottla.connect.runtime.config_store import Configs
 from ottla.connect.runtime.log_levels import LogLevels
@@ -14,6 +15,7 @@ from ottla.model.machine import Decision
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.security.authors import Authors
 from ottla.services.topic_machine import TopicRecord
+from ottla.settings.definition import Values
 
 ResponseT = TypeVar("ResponseT")
 
@@ -40,6 +42,10 @@ class Herder(Protocol):
 
     async def submit_status(self, command: Callable[[], Decision[TopicRecord, ResponseT]]) -> ResponseT:
         """Run a command on the status topic."""
+        ...
+
+    def configured(self, connector: str) -> tuple[Values, ConnectorClients]:
+        """Return a stored connector's settings, and those of its clients. Raises ``ConfigError``."""
         ...
 
     async def fence_producers(self, connector: str) -> None: ...

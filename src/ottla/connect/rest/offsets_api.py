@@ -11,16 +11,22 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from ottla.client import Admin, ErrorCode, KafkaError, TopicPartition
-from ottla.connect.config.connector_config import ConnectorConfig, kind_of
+from ottla.connect.api.errors import PermanentError
+from ottla.connect.config.connector_config import kind_of
+from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.rest.herder import Herder
 from ottla.connect.tasks.offsets import offset_record, sink_group
+from ottla.connect.tasks.offsets_topic import Entry, OffsetsTopic, own_offsets_topic, with_fallback
 from ottla.model.machine import Decision
+from ottla.services.errors import is_rejection
 from ottla.services.http import HttpError, json_response, path_value, read_json
 from ottla.services.offset_retention import retention_ms_for
+from ottla.settings.errors import ConfigError
 
 ALTERED: Final = "The offsets for this connector have been altered successfully"
 RESET: Final = "The offsets for this connector have been reset successfully"
 STOP_SECONDS: Final = 10.0
+CLIENT_SECONDS: Final = 45.0
 
 
 class StoredOffset(Struct):
@@ -43,7 +49,7 @@ class OffsetsApi:
     async def show(self, request: Request) -> Response:
         name = path_value(request, "name")
         if self._is_source(name):
-            offsets = self._connect.offsets.every(name)
+            offsets = await self._source_offsets(name, settled=False)
         else:
             async with self._sink_admin(name) as (admin, group):
                 found = await admin.group_offsets(group)
@@ -63,6 +69,7 @@ class OffsetsApi:
         if not given.offsets:
             raise HttpError(400, "Partitions / offsets need to be provided for an alter offsets request")
         if self._is_source(name):
+            await self._fence(name)
             await self._store(name, given.offsets)
         else:
             await self._commit(name, given.offsets)
@@ -71,8 +78,9 @@ class OffsetsApi:
     async def reset(self, request: Request) -> Response:
         name = await self._stopped(request)
         if self._is_source(name):
-            known = [StoredOffset(entry["partition"], None) for entry in self._connect.offsets.every(name)]
-            await self._store(name, known)
+            await self._fence(name)
+            known = await self._source_offsets(name, settled=True)
+            await self._store(name, [StoredOffset(entry["partition"], None) for entry in known])
         else:
             async with self._sink_admin(name) as (admin, group), self._connect.sink_offsets.lock(name):
                 (error,) = (await admin.delete_groups([group])).values()
@@ -80,12 +88,39 @@ class OffsetsApi:
                 raise _refusal(error)
         return json_response({"message": RESET})
 
+    async def _source_offsets(self, name: str, *, settled: bool) -> list[Entry]:
+        if settled:
+            await self._connect.submit_offsets(lambda: Decision(response=True))
+        async with _as_connector(name):
+            topic = self._own_topic(name)
+            own = [] if topic is None else await topic.read(name, settled=settled)
+        return with_fallback(own, self._connect.offsets.every(name))
+
+    async def _fence(self, name: str) -> None:
+        """End any process that could still write the offsets of a source."""
+        async with _as_connector(name):
+            await self._connect.fence_producers(name)
+
     async def _store(self, name: str, offsets: list[StoredOffset]) -> None:
-        """Write the offsets of a source, after the end of any process that could still write its own."""
-        await self._connect.fence_producers(name)
+        """Write the offsets of a source, to its own topic if it has one, and to the worker's."""
+        settings = self._connect.settings
         records = tuple(offset_record(name, entry.partition, entry.offset) for entry in offsets)
-        if records:
-            await self._connect.submit_offsets(lambda: Decision(records=records, response=True))
+        if not records:
+            return
+        async with _as_connector(name):
+            if (topic := self._own_topic(name)) is not None:
+                await topic.create(settings.offsets_replicas_max or settings.replicas_max)
+                await topic.write(records)
+        await self._connect.submit_offsets(lambda: Decision(records=records, response=True))
+
+    def _own_topic(self, name: str) -> OffsetsTopic | None:
+        """Raises ``ConfigError``."""
+        # Without the setting, the offsets of a connector whose plugin is missing are accessible too.
+        if OFFSETS_TOPIC not in self._connect.configs.find(name):
+            return None
+        values, clients = self._connect.configured(name)
+        topic = own_offsets_topic(values, self._connect.settings.offsets_topic)
+        return None if topic is None else OffsetsTopic(topic, clients)
 
     async def _commit(self, name: str, offsets: list[StoredOffset]) -> None:
         """Commit the offsets of a sink's group."""
@@ -107,12 +142,11 @@ class OffsetsApi:
     @asynccontextmanager
     async def _sink_admin(self, name: str) -> AsyncIterator[tuple[Admin, str]]:
         """Yield a client for the cluster that has a sink's offsets, and its consumer group."""
-        settings = self._connect.settings
-        config = ConnectorConfig(self._connect.configs.find(name), settings.restrictions, stored=True)
-        clients = settings.connector_clients.overridden(config.values)
-        elsewhere = "bootstrap.servers" in config.values["consumer.override.*"]
-        async with Admin.from_config(clients.consumer_admin if elsewhere else clients.admin) as admin:
-            yield admin, sink_group(name, clients.consumer)
+        async with _as_connector(name):
+            values, clients = self._connect.configured(name)
+            elsewhere = "bootstrap.servers" in values["consumer.override.*"]
+            async with Admin.from_config(clients.consumer_admin if elsewhere else clients.admin) as admin:
+                yield admin, sink_group(name, clients.consumer)
 
     async def _stopped(self, request: Request) -> str:
         """Return the name of a stopped connector once its tasks have ended. Raises ``HttpError``."""
@@ -131,6 +165,22 @@ class OffsetsApi:
                 raise HttpError(409, f"Connector {name} is still stopping: try again in a moment")
             await asyncio.sleep(0.05)
         return name
+
+
+@asynccontextmanager
+async def _as_connector(name: str) -> AsyncIterator[None]:
+    """Raise ``HttpError`` for what keeps a connector's own clients from their work."""
+    try:
+        async with asyncio.timeout(CLIENT_SECONDS):
+            yield
+    except (ConfigError, PermanentError) as error:
+        raise HttpError(400, f"The offsets of {name} are not accessible: {error}") from None
+    except KafkaError as error:
+        if not is_rejection(error):
+            raise
+        raise HttpError(500, f"Kafka has rejected the clients of {name}: {error}") from None
+    except TimeoutError:
+        raise HttpError(503, f"The offsets of {name} were not accessible within {CLIENT_SECONDS:g} s") from None
 
 
 def _topic_partition(partition: dict[str, Any]) -> TopicPartition:

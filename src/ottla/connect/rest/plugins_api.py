@@ -7,9 +7,11 @@ from starlette.responses import Response
 
 from ottla.connect.config.connector_config import ConnectorPlugin, definition_of, problems
 from ottla.connect.config.secrets import restored
+from ottla.connect.config.worker_settings import WorkerSettings
 from ottla.connect.connectors import CONNECTORS
 from ottla.connect.converters import CONVERTERS
 from ottla.connect.plugins import Plugin, Plugins
+from ottla.connect.rest.access import Access
 from ottla.connect.rest.config_infos import config_infos, key_infos
 from ottla.connect.rest.herder import Herder
 from ottla.connect.runtime.config_store import texts
@@ -19,6 +21,7 @@ from ottla.connect.transforms import PREDICATES, TRANSFORMS
 from ottla.runtime.logging import get_logger
 from ottla.services.http import HttpError, json_response, path_value, read_json
 from ottla.services.pool.errors import JobUnavailableError, RemoteError
+from ottla.services.security.routes import caller_of
 
 log = get_logger(__name__)
 
@@ -33,8 +36,9 @@ OTHER_PLUGINS: Final[dict[str, Plugins[Any]]] = {
 class PluginsApi:
     """The routes below ``/connector-plugins``."""
 
-    def __init__(self, connect: Herder) -> None:
+    def __init__(self, connect: Herder, access: Access) -> None:
         self._connect = connect
+        self._access = access
 
     async def every(self, request: Request) -> Response:
         listed = []
@@ -58,22 +62,29 @@ class PluginsApi:
 
     async def validate(self, request: Request) -> Response:
         plugin, config = await _read_config(request)
-        errors = problems({"name": ""} | self._with_secrets(config), self._connect.settings.restrictions)
+        settings = await self._settings_for(request, config.get("name", ""))
+        errors = problems({"name": ""} | self._with_secrets(config), settings.restrictions)
         return json_response(config_infos(plugin, config, errors))
 
     async def check(self, request: Request) -> Response:
         """Check the other system of a source. Kafka Connect does not have this route."""
         connect = self._connect
         plugin, config = await _read_config(request)
+        settings = await self._settings_for(request, config.get("name", plugin.simple_name))
         config = {"name": plugin.simple_name} | self._with_secrets(config)
         connect.configs.validate(config)
         if plugin.load().kind != "source":
             return json_response(PreflightReport(checked=False))
         try:
-            report = await preflight(connect.pool, connect.settings, config, connect.offsets.every(config["name"]))
+            report = await preflight(connect.pool, settings, config, connect.offsets.every(config["name"]))
         except (RemoteError, JobUnavailableError) as error:
             raise HttpError(503, f"the check could not be run: {error}") from None
         return json_response(report)
+
+    async def _settings_for(self, request: Request, name: str) -> WorkerSettings:
+        """Return the settings with which a connector would run. Raises ``HttpError`` unless the caller manages it."""
+        await self._access.require_manager(caller_of(request), name)
+        return self._connect.settings.of_team(self._connect.configs.team_of(name))
 
     def _with_secrets(self, config: dict[str, str]) -> dict[str, str]:
         return restored(config, self._connect.configs.connectors.get(config.get("name", ""), {}))

@@ -79,7 +79,8 @@ class _Verification:
         self._connect = connect
         self._name = name
         self._config = config
-        task = task_specification(connect.settings, name, connect.settings.with_converters(config))
+        settings = connect.settings.of_team(connect.configs.teams.get(name))
+        task = task_specification(settings, name, settings.with_converters(config))
         self._specification = VerifySpecification(task, request)
 
     async def run(self) -> None:

@@ -1,7 +1,7 @@
 """The config topic, in the format of Java's workers: the connectors, and what should happen to them.
 
 Tasks have no configurations of their own here. Every worker derives their number from the connector's configuration.
-The fields ``ottla.author``, ``ottla.revocation`` (decision 0070) and ``ottla.restored`` are ignored by Java's workers.
+Java's workers ignore the fields ``ottla.*``: the author, a revocation, the team and a restore (decisions 0070, 0100).
 """
 
 from collections.abc import Callable, Mapping
@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Struct, field
 
 from ottla.connect.api.errors import ConfigError
-from ottla.connect.config.connector_config import ConnectorConfig, Restrictions, task_count
+from ottla.connect.config.connector_config import ConnectorConfig, Restrictions, errors_in, task_count
 from ottla.connect.config.secrets import restored
 from ottla.connect.runtime.stored_json import TaskId, json_record, read_value, set_or_delete
 from ottla.connect.tasks.messages import Recapture
@@ -29,6 +29,18 @@ class Restart(Struct, frozen=True):
 
     offset: int
     only_failed: bool
+
+
+class Author(Struct, frozen=True):
+    """The user that changes a connector."""
+
+    principal: str | None = None
+    """None if its permissions cannot be checked later."""
+    is_member: bool = False
+    """True unless the user is an administrator."""
+
+
+NO_AUTHOR: Final = Author()
 
 
 class Stored(Struct, frozen=True):
@@ -57,6 +69,10 @@ class Configs:
         """The connector and the request, if the last record asks for a repair."""
         self.authors: dict[str, str] = {}
         """For a connector, the principal whose permissions are checked while it exists."""
+        self.members: set[str] = set()
+        """The connectors whose author has acted as a member of their team, not as an administrator."""
+        self.teams: dict[str, str] = {}
+        """For a connector, the team to which it is confined. That is decided when it is created, and never changes."""
         self.revoked: dict[str, str] = {}
         """For a connector, the reason of a pause for a permission that its author has lost."""
         self.restored: set[str] = set()
@@ -65,13 +81,27 @@ class Configs:
         """Of the last record."""
         self._targets: dict[str, TargetState] = {}
         self._changed = changed
-        self._restrictions = restrictions
+        self._restrictions = restrictions or Restrictions()
 
     def find(self, name: str) -> dict[str, str]:
         """Return the configuration of a connector. Raises ``HttpError`` if there is none."""
         if name not in self.connectors:
             raise HttpError(404, f"Connector {name} not found")
         return self.connectors[name]
+
+    def namespace_of(self, name: str) -> str | None:
+        """Return the team of this worker with whose prefix a name starts."""
+        team, dot, _ = name.partition(".")
+        return team if dot and team in self._restrictions.teams else None
+
+    def team_of(self, name: str) -> str | None:
+        """Return the team of a connector, or the one that it would get. One that is older than the team has none."""
+        return self.teams.get(name) if name in self.connectors else self.namespace_of(name)
+
+    def require_team(self, name: str) -> None:
+        """Raise ``HttpError`` if a connector runs with the worker's credentials."""
+        if self.team_of(name) is None:
+            raise HttpError(403, f"not authorized: {name} is older than its team, and belongs to the administrators")
 
     def target(self, name: str) -> TargetState:
         return self._targets.get(name, "STARTED")
@@ -86,9 +116,11 @@ class Configs:
         *,
         new: bool = False,
         state: TargetState | None = None,
-        author: str | None = None,
+        author: Author = NO_AUTHOR,
     ) -> Decision[TopicRecord, Stored]:
         """Create or change a connector. Raises ``HttpError``."""
+        if author.is_member:
+            self.require_team(name)
         if new and name in self.connectors:
             raise HttpError(409, f"Connector {name} already exists")
         if not name.strip() or not name.isprintable():
@@ -103,13 +135,16 @@ class Configs:
                 400, f"Connector name configuration ({given}) doesn't match connector name in the URL ({name})"
             )
         warnings = self.validate(properties)
-        records = [json_record(f"connector-{name}", _Properties(properties, author))]
+        self._check_task_limit(name, properties)
+        records = [self._connector_record(name, properties, author)]
         if state is not None:
             # Before the configuration: no worker may start the connector in between.
             records.insert(0, _target_record(name, state))
         return Decision(records=tuple(records), response=Stored(name not in self.connectors, warnings))
 
-    def change(self, name: str, changes: Mapping[str, Any], author: str | None = None) -> Decision[TopicRecord, Stored]:
+    def change(
+        self, name: str, changes: Mapping[str, Any], author: Author = NO_AUTHOR
+    ) -> Decision[TopicRecord, Stored]:
         """Change some settings of a connector; those that become None are removed. Raises ``HttpError``."""
         merged = {**self.find(name), **changes}
         return self.put(name, {key: value for key, value in merged.items() if value is not None}, author=author)
@@ -118,11 +153,11 @@ class Configs:
         self.find(name)
         return _written(json_record(f"connector-{name}", None), json_record(f"target-state-{name}", None))
 
-    def set_target(self, name: str, state: TargetState, author: str | None = None) -> Decision[TopicRecord, bool]:
+    def set_target(self, name: str, state: TargetState, author: Author = NO_AUTHOR) -> Decision[TopicRecord, bool]:
         """Pause, stop or resume a connector. A revoked one gets ``author`` when it is resumed."""
         config, revocation = self.find(name), self.revoked.get(name)
         if state == "STARTED" and revocation is not None:
-            return _written(json_record(f"connector-{name}", _Properties(config, author)), _target_record(name, state))
+            return _written(self._connector_record(name, config, author), _target_record(name, state))
         return _written(_target_record(name, state, revocation, restored=state != "STARTED" and name in self.restored))
 
     def revoke(self, name: str, author: str, reason: str) -> Decision[TopicRecord, bool]:
@@ -134,6 +169,22 @@ class Configs:
     def pause_restored(self) -> list[TopicRecord]:
         """Return the records that keep all connectors of a restored cluster from running."""
         return [self._pause_record(name, self.revoked.get(name), restored=True) for name in self.connectors]
+
+    def _connector_record(self, name: str, properties: dict[str, str], author: Author) -> TopicRecord:
+        stored = _Properties(properties, author.principal, author.is_member, self.team_of(name))
+        return json_record(f"connector-{name}", stored)
+
+    def _check_task_limit(self, name: str, properties: Mapping[str, str]) -> None:
+        team = self._restrictions.of_team(self.team_of(name)).team
+        if team is None:
+            return
+        others = sum(
+            self.task_counts[other] for other, owner in self.teams.items() if owner == team.name and other != name
+        )
+        count = task_count(properties)
+        if count > self.task_counts.get(name, 0) and others + count > team.tasks_max:
+            limit = f"{team.setting('tasks.max')} is {team.tasks_max}"
+            raise HttpError(400, f"The team's connectors would have {others + count} tasks, and {limit}")
 
     def _pause_record(self, name: str, revocation: str | None, *, restored: bool) -> TopicRecord:
         state: TargetState = "STOPPED" if self.target(name) == "STOPPED" else "PAUSED"
@@ -165,6 +216,10 @@ class Configs:
             stored = read_value(record, _Properties)
             self._set_connector(name, None if stored is None else texts(stored.properties))
             set_or_delete(self.authors, name, stored and stored.author)
+            set_or_delete(self.teams, name, stored and stored.team)
+            self.members.discard(name)
+            if stored is not None and stored.is_member:
+                self.members.add(name)
         elif (name := key.removeprefix("target-state-")) != key:
             target = read_value(record, _Target)
             set_or_delete(self._targets, name, target and (target.newer or target.state))
@@ -198,10 +253,10 @@ class Configs:
     def validate(self, properties: Mapping[str, str]) -> list[str]:
         """Return the warnings about a configuration. Raises ``HttpError`` with its errors."""
         try:
-            config = ConnectorConfig(properties, self._restrictions)
+            config = ConnectorConfig(properties, self._restrictions.of_team(self.team_of(properties["name"])))
             errors = config.errors
         except ConfigError as error:
-            errors = [error]
+            errors = errors_in(error)
         if errors:
             listed = "\n".join(map(str, errors))
             raise HttpError(
@@ -213,6 +268,8 @@ class Configs:
 class _Properties(Struct, omit_defaults=True):
     properties: dict[str, Any]
     author: str | None = field(default=None, name="ottla.author")
+    is_member: bool = field(default=False, name="ottla.author.is.member")
+    team: str | None = field(default=None, name="ottla.team")
 
 
 class _Target(Struct, omit_defaults=True):

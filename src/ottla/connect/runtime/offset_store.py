@@ -2,10 +2,8 @@
 
 from typing import Any
 
-import msgspec
-
-from ottla.connect.runtime.stored_json import read_value, set_or_delete
-from ottla.connect.tasks.offsets import partition_key
+from ottla.connect.runtime.stored_json import set_or_delete
+from ottla.connect.tasks.offsets import partition_key, read_offset_record
 from ottla.services.topic_machine import TopicRecord
 
 
@@ -22,7 +20,6 @@ class Offsets:
     def apply(self, record: TopicRecord, offset: int) -> None:
         """Fold one record of the topic. Raises ``ValueError`` for one that is not understood."""
         del offset
-        connector, partition = msgspec.json.decode(record.key, type=tuple[str, dict[str, Any]])
-        value = read_value(record, dict[str, Any])
+        connector, partition, value = read_offset_record(record)
         entry = None if value is None else {"partition": partition, "offset": value}
         set_or_delete(self._offsets.setdefault(connector, {}), partition_key(partition), entry)

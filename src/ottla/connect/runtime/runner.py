@@ -27,6 +27,7 @@ from ottla.connect.tasks.messages import (
     Failed,
     FenceRequest,
     LevelsRequest,
+    OffsetsCopy,
     OffsetsRequest,
     Progress,
     Recapture,
@@ -41,6 +42,7 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.services.pool.errors import JobUnavailableError
 from ottla.services.pool.job import Job
 from ottla.services.pool.pool import WorkerPool
+from ottla.services.topic_machine import TopicRecord
 
 log = get_logger(__name__)
 
@@ -66,6 +68,8 @@ class RunnerHost(Protocol):
         """Return the offsets of a connector, once all transactions of its earlier runs have ended."""
         ...
 
+    async def copy_offsets(self, records: Sequence[TopicRecord]) -> None: ...
+
     def earlier_drops(self, task: TaskId) -> TaskHealth: ...
 
     def status_changed(self, runner: "Runner") -> None: ...
@@ -76,9 +80,12 @@ class RunnerHost(Protocol):
 class Runner:
     """Runs a task in the worker pool until it is stopped."""
 
-    def __init__(self, task: TaskId, task_count: int, config: Mapping[str, str], host: RunnerHost) -> None:
+    def __init__(
+        self, task: TaskId, task_count: int, config: Mapping[str, str], host: RunnerHost, team: str | None = None
+    ) -> None:
         self.task = task
         self.config = dict(config)
+        self.team = team
         self.state: State = "UNASSIGNED"
         self.trace: str | None = None
         self.health = replace(host.earlier_drops(task), stalled_since_ms=_now_ms())
@@ -88,7 +95,9 @@ class Runner:
         """Whether a run of this sink task renews its offsets itself."""
         self._task_count = task_count
         self._host = host
-        specification = task_specification(host.settings, task.connector, self.config, task.task, task_count)
+        specification = task_specification(
+            host.settings.of_team(team), task.connector, self.config, task.task, task_count
+        )
         # A connector with one task is mostly idle. One with several has asked for several cores.
         self._job = Job(host.pool, f"task {task}", ENTRY_POINT, specification, light=task_count == 1)
         self._job.serve(TaskMessage, self._answer)
@@ -131,6 +140,8 @@ class Runner:
                 await self._host.fence_earlier_tasks(self.task.connector, self._task_count)
             case OffsetsRequest():
                 return await self._host.settled_offsets(self.task.connector)
+            case OffsetsCopy():
+                await self._host.copy_offsets(message.records)
             case TakeoverRequest():
                 self.holds_offsets = True
                 async with self._host.sink_offsets.lock(self.task.connector):

@@ -61,7 +61,8 @@ class SinkOffsetKeeper:
         # Asked once, after the offsets are read: a run that takes them over later waits for the lock.
         idle = cache(lambda: set(idle_tasks()))
         stored = self._configs.connectors.get(name, {})
-        clients = self._settings.connector_clients
+        settings = self._settings.of_team(self._configs.teams.get(name))
+        clients = settings.connector_clients
         masked: Callable[[str], str] = partial(without_secrets, config=stored)
         try:
             kind = kind_of(stored)
@@ -69,7 +70,7 @@ class SinkOffsetKeeper:
                 return
             # A connector whose plugin is missing has its offsets in the default place, if anywhere.
             if kind == "sink":
-                restrictions = self._settings.restrictions
+                restrictions = settings.restrictions
                 config = ConnectorConfig(stored, restrictions, stored=True)
                 masked = config.without_secrets
                 for refusal in override_errors(config.values, restrictions.override_policy, restrictions.directories):

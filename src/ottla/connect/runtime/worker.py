@@ -183,7 +183,8 @@ class Worker:
             self._restarted_at = self._configs.offset
             for task in filter(self._should_run, sorted(self._assigned - self.runners.keys())):
                 count = self._configs.task_counts[task.connector]
-                self.runners[task] = runner = Runner(task, count, self._config(task.connector), self._host)
+                team = self._configs.teams.get(task.connector)
+                self.runners[task] = runner = Runner(task, count, self._config(task.connector), self._host, team)
                 runner.start(self._supervisor)
 
     def _has_to_stop(self, runner: Runner) -> bool:
@@ -191,7 +192,9 @@ class Worker:
         for request in filter(None, map(self._configs.restarts.get, [(name, None), (name, number)])):
             if request.offset > self._restarted_at and (runner.state == "FAILED" or not request.only_failed):
                 return True
-        return not self._should_run(runner.task) or runner.config != self._config(name)
+        if not self._should_run(runner.task):
+            return True
+        return runner.config != self._config(name) or runner.team != self._configs.teams.get(name)
 
     def _should_run(self, task: TaskId) -> bool:
         name = task.connector
@@ -223,4 +226,4 @@ class Worker:
         return [task for name in self._configs.connectors for task in self._configs.tasks(name)]
 
     def _config(self, name: str) -> dict[str, str]:
-        return self._settings.with_converters(self._configs.connectors[name])
+        return self._settings.of_team(self._configs.teams.get(name)).with_converters(self._configs.connectors[name])

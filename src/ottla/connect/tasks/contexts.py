@@ -34,6 +34,7 @@ class Context:
         self.task_count = task_count
         self.config: Mapping[str, str] = config.text
         self.directories = config.restrictions.directories
+        self.is_confined = config.is_confined
         self.kafka = kafka
         self.reason: str | None = None
         """What the task is waiting for."""

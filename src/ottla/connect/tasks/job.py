@@ -18,6 +18,7 @@ from ottla.connect.tasks.messages import (
     Failed,
     FenceRequest,
     LevelsRequest,
+    OffsetsCopy,
     OffsetsRequest,
     Progress,
     RecaptureCall,
@@ -30,6 +31,7 @@ from ottla.connect.tasks.source import run_source
 from ottla.services.errors import causes, describe, is_rejection
 from ottla.services.pool.context import JobContext
 from ottla.services.pool.errors import encodable
+from ottla.services.topic_machine import TopicRecord
 
 DEFECTS: Final = (AssertionError, AttributeError, NameError, TypeError, LookupError)
 """Exceptions that indicate a bug: the log shows their traceback."""
@@ -87,6 +89,10 @@ class _Owner:
     async def source_offsets(self) -> list[tuple[SourcePartition, SourceOffset]]:
         entries = await self._context.call(OffsetsRequest(), list[dict[str, Any]])
         return [(entry["partition"], entry["offset"]) for entry in entries]
+
+    async def copy_offsets(self, records: list[TopicRecord]) -> None:
+        if records:
+            await self._context.emit(OffsetsCopy(records))
 
     async def take_over_offsets(self) -> None:
         await self._context.emit(TakeoverRequest())

@@ -11,7 +11,9 @@ from ottla.connect.api.findings import Finding
 from ottla.connect.config.allowed_directories import AllowedDirectories
 from ottla.connect.config.client_settings import ConnectorClients
 from ottla.connect.config.connector_config import Restrictions
+from ottla.connect.config.teams import Team
 from ottla.connect.config.worker_settings import WorkerSettings
+from ottla.services.topic_machine import TopicRecord
 
 ENTRY_POINT: Final = "ottla.connect.tasks.job:run_task"
 PREFLIGHT_ENTRY_POINT: Final = "ottla.connect.tasks.preflight:run_preflight"
@@ -29,14 +31,21 @@ class TaskSpecification(Struct, frozen=True, kw_only=True):
     allowed_directories: tuple[str, ...]
     providers: dict[str, str]
     override_policy: str
+    team: Team | None
     group_id: str
     offsets_topic: str
+    offsets_replicas_max: int
     call_timeout_ms: int
 
     @property
     def restrictions(self) -> Restrictions:
         directories = AllowedDirectories(tuple(map(Path, self.allowed_directories)))
-        return Restrictions(directories=directories, providers=self.providers, override_policy=self.override_policy)
+        return Restrictions(
+            directories=directories if self.team is None else self.team.allowed_directories,
+            providers=self.providers,
+            override_policy=self.override_policy,
+            team=self.team,
+        )
 
 
 def task_specification(
@@ -52,8 +61,10 @@ def task_specification(
         allowed_directories=tuple(map(str, settings.restrictions.directories.directories)),
         providers=dict(settings.restrictions.providers),
         override_policy=settings.restrictions.override_policy,
+        team=settings.restrictions.team,
         group_id=settings.group_id,
         offsets_topic=settings.offsets_topic,
+        offsets_replicas_max=settings.offsets_replicas_max or settings.replicas_max,
         call_timeout_ms=settings.call_timeout_ms,
     )
 
@@ -80,6 +91,12 @@ class FenceRequest(Struct, frozen=True, tag=True):
 
 class OffsetsRequest(Struct, frozen=True, tag=True):
     """Asks for the offsets of a source, once all transactions of its earlier runs have ended."""
+
+
+class OffsetsCopy(Struct, frozen=True, tag=True):
+    """Asks to write offsets of a source with its own topic to the worker's topic too."""
+
+    records: list[TopicRecord]
 
 
 class TakeoverRequest(Struct, frozen=True, tag=True):
@@ -150,4 +167,4 @@ class Counts(Struct):
     retries: int = 0
 
 
-TaskMessage = FenceRequest | OffsetsRequest | TakeoverRequest | LevelsRequest | Progress | Failed
+TaskMessage = FenceRequest | OffsetsRequest | OffsetsCopy | TakeoverRequest | LevelsRequest | Progress | Failed

@@ -20,6 +20,13 @@ def offset_record(connector: str, partition: SourcePartition, offset: SourceOffs
     return TopicRecord(msgspec.json.encode([connector, partition]), value)
 
 
+def read_offset_record(record: TopicRecord) -> tuple[str, dict[str, Any], dict[str, Any] | None]:
+    """Return the arguments of ``offset_record``. Raises ``ValueError``."""
+    connector, partition = msgspec.json.decode(record.key, type=tuple[str, dict[str, Any]])
+    offset = None if record.value is None else msgspec.json.decode(record.value, type=dict[str, Any] | None)
+    return connector, partition, offset
+
+
 def transactional_id(group_id: str, connector: str, task: int) -> str:
     """Return the id of a source's producer."""
     return f"{group_id}-{connector}-{task}"

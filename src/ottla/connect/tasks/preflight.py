@@ -25,7 +25,8 @@ async def run_preflight(context: JobContext) -> None:
     """Send one ``PreflightReport`` to the owner."""
     given = context.specification(PreflightSpecification)
     config = ConnectorConfig(given.task.config, given.task.restrictions)
-    task_context = SourceTaskContext(config, ErrorPolicy(config, 0), given.task.clients.admin, 0, 1)
+    clients = given.task.clients.overridden(config.values)
+    task_context = SourceTaskContext(config, ErrorPolicy(config, 0), clients.admin, 0, 1)
     task_context.dry_run = True
     task_context.restore((entry["partition"], entry["offset"]) for entry in given.offsets)
     thread = TaskThread(f"preflight {config.name}", call_seconds=CHECK_SECONDS)

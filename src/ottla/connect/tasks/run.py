@@ -22,6 +22,7 @@ from ottla.runtime.backoff import Backoff
 from ottla.runtime.futures import wait_for
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.errors import describe, is_retriable
+from ottla.services.topic_machine import TopicRecord
 
 IDLE_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 0.3
@@ -44,6 +45,10 @@ class Owner(Protocol):
 
     async def source_offsets(self) -> list[tuple[SourcePartition, SourceOffset]]:
         """Return the connector's offsets, once all transactions of earlier runs have ended."""
+        ...
+
+    async def copy_offsets(self, records: list[TopicRecord]) -> None:
+        """Write records to the worker's offsets topic. Raises ``RemoteError``."""
         ...
 
     async def take_over_offsets(self) -> None:

@@ -18,11 +18,12 @@ from msgspec import Struct
 from ottla.client import Admin, Producer, ProducerRecord, Receipt
 from ottla.connect.api.connector import SourceConnector, SourceTask
 from ottla.connect.api.errors import PermanentError
-from ottla.connect.api.records import SourceRecord
+from ottla.connect.api.records import SourceOffset, SourcePartition, SourceRecord
 from ottla.connect.tasks.background import BackgroundWrite
 from ottla.connect.tasks.contexts import OffsetUpdates, SourceTaskContext
 from ottla.connect.tasks.messages import RECAPTURE_PARTITION, Recapture
 from ottla.connect.tasks.offsets import offset_record, transactional_id
+from ottla.connect.tasks.offsets_topic import OffsetsTopic, own_offsets_topic
 from ottla.connect.tasks.output import KafkaTopics, TaskOutput
 from ottla.connect.tasks.pipeline import Outgoing, Pipeline
 from ottla.connect.tasks.run import IDLE_SECONDS, Run
@@ -67,10 +68,26 @@ async def run_source(run: Run) -> None:
     async with producer:
         context = SourceTaskContext(run.config, run.policy, run.clients.admin, given.task, given.task_count)
         context.output = TaskOutput(pipeline, KafkaTopics(run.clients))
-        context.restore(await run.owner.source_offsets())
+        context.restore(await _stored_offsets(run))
         task = await run.thread.call(lambda: connector.open(values, context))
         async with run.running(context, lambda: _close(task, context)):
             await _Source(run, task, context, pipeline, _Transactions(run, producer, task)).run()
+
+
+async def _stored_offsets(run: Run) -> list[tuple[SourcePartition, SourceOffset]]:
+    given = run.specification
+    workers = await run.owner.source_offsets()
+    name = own_offsets_topic(run.config.values, given.offsets_topic)
+    if name is None:
+        return workers
+    topic = OffsetsTopic(name, run.clients)
+    await topic.create(given.offsets_replicas_max)
+    entries = await topic.read(given.name, settled=True)
+    own = [(entry["partition"], entry["offset"]) for entry in entries]
+    # A kill after a commit leaves the copy behind. Another task might be writing newer copies right now.
+    if given.task_count == 1:
+        await run.owner.copy_offsets([offset_record(given.name, *pair) for pair in own if pair not in workers])
+    return [*workers, *own]
 
 
 def _close(task: SourceTask, context: SourceTaskContext) -> None:
@@ -256,12 +273,17 @@ class _Transactions:
 
     async def _commit(self, commit: _Commit) -> _Commit:
         given = self._run.specification
-        for partition, offset in commit.offsets.values():
-            record = offset_record(given.name, partition, offset)
-            await self._producer.send_soon(given.offsets_topic, record.value, key=record.key)
+        own_topic = own_offsets_topic(self._run.config.values, given.offsets_topic)
+        records = [offset_record(given.name, partition, offset) for partition, offset in commit.offsets.values()]
+        for record in records:
+            await self._producer.send_soon(own_topic or given.offsets_topic, record.value, key=record.key)
+        if own_topic is not None:
+            await self._run.owner.copy_offsets([record for record in records if record.value is None])
         await self._producer.commit_transaction()
         self._run.has_committed = True
         self._open = None
+        if own_topic is not None:
+            await self._run.owner.copy_offsets([record for record in records if record.value is not None])
         return commit
 
 

@@ -4,7 +4,7 @@ import asyncio
 import inspect
 from collections.abc import Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from ottla.client import OAuthBearer
 from ottla.client._internal import Sasl, security_options
@@ -15,6 +15,9 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
     from ottla.runtime.tls.server import ServerTls
+
+TEAMS_HEADER: Final = "Ottla-Teams"
+"""With it, Connect tells a SQL server that it has teams, and checks the ACLs of each user."""
 
 
 class Peers:

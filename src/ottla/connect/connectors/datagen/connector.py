@@ -10,6 +10,7 @@ from ottla.connect.api import (
     ConfigError,
     Header,
     PermanentError,
+    Remote,
     SourceConnector,
     SourceContext,
     SourceRecord,
@@ -61,6 +62,10 @@ class DatagenConnector(SourceConnector):
                 _model(config, given[0], config["schema.string"] or QUICKSTARTS[config["quickstart"]].schema)
             except ConfigError as error:
                 yield error
+
+    def confine(self, config: Values) -> list[Remote]:
+        del config
+        return []
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return [("schema.filename", config["schema.filename"])] if config["schema.filename"] else []

@@ -4,7 +4,7 @@ from abc import abstractmethod
 from collections.abc import Iterator
 from typing import ClassVar
 
-from ottla.connect.api import ConfigError, SinkConnector, SinkContext, Values
+from ottla.connect.api import ConfigError, Remote, SinkConnector, SinkContext, Values
 from ottla.connect.connectors.elasticsearch.actions import DataStreams, Layout, check_name
 from ottla.connect.connectors.elasticsearch.cluster import Cluster
 from ottla.connect.connectors.elasticsearch.settings import (
@@ -42,6 +42,10 @@ class _BulkConnector(SinkConnector):
             yield config.error("write.method", "data streams are append-only: use insert")
         if layout.data_streams is not None and config["behavior.on.null.values"] == "delete":
             yield ConfigError("behavior.on.null.values", "data streams are append-only: use ignore or fail")
+
+    def confine(self, config: Values) -> list[Remote]:
+        nodes = [Remote.of_url("connection.url", url) for url in config["connection.url"]]
+        return nodes + self.transport.remotes(config)
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return self.transport.files(config)

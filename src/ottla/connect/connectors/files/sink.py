@@ -12,7 +12,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
-from ottla.connect.api import SinkConnector, SinkContext, SinkRecord, SinkTask
+from ottla.connect.api import Remote, SinkConnector, SinkContext, SinkRecord, SinkTask
 from ottla.connect.config.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.values.json_numbers import encode_json
@@ -28,6 +28,10 @@ class FileSinkConnector(SinkConnector):
     """Apache Kafka's FileStreamSinkConnector."""
 
     settings: ClassVar[Definition] = SETTINGS
+
+    def confine(self, config: Values) -> list[Remote]:
+        del config
+        return []
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return [("file", config["file"])] if "file" in config else []

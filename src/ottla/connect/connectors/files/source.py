@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import ClassVar, Final
 from zlib import crc32
 
-from ottla.connect.api import SourceConnector, SourceContext, SourceRecord, SourceTask
+from ottla.connect.api import Remote, SourceConnector, SourceContext, SourceRecord, SourceTask
 from ottla.formats.types.model import DataType
 from ottla.runtime.logging import get_logger
 from ottla.settings.definition import Definition, Values
@@ -37,6 +37,10 @@ class FileSourceConnector(SourceConnector):
     """Apache Kafka's FileStreamSourceConnector."""
 
     settings: ClassVar[Definition] = SETTINGS
+
+    def confine(self, config: Values) -> list[Remote]:
+        del config
+        return []
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return [("file", config["file"])] if "file" in config else []

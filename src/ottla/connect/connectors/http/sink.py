@@ -5,7 +5,7 @@ from functools import partial
 from time import monotonic
 from typing import Final
 
-from ottla.connect.api import ConfigError, RetriableError, SinkConnector, SinkContext, SinkRecord, Values
+from ottla.connect.api import ConfigError, Remote, RetriableError, SinkConnector, SinkContext, SinkRecord, Values
 from ottla.connect.connectors.http.oauth import Tokens
 from ottla.connect.connectors.http.reporter import Reporter, report_topics, reporter_errors, reporter_files
 from ottla.connect.connectors.http.requests import Part, Request, Requests
@@ -54,6 +54,12 @@ class HttpSinkConnector(SinkConnector):
                     yield ConfigError(name, f"auth.type={auth_type} needs this setting")
                 elif config["auth.type"] != auth_type and config[name]:
                     config.warnings.append(f"{name} has no effect: auth.type is not {auth_type}")
+
+    def confine(self, config: Values) -> Iterator[Remote]:
+        yield Remote.of_url("http.api.url", Requests(config).url.origin.url)
+        if config["oauth2.token.url"]:
+            yield Remote.of_url("oauth2.token.url", config["oauth2.token.url"])
+        yield from TRANSPORT.remotes(config)
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return TRANSPORT.files(config) + reporter_files(config)

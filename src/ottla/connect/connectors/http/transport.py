@@ -6,7 +6,7 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from ottla.client._internal import concerns_security, tls_settings
-from ottla.connect.api import ConfigError, Setting, TaskContext, Type, Values
+from ottla.connect.api import ConfigError, Remote, Setting, TaskContext, Type, Values
 from ottla.runtime.http_client import Endpoint, HttpClient, environment_proxy, parse_endpoint
 from ottla.settings.setting import group
 
@@ -58,6 +58,11 @@ class Transport(Struct, frozen=True, kw_only=True):
                 parse_endpoint(proxy)
             except ValueError as error:
                 yield ConfigError(f"{self.proxy_prefix}host", str(error))
+
+    def remotes(self, config: Values) -> list[Remote]:
+        """Return the proxy, if the connector names one. Raises ``ConfigError``."""
+        proxy = self._proxy(config)
+        return [] if proxy is None else [Remote.of_url(f"{self.proxy_prefix}host", proxy)]
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return [(self.tls_prefix + name, path) for name, path in self._locations(config).items()]

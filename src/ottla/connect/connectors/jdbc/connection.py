@@ -1,11 +1,13 @@
 """The connection settings that the JDBC source and sinks share, and opening a connection with them."""
 
+from collections.abc import Iterator
 from typing import Final
 
-from ottla.connect.api import ConfigError, Definition, Driver, Setting, Type, Values
+from ottla.connect.api import ConfigError, Definition, Driver, Remote, Setting, Type, Values
 from ottla.connect.config.allowed_directories import AllowedDirectories
 from ottla.connect.connectors.jdbc.databases.address import Address, UnknownParameterError, parse_url
 from ottla.connect.connectors.jdbc.databases.model import Database
+from ottla.connect.connectors.own_credentials import confined_keywords, own_credential_error
 from ottla.formats.java.datetimes.zones import zone_of
 from ottla.settings.setting import Support, ignored
 
@@ -94,14 +96,28 @@ def connection_files(config: Values) -> list[tuple[str, str]]:
         return []
 
 
-def connect(address: Address, directories: AllowedDirectories) -> Database:
+def connection_needs(config: Values) -> Iterator[Remote | ConfigError]:
+    """Yield what a connection needs, for ``Connector.confine``. Raises ``ConfigError``."""
+    address = address_of(config)
+    if address.dialect == "sqlite":
+        yield ConfigError(URL, "SQLite is for administrators: its statements can open any of the worker's files")
+        return
+    hosts, ports = (address.options[name].split(",") for name in ("host", "port"))
+    for host, port in zip(hosts, ports, strict=True):
+        yield Remote(URL, host, int(port))
+    for name in ("user", "password"):
+        if not address.options.get(name):
+            yield own_credential_error(f"connection.{name}")
+
+
+def connect(address: Address, directories: AllowedDirectories, *, is_confined: bool = False) -> Database:
     """Open a connection. Raises the driver's errors."""
     options = address.options | {name: str(directories.resolve(path)) for name, path in address.files.items()}
     match address.dialect:
         case "postgres":
             from ottla.connect.connectors.jdbc.databases.postgres import Postgres  # noqa: PLC0415 - needs an extra
 
-            return Postgres(**options)
+            return Postgres(**(confined_keywords(options) if is_confined else options))
         case "mysql":
             from ottla.connect.connectors.jdbc.databases.mysql import Mysql  # noqa: PLC0415 - needs an extra
 

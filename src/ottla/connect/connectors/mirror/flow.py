@@ -8,7 +8,7 @@ from typing import Any, ClassVar, Final, Literal
 from ottla.client import ErrorCode, KafkaError, NewTopic
 from ottla.client._internal import Kind, applicable, client_options, overridden
 from ottla.client.sync import Admin
-from ottla.connect.api import ConfigError, Definition, SourceConnector, Values
+from ottla.connect.api import ConfigError, Definition, Remote, SourceConnector, Values
 from ottla.connect.connectors.mirror.settings import IDENTITY_POLICY, SETTINGS
 from ottla.formats.java.regex import Regex
 
@@ -123,6 +123,10 @@ class MirrorConnector(SourceConnector):
                     client_options(kind, flow.client(side, kind), "java")
                 except ValueError as error:
                     yield ConfigError(f"{side}.cluster.*", f"for the {kind}: {error}")
+
+    def confine(self, config: Values) -> list[Remote]:
+        del config
+        return []  # The worker checks the settings of Kafka clients itself.
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         prefixes = [setting.name[:-1] for setting in SETTINGS if setting.prefix]

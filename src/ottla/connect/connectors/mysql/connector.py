@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import ClassVar
 
-from ottla.connect.api import ConfigError, Driver, Finding, SourceConnector, SourceContext, SourceTask, Values
+from ottla.connect.api import ConfigError, Driver, Finding, Remote, SourceConnector, SourceContext, SourceTask, Values
 from ottla.connect.connectors.debezium.settings import check_common
 from ottla.connect.connectors.mysql.settings import FILES, SETTINGS
 
@@ -19,6 +19,9 @@ class MySqlConnector(SourceConnector):
         yield from check_common(config, "database")
         if config["gtid.source.includes"] and config["gtid.source.excludes"]:
             yield config.error("gtid.source.excludes", "it cannot be combined with gtid.source.includes")
+
+    def confine(self, config: Values) -> list[Remote]:
+        return [Remote("database.hostname", config["database.hostname"], config["database.port"])]
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return [(name, config[name]) for name in FILES if config[name]]

@@ -1,6 +1,6 @@
 """The connectors: one sink and one source, each with the settings of three providers."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, ClassVar, Final
 from urllib.parse import unquote, urlsplit
@@ -8,6 +8,7 @@ from urllib.parse import unquote, urlsplit
 from ottla.connect.api import (
     ConfigError,
     Driver,
+    Remote,
     SinkConnector,
     SinkContext,
     SinkTask,
@@ -17,7 +18,7 @@ from ottla.connect.api import (
     TaskContext,
     Values,
 )
-from ottla.connect.connectors.objects.providers import AZURE, GCS, S3, Provider
+from ottla.connect.connectors.objects.providers import AZURE, GCS, S3, Provider, s3_needs
 from ottla.connect.connectors.objects.settings import FOLDER_SCHEME, check_path, format_of, given
 from ottla.connect.connectors.objects.sink.settings import sink_errors, sink_settings
 from ottla.connect.connectors.objects.sink.task import ObjectSinkTask
@@ -52,6 +53,12 @@ class _ObjectConnector:
         for key in _FORMAT_SETTINGS:
             if key in config and format_of(config[key]) == "ParquetFormat":
                 yield from _PYARROW.errors(key)
+
+    def confine(self, config: Values) -> Iterable[Remote | ConfigError] | None:
+        if self._folder(config) is not None:
+            return []
+        # The clients of the other clouds prefer some credentials in the environment to those of the configuration.
+        return s3_needs(config) if self.provider is S3 else None
 
     def files(self, config: Values) -> Iterator[tuple[str, str]]:
         if (folder := self._folder(config)) is not None:

@@ -1,7 +1,7 @@
 """The settings that differ between S3, Google Cloud Storage and Azure, and their translation to a ``StoreLocation``."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from configparser import RawConfigParser
 from datetime import timedelta
 from pathlib import Path
@@ -10,8 +10,9 @@ from urllib.parse import quote, urlsplit
 
 from msgspec import Struct
 
-from ottla.connect.api import Setting, Type, Values
+from ottla.connect.api import ConfigError, Remote, Setting, Type, Values
 from ottla.connect.config.allowed_directories import AllowedDirectories
+from ottla.connect.connectors.own_credentials import own_credential_error
 from ottla.runtime.object_store import StoreLocation, check_endpoint
 from ottla.settings.setting import group, ignored, rejected
 
@@ -29,6 +30,7 @@ _AWS_HOST_PROVIDERS: Final = (
     "InstanceProfileCredentialsProvider",
 )
 _AWS_CREDENTIAL_VARIABLES: Final = ("AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE")
+_AWS_TOKEN_VARIABLES: Final = ("AWS_SESSION_TOKEN", "AWS_TOKEN")
 
 
 class Provider(Struct, frozen=True, kw_only=True):
@@ -91,32 +93,56 @@ def _given(**options: Any) -> dict[str, Any]:
 
 def _locate_s3(config: Values, directories: AllowedDirectories) -> StoreLocation:
     del directories
-    bucket, endpoint, client = config["s3.bucket.name"], config["store.url"], _client(config, "s3")
-    is_virtual = config["s3.wan.mode"] or not config["s3.path.style.access.enabled"]
-    if config["s3.wan.mode"]:
-        endpoint = endpoint or "https://s3-accelerate.amazonaws.com"
-    if is_virtual:
-        endpoint = endpoint.replace("://", f"://{bucket}.", 1)
+    client = _client(config, "s3")
     if acl := config["s3.acl.canned"]:
         client["default_headers"] = {"x-amz-acl": acl}
     customer_key, kms_key = config["s3.sse.customer.key"], config["s3.sse.kms.key.id"]
     options = _given(
         region=config["s3.region"],
-        virtual_hosted_style_request=is_virtual,
+        virtual_hosted_style_request=_is_virtual_host(config),
         server_side_encryption="sse-c" if customer_key else "aws:kms" if kms_key else config["s3.ssea.name"],
         sse_customer_key_base64=customer_key,
         sse_kms_key_id=kms_key,
         checksum_algorithm="SHA256" if config["s3.send.digest"] else None,
     )
     return StoreLocation(
-        url=f"s3://{bucket}",
-        endpoint=endpoint,
+        url=f"s3://{config['s3.bucket.name']}",
+        endpoint=_s3_endpoint(config),
         options=options | _aws_keys(config),
         client=client,
         timeout_seconds=_TIMEOUT_SECONDS,
         retries=config["s3.part.retries"],
         backoff_ms=config["s3.retry.backoff.ms"],
     )
+
+
+def _is_virtual_host(config: Values) -> bool:
+    return bool(config["s3.wan.mode"] or not config["s3.path.style.access.enabled"])
+
+
+def _s3_endpoint(config: Values) -> str:
+    """Return an empty text for the default of ``obstore``."""
+    endpoint: str = config["store.url"]
+    if config["s3.wan.mode"]:
+        endpoint = endpoint or "https://s3-accelerate.amazonaws.com"
+    if _is_virtual_host(config):
+        endpoint = endpoint.replace("://", f"://{config['s3.bucket.name']}.", 1)
+    return endpoint
+
+
+def s3_needs(config: Values) -> Iterator[Remote | ConfigError]:
+    """Yield what a bucket needs, for ``Connector.confine``. Raises ``ConfigError``."""
+    if endpoint := _s3_endpoint(config):
+        yield Remote.of_url("store.url", endpoint)
+    else:
+        yield ConfigError("store.url", "a team's connector names its server, such as https://s3.REGION.amazonaws.com")
+    if proxy := _client(config, "s3").get("proxy_url"):
+        yield Remote.of_url("s3.proxy.url", proxy)
+    if not config["aws.access.key.id"]:
+        yield own_credential_error("aws.access.key.id")
+    # ``obstore`` would send the worker's token along with the connector's keys.
+    if not config["aws.session.token"] and any(map(os.environ.get, _AWS_TOKEN_VARIABLES)):
+        yield own_credential_error("aws.session.token")
 
 
 def _aws_keys(config: Values) -> dict[str, Any]:

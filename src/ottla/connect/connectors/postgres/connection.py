@@ -16,6 +16,7 @@ from psycopg.adapt import Loader
 from psycopg.pq.abc import PGresult
 
 from ottla.connect.api import SourceContext, Values
+from ottla.connect.connectors.own_credentials import confined_keywords
 from ottla.connect.connectors.postgres.literals import decode_text
 from ottla.connect.connectors.postgres.settings import Address, SetupError
 
@@ -84,6 +85,8 @@ class Connection:
             "keepalives_interval": 10,
             "tcp_user_timeout": 60_000,
         }
+        if context.is_confined:
+            options = confined_keywords(options)
         try:
             self._connection = psycopg.connect(**options, autocommit=True, prepare_threshold=None)
         except psycopg.OperationalError as error:

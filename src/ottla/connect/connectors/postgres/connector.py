@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator
 
-from ottla.connect.api import ConfigError, Driver, Finding, SourceConnector, SourceContext, SourceTask, Values
+from ottla.connect.api import ConfigError, Driver, Finding, Remote, SourceConnector, SourceContext, SourceTask, Values
 from ottla.connect.connectors.debezium.settings import check_common
+from ottla.connect.connectors.own_credentials import own_credential_error
 from ottla.connect.connectors.postgres.settings import FILES, SETTINGS, reselected_columns
 
 
@@ -19,6 +20,12 @@ class PostgresConnector(SourceConnector):
             reselected_columns(config)
         except ConfigError as error:
             yield error
+
+    def confine(self, config: Values) -> Iterator[Remote | ConfigError]:
+        yield Remote("database.hostname", config["database.hostname"], config["database.port"])
+        for name in ("database.user", "database.password"):
+            if not config[name]:
+                yield own_credential_error(name)
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return [(name, config[name]) for name in FILES if config[name]]

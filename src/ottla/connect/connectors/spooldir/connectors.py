@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import ClassVar
 
-from ottla.connect.api import ConfigError, SourceConnector, SourceContext
+from ottla.connect.api import ConfigError, Remote, SourceConnector, SourceContext
 from ottla.connect.connectors.spooldir.parsers import CsvParser, JsonParser, LineParser, Parser
 from ottla.connect.connectors.spooldir.schemas import parse_schema
 from ottla.connect.connectors.spooldir.settings import CSV_SETTINGS, JSON_SETTINGS, TEXT_SETTINGS
@@ -25,6 +25,10 @@ class _SpoolDirConnector(SourceConnector):
             for key in ("finished.path", "error.path"):
                 if config[key] and os.path.realpath(config[key]) == os.path.realpath(config["input.path"]):
                     yield ConfigError(key, "it must differ from input.path, or files would be read again")
+
+    def confine(self, config: Values) -> list[Remote]:
+        del config
+        return []
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         keys = ("input.path", "finished.path", "error.path")

@@ -47,9 +47,10 @@ def verify_sink(task: TaskSpecification, config: ConnectorConfig, control: Contr
         raise CannotTell(f"with insert.mode={options.mode} the topics do not determine the rows; only upsert does")
     control.state()
     consumer = task.clients.overridden(config.values).consumer
+    address = address_of(config.values)
     with (
         open_topics(consumer, control) as topics,
-        closing(connect(address_of(config.values), config.restrictions.directories)) as database,
+        closing(connect(address, config.restrictions.directories, is_confined=config.is_confined)) as database,
     ):
         if database.dialect == "mysql":
             # Otherwise INSERT ... SELECT would lock the rows that it reads.

@@ -1,10 +1,11 @@
 """The two JDBC sink connectors. They differ only in how their settings become ``Options``."""
 
 import re
+from collections.abc import Iterator
 from typing import Any, ClassVar
 
-from ottla.connect.api import ConfigError, Definition, SinkConnector, SinkContext, Values
-from ottla.connect.connectors.jdbc.connection import address_of, connection_errors, connection_files
+from ottla.connect.api import ConfigError, Definition, Remote, SinkConnector, SinkContext, Values
+from ottla.connect.connectors.jdbc.connection import address_of, connection_errors, connection_files, connection_needs
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.connect.connectors.jdbc.sink.settings import CONFLUENT, DEBEZIUM
 from ottla.connect.connectors.jdbc.sink.task import JdbcSinkTask
@@ -18,6 +19,9 @@ class JdbcSinkConnector(SinkConnector):
 
     def check(self, config: Values) -> list[ConfigError]:
         return connection_errors(config) + _key_errors(_confluent_options(config), "pk.mode")
+
+    def confine(self, config: Values) -> Iterator[Remote | ConfigError]:
+        return connection_needs(config)
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return connection_files(config)
@@ -39,6 +43,9 @@ class DebeziumJdbcSinkConnector(SinkConnector):
         if config["field.include.list"] and config["field.exclude.list"]:
             errors.append(ConfigError("field.exclude.list", "fields can be included or excluded, but not both"))
         return errors
+
+    def confine(self, config: Values) -> Iterator[Remote | ConfigError]:
+        return connection_needs(config)
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return connection_files(config)

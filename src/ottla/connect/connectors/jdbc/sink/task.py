@@ -206,7 +206,7 @@ class JdbcSinkTask(SinkTask):
             raise TableRepairedError(f"table {changes[0].table} can be written now; restarting to read its records")
 
     def _connect(self) -> Session:
-        database = connect(self._address, self._context.directories)
+        database = connect(self._address, self._context.directories, is_confined=self._context.is_confined)
         try:
             self._session = Session(database, self._options, self._store, self._context.partition_counts)
         except BaseException:

@@ -1,10 +1,18 @@
 """The JDBC source connector: the rules between its settings, and opening a task."""
 
 import os
+from collections.abc import Iterator
 from typing import ClassVar, Final
 
-from ottla.connect.api import ConfigError, Definition, SourceConnector, SourceContext, Values
-from ottla.connect.connectors.jdbc.connection import URL, address_of, connect, connection_errors, connection_files
+from ottla.connect.api import ConfigError, Definition, Remote, SourceConnector, SourceContext, Values
+from ottla.connect.connectors.jdbc.connection import (
+    URL,
+    address_of,
+    connect,
+    connection_errors,
+    connection_files,
+    connection_needs,
+)
 from ottla.connect.connectors.jdbc.databases.model import Database
 from ottla.connect.connectors.jdbc.source.fields import FieldMapping
 from ottla.connect.connectors.jdbc.source.settings import SETTINGS
@@ -33,6 +41,9 @@ class JdbcSourceConnector(SourceConnector):
             errors.append(ConfigError("timestamp.column.name", f"mode={config['mode']} needs it"))
         return errors
 
+    def confine(self, config: Values) -> Iterator[Remote | ConfigError]:
+        return connection_needs(config)
+
     def files(self, config: Values) -> list[tuple[str, str]]:
         return connection_files(config)
 
@@ -44,7 +55,7 @@ class JdbcSourceConnector(SourceConnector):
         address = address_of(config)
         if address.dialect == "sqlite" and not (path := context.directories.resolve(address.options["path"])).is_file():
             raise ConfigError(URL, f"file {os.path.abspath(path)} does not exist")
-        database = connect(address, context.directories)
+        database = connect(address, context.directories, is_confined=context.is_confined)
         try:
             _prepare(database, config)
             return JdbcSourceTask(database, FieldMapping(config, address), config, context)

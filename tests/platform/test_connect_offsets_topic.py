@@ -1,0 +1,140 @@
+"""Sources with an offsets topic of their own (KIP-618): each line of a file reaches its topic exactly once."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from harness.clusters import Cluster
+from harness.connect_workers import ConnectWorker, committed_records, connect_cluster
+from harness.names import unique
+from harness.processes import wait_until
+from ottla.client.sync import Admin, Producer
+
+pytestmark = [pytest.mark.apache, pytest.mark.timeout(240)]
+
+SECONDS = 90.0
+
+
+class Lines:
+    """A file of numbers, and its source connector."""
+
+    def __init__(self, worker: ConnectWorker, bootstrap: str, file: Path) -> None:
+        self.worker, self.file = worker, file
+        self.client = {"bootstrap.servers": bootstrap}
+        self.name = unique("lines")
+        self.offsets_topic = f"{self.name}-offsets"
+        self.count = 0
+        file.touch()
+
+    def configure(self, offsets_topic: str | None) -> None:
+        config = {"connector.class": "FileStreamSource", "file": str(self.file), "topic": self.name, "batch.size": "5"}
+        own = {} if offsets_topic is None else {"offsets.storage.topic": offsets_topic}
+        self.ask("PUT", "/config", config | own)
+
+    def ask(self, method: str, path: str, body: Any = None) -> Any:
+        status, answer = self.worker.ask(method, f"/connectors/{self.name}{path}", body)
+        assert status < 300, answer
+        return answer
+
+    def append(self, count: int) -> None:
+        with self.file.open("a") as file:
+            file.writelines(f"{number}\n" for number in range(self.count, self.count + count))
+        self.count += count
+
+    def positions(self) -> list[int]:
+        return [entry["offset"]["position"] for entry in self.ask("GET", "/offsets")["offsets"]]
+
+    def wait_for(self, position: int) -> None:
+        wait_until(lambda: sum(self.positions()) >= position, seconds=SECONDS, what=f"position {position}")
+
+    def delivered(self) -> list[int]:
+        """Return the topic's numbers once the whole file is committed."""
+        self.wait_for(self.file.stat().st_size)
+        return [int(value or b"") for _, value in committed_records(self.client, self.name)]
+
+    def stop(self) -> None:
+        self.ask("PUT", "/stop")
+        wait_until(lambda: self.worker.state(self.name) == "STOPPED", seconds=SECONDS, what="the stop")
+
+
+@pytest.fixture(scope="module")
+def worker(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConnectWorker]:
+    home, settings = tmp_path_factory.mktemp("worker"), {"value.converter": "StringConverter"}
+    with connect_cluster(cluster.bootstrap, home, unique("connect"), settings) as start:
+        yield start()
+
+
+@pytest.fixture
+def lines(worker: ConnectWorker, cluster: Cluster, tmp_path: Path) -> Iterator[Lines]:
+    source = Lines(worker, cluster.bootstrap, tmp_path / "lines")
+    yield source
+    source.ask("DELETE", "")
+
+
+def test_a_source_continues_when_its_offsets_move_between_topics(lines: Lines) -> None:
+    for offsets_topic in (None, lines.offsets_topic, f"{lines.offsets_topic}-2", None):
+        lines.configure(offsets_topic)
+        lines.stop()
+        lines.append(10)
+        lines.ask("PUT", "/resume")
+        assert lines.delivered() == list(range(lines.count))
+    key, value = committed_records(lines.client, lines.offsets_topic)[-1]
+    assert json.loads(key or b"") == [lines.name, {"filename": str(lines.file)}]
+    assert json.loads(value or b"")["position"] == len("".join(f"{number}\n" for number in range(20)))
+
+
+def test_its_own_topic_outranks_a_copy_that_lags(lines: Lines) -> None:
+    lines.append(10)
+    lines.configure(lines.offsets_topic)
+    lines.delivered()
+    lines.stop()
+    with Producer.from_config(lines.client) as producer:
+        key, value = committed_records(lines.client, lines.offsets_topic)[0]
+        producer.send(lines.worker.settings["offset.storage.topic"], value, key=key)
+    lines.append(1)
+    lines.ask("PUT", "/resume")
+    assert lines.delivered() == list(range(11))
+
+
+def test_offsets_are_altered_and_reset_in_both_topics(lines: Lines) -> None:
+    lines.append(4)
+    lines.configure(lines.offsets_topic)
+    lines.delivered()
+    lines.stop()
+    entry = {"partition": {"filename": str(lines.file)}, "offset": {"position": 4}}
+    lines.ask("PATCH", "/offsets", {"offsets": [entry]})
+    assert lines.positions() == [4]
+    lines.ask("PUT", "/resume")
+    assert lines.delivered() == [0, 1, 2, 3, 2, 3]
+    lines.stop()
+    lines.ask("DELETE", "/offsets")
+    assert lines.positions() == []
+    lines.ask("PUT", "/resume")
+    assert lines.delivered()[6:] == [0, 1, 2, 3]
+
+
+def test_a_topic_whose_retention_would_delete_offsets_is_refused(lines: Lines) -> None:
+    with Admin.from_config(lines.client) as admin:
+        admin.create_topic(lines.offsets_topic)
+    lines.configure(lines.offsets_topic)
+    wait_until(lambda: lines.worker.state(lines.name) == "FAILED", seconds=SECONDS, what="the failure")
+    assert "set cleanup.policy=compact" in lines.ask("GET", "/status")["tasks"][0]["trace"]
+
+
+@pytest.mark.parametrize("kills", [2, pytest.param(20, marks=pytest.mark.soak)])
+def test_no_line_is_lost_or_repeated_when_the_worker_is_killed(lines: Lines, kills: int) -> None:
+    rng = random.Random(kills)
+    lines.configure(lines.offsets_topic)
+    for _ in range(kills):
+        committed = sum(lines.positions())
+        lines.append(400)
+        lines.wait_for(committed + rng.randrange(1, 400))
+        lines.worker.kill()
+        lines.worker.start()
+    assert lines.delivered() == list(range(lines.count))
