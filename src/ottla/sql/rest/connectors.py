@@ -1,6 +1,7 @@
 """The connector statements, as requests to the REST API of Kafka Connect: Ottla's or Apache Kafka's.
 
-Connect stores the connectors, so nothing is written to the command topic. All methods raise ``SqlError``.
+Connect stores the connectors, so nothing is written to the command topic. All methods raise ``SqlError``, and
+``HttpError`` for a permission that the user lacks.
 """
 
 import asyncio
@@ -12,7 +13,9 @@ import msgspec
 from msgspec import Struct
 
 from ottla.runtime.http_client import Endpoint, HttpClient, Response, TransportError
-from ottla.services.security.peers import Peers
+from ottla.services.http_errors import HttpError
+from ottla.services.security.callers import Caller
+from ottla.services.security.peers import TEAMS_HEADER, Peers
 from ottla.sql.errors import SqlError
 from ottla.sql.parser.statement_ast import CreateConnector, DropConnector
 from ottla.sql.rest.entities import Entity, warning
@@ -70,6 +73,13 @@ class Connectors:
             self._http = HttpClient(
                 endpoint, connect_seconds=CONNECT_SECONDS, read_seconds=READ_SECONDS, tls=peers.context
             )
+
+    async def has_teams(self) -> bool:
+        """Return True if Connect checks the permissions of this client's user itself, and lets teams in."""
+        try:
+            return TEAMS_HEADER.lower() in (await self._request("GET", "/")).headers
+        except SqlError:
+            return False
 
     async def create(self, statement: CreateConnector) -> Entity:
         name, kind = statement.name, statement.kind.lower()
@@ -137,11 +147,27 @@ class Connectors:
             raise SqlError(f"Kafka Connect at {self._http.url} did not respond: {error}") from None
 
 
+async def connectors_for(caller: Caller, endpoint: Endpoint | None, peers: Peers) -> Connectors:
+    """Return the client for a user. Raises ``HttpError`` 403.
+
+    Connect may have no authentication, or see the server's credentials. So only an administrator gets a client with
+    those. Another user gets one only if Connect has teams, and always with that user's own credentials.
+    """
+    if endpoint is not None and caller.authorization is not None and not await caller.is_administrator():
+        own = Connectors(Endpoint(endpoint.url), peers, caller.authorization)
+        if await own.has_teams():
+            return own
+    await caller.require_administrator()
+    return Connectors(endpoint, peers, caller.authorization)
+
+
 def _check(response: Response) -> None:
     if not response.ok:
         reason = response.status_text
         with suppress(msgspec.DecodeError):
             reason = msgspec.json.decode(response.body, type=_Error).message
+        if response.status == 403 and reason.startswith("not authorized"):
+            raise HttpError(403, reason)
         raise SqlError(f"Kafka Connect: {reason}")
 
 

@@ -24,7 +24,7 @@ from ottla.sql.properties import checked_properties, property_name
 from ottla.sql.rest import entities, functions, relations, topics
 from ottla.sql.rest.assertions import AssertionFailed, assert_schema, assert_topic
 from ottla.sql.rest.audit import audited
-from ottla.sql.rest.connectors import Connectors
+from ottla.sql.rest.connectors import Connectors, connectors_for
 from ottla.sql.rest.entities import Entity
 from ottla.sql.rest.masking import masked
 from ottla.sql.rest.protocol import (
@@ -197,10 +197,8 @@ class StatementRoutes:
                 return await (await self._connectors(caller)).show(what.removesuffix("CONNECTORS").strip().lower())
 
     async def _connectors(self, caller: Caller) -> Connectors:
-        """Return the client for an administrator: Connect may see the server's credentials instead of the user's."""
-        await caller.require_administrator()
         cluster = self._engine.cluster
-        return Connectors(cluster.settings.connect, cluster.peers, caller.authorization)
+        return await connectors_for(caller, cluster.settings.connect, cluster.peers)
 
 
 def _misdirected(statement: Select | nodes.Print | nodes.RunScript) -> SqlError:
