@@ -402,6 +402,18 @@ async def test_connectors_are_paused_whatever_their_topics_are_named(
     assert report.start_options[1::2] == tuple(f"connect.{setting}" for setting in settings if prefix == "team.")
 
 
+async def test_the_offsets_topic_of_a_source_is_not_taken_for_that_of_a_worker(backup: BuiltBackup, data: Path) -> None:
+    config = {"connector.class": "FileStreamSource", "offsets.storage.topic": "team-a.offsets"}
+    backup.topic("eu.configs", COMPACT).append([(b"connector-team-a.in", json.dumps({"properties": config}).encode())])
+    for name in ("eu.offsets", "team-a.offsets"):
+        backup.topic(name, COMPACT).append([(b'["team-a.in",{"filename":"a"}]', b'{"position":1}')])
+    await backup.write()
+    report = await backup.restore(data)
+    assert "connect.offset.storage.topic=eu.offsets" in report.start_options
+    assert not any("Several Connect clusters" in notice for notice in report.notices)
+    assert len(records_of(data, "team-a.offsets-0")) == 1
+
+
 async def test_topics_that_resemble_those_of_connect_are_not_written_to(backup: BuiltBackup, data: Path) -> None:
     backup.topic("chargers", COMPACT).append([(b"connector-7", b'{"properties":{"plug":"CCS"}}')])
     backup.topic("jobs", COMPACT).append([(b"status-task-1", b'{"state":"RUNNING","worker_id":"w1"}')])

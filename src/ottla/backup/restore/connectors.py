@@ -1,10 +1,11 @@
 """Pause the restored connectors, by records at the end of Connect's topics."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
 from ottla.backup.restore.logs import LogWriter
+from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.runtime.config_store import Configs
 from ottla.model.murmur2 import murmur2
 from ottla.services.topic_machine import TopicRecord
@@ -12,8 +13,8 @@ from ottla.services.topic_machine import TopicRecord
 STATE_KEYS: Final = (b"status-connector-", b"status-task-")
 
 
-def pause_connectors(logs: Sequence[LogWriter], now_ms: int) -> list[str]:
-    """Pause the connectors in the partitions of a config topic, and return their names. Stopped ones stay stopped."""
+def pause_connectors(logs: Sequence[LogWriter], now_ms: int) -> dict[str, dict[str, str]]:
+    """Pause the connectors in the partitions of a config topic, and return them by name. Stopped ones stay stopped."""
     configs = Configs()
     for log in logs:
         for record in log.committed_records():
@@ -27,7 +28,12 @@ def pause_connectors(logs: Sequence[LogWriter], now_ms: int) -> list[str]:
         log.append_records([(pause.key, pause.value)], now_ms)
     for log in logs:
         log.close()
-    return sorted(configs.connectors)
+    return dict(sorted(configs.connectors.items()))
+
+
+def own_offsets_topics(connectors: Iterable[Mapping[str, str]]) -> set[str]:
+    """Return the topics in which sources keep their own offsets. Their records are like those of a worker's topic."""
+    return {config[OFFSETS_TOPIC].strip() for config in connectors if OFFSETS_TOPIC in config}
 
 
 def forget_states(log: LogWriter, now_ms: int) -> None:

@@ -227,14 +227,18 @@ class Restore:
     def _pause_connectors(self, found: ServiceTopics) -> list[str]:
         if not found.named(Role.CONNECT_CONFIGS) and not found.named(Role.CONNECT_STATUS):
             return []
-        from ottla.backup.restore.connectors import forget_states, pause_connectors  # noqa: PLC0415 - loads Connect
+        from ottla.backup.restore import connectors  # noqa: PLC0415 - loads Connect
 
         now_ms = self._clock.now_ms()
         for name in found.named(Role.CONNECT_STATUS):
             for writer in self._topics[name].writers:
-                forget_states(writer, now_ms)
-        configs = [self._topics[name] for name in found.named(Role.CONNECT_CONFIGS)]
-        return [connector for topic in configs for connector in pause_connectors(topic.writers, now_ms)]
+                connectors.forget_states(writer, now_ms)
+        names: list[str] = []
+        for name in found.named(Role.CONNECT_CONFIGS):
+            paused = connectors.pause_connectors(self._topics[name].writers, now_ms)
+            names += paused
+            found.dismiss(Role.CONNECT_OFFSETS, connectors.own_offsets_topics(paused.values()))
+        return names
 
     def _write_group_offsets(self, plan: Plan) -> int:
         """Write ``__consumer_offsets`` if there are any; return their number."""

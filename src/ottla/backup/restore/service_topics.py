@@ -82,6 +82,12 @@ class ServiceTopics:
                     self._undecided.remove(topic)
                     return
 
+    def dismiss(self, role: Role, topics: Collection[str]) -> None:
+        """Take a role from topics whose records only resemble it, unless no other topic has it."""
+        for topic in self.named(role):
+            if topic in topics and topic != role.value and len(self.named(role)) > 1:
+                del self._roles[topic]
+
     def named(self, role: Role) -> list[str]:
         """Return the topics that have a role."""
         return sorted(topic for topic, found in self._roles.items() if found is role)
