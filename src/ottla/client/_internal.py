@@ -15,6 +15,7 @@ _MODULES: Final = {
     "ottla.client._admin.groups": ("group_operations",),
     "ottla.client._admin.security": ("Operation", "ResourceType", "ScramMechanism"),
     "ottla.client._cluster.cluster": ("Cluster",),
+    "ottla.client._cluster.meter": ("metered",),
     "ottla.client._cluster.retry": ("is_retriable",),
     "ottla.client._config.keys": ("COMMON", "COMPANIONS", "REGISTRY_PREFIXES"),
     "ottla.client._config.overrides": ("names_user", "overridden"),
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from ottla.client._admin.groups import group_operations
     from ottla.client._admin.security import Operation, ResourceType, ScramMechanism
     from ottla.client._cluster.cluster import Cluster
+    from ottla.client._cluster.meter import metered
     from ottla.client._cluster.retry import is_retriable
     from ottla.client._config.keys import COMMON, COMPANIONS, REGISTRY_PREFIXES
     from ottla.client._config.overrides import names_user, overridden

@@ -24,6 +24,7 @@ from ottla.client._cluster.metadata import (
     TopicMetadata,
     topic_error,
 )
+from ottla.client._cluster.meter import CURRENT_METER
 from ottla.client._cluster.outage_log import OutageLog, logger
 from ottla.client._cluster.retry import Retries
 from ottla.client._cluster.topic_lookup import TopicLookup, usable
@@ -131,6 +132,7 @@ class Cluster:
         self.rng = rng or Random()
         self._metadata = Metadata()
         self.outages = OutageLog()
+        self.meter = CURRENT_METER.get()
         self._connections = Connections(
             client_id,
             self.limits,

@@ -20,6 +20,7 @@ from ottla.client._consumer.positions import Reading
 from ottla.client._errors import error_of
 from ottla.model import Uuid
 from ottla.net.peer import Peer
+from ottla.runtime.futures import wait_for
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.fetch_response import FetchResponse
@@ -72,6 +73,11 @@ class BrokerFetcher:
         backoff = request_backoff(cluster.rng, initial=0.05)
         begun = False
         while not fetcher.stopping:
+            if cluster.meter is not None and (seconds := await cluster.meter.pause_seconds()):
+                self.wake.clear()
+                if not fetcher.stopping:
+                    await wait_for(self.wake, seconds)
+                continue
             wanted = fetcher.wanted(self._node_id)
             if begun and not wanted:
                 self._round = None
@@ -114,6 +120,8 @@ class BrokerFetcher:
         if version >= TOPIC_ID_VERSION and Uuid.ZERO in names:
             version = TOPIC_ID_VERSION - 1
         request = self._session.request(wanted, fetcher.settings, version)
+        if cluster.meter is not None and cluster.meter.fetch_bytes_max is not None:
+            request.max_bytes = min(request.max_bytes, cluster.meter.fetch_bytes_max)
         self._round = round_ = _Round(
             peer,
             version,
@@ -198,6 +206,9 @@ class BrokerFetcher:
         """Return True if the task would fetch the same readings from the same connection."""
         fetcher = self._fetcher
         if self.wake.is_set() or fetcher.stopping or fetcher.full or not round_.peer.ready or not round_.peer.fresh:
+            return False
+        meter = fetcher.cluster.meter
+        if meter is not None and (meter.fetch_bytes_max is not None or not meter.is_clear()):
             return False
         if round_.generations != (fetcher.readings.generation, fetcher.cluster.generation):
             return False

@@ -75,6 +75,8 @@ class Fetcher:
         """By topic, the offsets that resets have passed over because the next records had been deleted."""
         self._stock: deque[tuple[Reading, Fetched]] = deque()
         self._stock_bytes = 0
+        self._is_held_by_meter = False
+        """Whether a lane may be waiting for room under the meter's limit, which can change at any time."""
         self._wake = asyncio.Event()
         self._waiter: asyncio.Future[None] | None = None
         self._lanes: dict[int, BrokerFetcher] = {}
@@ -207,6 +209,9 @@ class Fetcher:
                 self._wake.set()
             if self._stock_bytes < self.settings.stock_bytes_max <= self._stock_bytes + size:
                 self._wake_lanes()
+            elif self._is_held_by_meter and not self.full:
+                self._is_held_by_meter = False
+                self._wake_lanes()
             if self.readings.current(reading):
                 self._raised = False
                 return piece
@@ -238,6 +243,9 @@ class Fetcher:
     @property
     def full(self) -> bool:
         """True if no more may be stocked for now."""
+        meter = self.cluster.meter
+        if meter is not None and meter.fetch_bytes_max is not None and self._stock_bytes >= meter.fetch_bytes_max:
+            return True
         return self._stock_bytes >= self.settings.stock_bytes_max
 
     def _raise(self) -> None:
@@ -403,6 +411,7 @@ class Fetcher:
         """Return the readings to fetch from a broker now; none while the stock is full."""
         wanted: list[Reading] = []
         if self.full:
+            self._is_held_by_meter = self.cluster.meter is not None
             return wanted
         resting = self._errors.resting
         for reading in self.readings.all():
@@ -526,6 +535,8 @@ class Fetcher:
             size = len(data)
         self._stock.append((reading, Fetched(reading.partition, data, before, after, aborted, only)))
         self._stock_bytes += size
+        if self.cluster.meter is not None:
+            self.cluster.meter.record_read(size)
         reading.stocked_bytes += size
         reading.fetched = after
         reading.epoch = max(reading.epoch, epoch)

@@ -85,6 +85,8 @@ class BrokerSender:
             batches = self._take()
             if not batches:
                 return
+            if (meter := sender.cluster.meter) is not None:
+                meter.record_written(sum(len(batch.encoded()) for batch in batches))
             sender.submit(self, peer, batches)
             if not self.ready:
                 return
