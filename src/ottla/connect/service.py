@@ -33,6 +33,8 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.services.http import application
 from ottla.services.metrics import ServiceMetrics
 from ottla.services.pool.pool import WorkerPool
+from ottla.services.quotas.cluster_quotas import ClusterQuotas, ProcessQuotas
+from ottla.services.quotas.user_quota import READS, WRITES, UserQuota
 from ottla.services.security.authenticator import authenticator_for
 from ottla.services.security.authors import AuthoredJob, Authors
 from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicMachine, TopicRecord
@@ -45,10 +47,13 @@ SETTLE_SECONDS: Final = 45.0
 class Connect:
     """One worker, for any Kafka cluster."""
 
-    def __init__(self, config: Mapping[str, Any], pool: WorkerPool | None = None) -> None:
+    def __init__(
+        self, config: Mapping[str, Any], pool: WorkerPool | None = None, quotas: ProcessQuotas | None = None
+    ) -> None:
         """``config`` has the settings of Kafka's clients, and those of a worker under the names of Connect."""
         self.settings = settings = worker_settings(config)
         self.pool = pool or WorkerPool()
+        self.quotas = ClusterQuotas("connect", settings.clients, quotas, applies_quotas=bool(settings.security.methods))
         self.log_levels = LogLevels()
         self.authors = Authors(settings.clients)
         self.configs = Configs(self._config_changed, settings.restrictions)
@@ -79,6 +84,7 @@ class Connect:
         """Read what is stored, create or update ``connectors``, and join the other workers. Raises ``HttpError``."""
         self._supervisor = Supervisor()
         await asyncio.gather(*(driver.start() for driver in self._drivers))
+        self.quotas.start()
         for name, config in (connectors or {}).items():
             await self.submit(partial(self.configs.put, name, config))
         self.worker = Worker(self, self.configs, catch_up=self._config_driver.catch_up)
@@ -95,6 +101,7 @@ class Connect:
             await self.worker.stop()
             await self._supervisor.stop()
             await self._status_writer.finish()
+        await self.quotas.stop()
         await asyncio.gather(*(driver.stop() for driver in self._drivers))
 
     def not_ready(self) -> str | None:
@@ -167,6 +174,9 @@ class Connect:
     def earlier_drops(self, task: TaskId) -> TaskHealth:
         status = self._status_writer.latest(task)
         return status.health.only_drops() if status is not None and status.health else TaskHealth()
+
+    def quota_of(self, connector: str) -> UserQuota:
+        return self.quotas.of(self.configs.authors.get(connector), READS + WRITES)
 
     def status_changed(self, runner: Runner) -> None:
         exists = runner.task.task < self.configs.task_counts.get(runner.task.connector, 0)

@@ -26,7 +26,7 @@ from ottla.monitoring.reports import (
     registry_fault,
     sql_states,
 )
-from ottla.operations.findings import not_checked, ok, problem
+from ottla.operations.findings import not_checked, ok, problem, warning
 from ottla.operations.health import judge_cluster, verdict
 from ottla.operations.rows import ClusterHealth, HealthRow
 from ottla.runtime.http_client import Endpoint, HttpClient
@@ -241,6 +241,9 @@ class _ServiceCheck:
         if report.not_ready is not None:
             finding = f"the {service.noun} at {url} is not ready: {report.not_ready}"
             rows.append(problem(self._check, finding, "check its log, and that it can reach the brokers."))
+        for text in report.quota_warnings:
+            reason, _, remedy = text.rpartition(": ")
+            rows.append(warning(self._check, f"the {service.noun} at {url}: {reason}", f"{remedy}."))
         for part in report.omitted:
             fix = f"check that each {service.noun} is running and up to date, and the user's permissions."
             rows.append(not_checked(self._check, part, fix))

@@ -64,6 +64,8 @@ class ServiceReport(Struct, frozen=True, kw_only=True):
     not_ready: str | None = None
     omitted: list[str] = []
     """Each part of the service that the report does not cover, and why."""
+    quota_warnings: list[str] = []
+    """Why one user's load can slow the service for others, each with its remedy."""
 
 
 def add_job_metrics(exposition: Exposition, prefix: str, jobs: Iterable[tuple[JobStatus, str]]) -> None:

@@ -22,6 +22,7 @@ from ottla.registry.store.subjects import Subjects
 from ottla.runtime.metrics import Exposition
 from ottla.services.http import application
 from ottla.services.metrics import ServiceMetrics
+from ottla.services.quotas.cluster_quotas import ClusterQuotas, ProcessQuotas
 from ottla.services.security.authenticator import Authenticator, authenticator_for
 from ottla.services.security.peers import Peers
 from ottla.services.security.routes import HttpRoute
@@ -33,9 +34,10 @@ __all__ = ["Registry", "registry_application", "write_error"]
 class Registry:
     """One instance of the registry, for any Kafka cluster."""
 
-    def __init__(self, config: Mapping[str, Any]) -> None:
+    def __init__(self, config: Mapping[str, Any], quotas: ProcessQuotas | None = None) -> None:
         settings = instance_settings(config)
         self._clients = settings.clients
+        self._quotas = ClusterQuotas("registry", settings.clients, quotas, applies_quotas=False)
         self._subjects = subjects = Subjects(Config(compatibility_level=settings.level))
         topic = MachineTopic(name=settings.topic, replicas_max=settings.replicas_max)
         self._driver = driver = TopicDriver(subjects, topic, settings.clients)
@@ -61,6 +63,7 @@ class Registry:
 
     async def start(self) -> None:
         await self._driver.start()
+        self._quotas.start()
         if self._subjects.state.lost_ids():
             await self._driver.submit(self._subjects.note_ids)
         if self._election is not None:
@@ -71,6 +74,7 @@ class Registry:
             self._authenticator.close()
         if self._election is not None:
             await self._election.stop()
+        await self._quotas.stop()
         await self._driver.stop()
 
     async def _collect(self, exposition: Exposition) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.metrics import ServiceMetrics
 from ottla.services.pool.pool import WorkerPool
+from ottla.services.quotas.cluster_quotas import ProcessQuotas
 from ottla.services.security.authenticator import authenticator_for
 from ottla.sql.execution.engine import Engine
 from ottla.sql.health.queries import QueryHealth
@@ -20,8 +21,10 @@ __all__ = ["Sql", "write_error"]
 class Sql:
     """One SQL server, for any Kafka cluster."""
 
-    def __init__(self, config: Mapping[str, Any], pool: WorkerPool | None = None) -> None:
-        self._engine = Engine(config, pool, keeps_state=True)
+    def __init__(
+        self, config: Mapping[str, Any], pool: WorkerPool | None = None, quotas: ProcessQuotas | None = None
+    ) -> None:
+        self._engine = Engine(config, pool, quotas, keeps_state=True)
         transient = TransientQueries()
         self._health = QueryHealth(self._engine)
         self._supervisor: Supervisor | None = None

@@ -100,7 +100,7 @@ async def running(engine: OfflineEngine, kafka: Any) -> AsyncIterator[None]:
     """Start the server's queries. They get no worker."""
     pool: Any = Mock(**{"choose.side_effect": OSError("no worker")})
     cleanup = Cleanup("q_", kafka, engine.catalog, engine.driver.catch_up)
-    engine.queries = PersistentQueries("q_", engine.cluster, pool, {}, cleanup)
+    engine.queries = PersistentQueries("q_", engine.cluster, pool, {}, cleanup, quotas=engine.quotas)
     await engine.queries.reconcile(engine.catalog)
     try:
         yield

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from ottla.services.access import AccessRules
     from ottla.services.metrics import Neighbours
     from ottla.services.pool.pool import WorkerPool
+    from ottla.services.quotas.cluster_quotas import ProcessQuotas
     from ottla.services.server import Service
 
 DEFAULT_HOST: Final = "127.0.0.1"
@@ -123,7 +124,13 @@ def exposure_warning(sockets: "Mapping[str, socket.socket]", config: Mapping[str
 
 
 def make_service(
-    name: str, config: Mapping[str, str], listening: "socket.socket", pool: "WorkerPool", neighbours: "Neighbours"
+    name: str,
+    config: Mapping[str, str],
+    listening: "socket.socket",
+    pool: "WorkerPool",
+    neighbours: "Neighbours",
+    *,
+    quotas: "ProcessQuotas | None" = None,
 ) -> "Service":
     """Make a service that serves ``listening``. The console also exports the metrics of its ``neighbours``."""
     from ottla.services import access
@@ -143,7 +150,10 @@ def make_service(
     elif name == "sql":
         config = {SQL_LISTENER: url_of(listening, split_security(config)[0].scheme), **config}
     make = getattr(import_module(known.module), known.name)
-    further = {"pool": pool} if name in POOL_USERS else {"neighbours": neighbours} if name == "console" else {}
+    # The console works with the credentials of its users, so the brokers apply their quotas.
+    further: dict[str, object] = {"neighbours": neighbours} if name == "console" else {"quotas": quotas}
+    if name in POOL_USERS:
+        further["pool"] = pool
     service: Service = make(config, **further)
     return service
 
@@ -172,17 +182,20 @@ async def serve(
     from ottla.services.metrics import Neighbours
     from ottla.services.pool.pool import WorkerPool
     from ottla.services.pool.settings import pool_settings
+    from ottla.services.quotas.cluster_quotas import ProcessQuotas
     from ottla.services.security.settings import split_security
     from ottla.services.server import ServiceServer, ServiceSocket
 
     raise_open_files_limit()
     pool = WorkerPool(pool_settings(config))
+    quotas = ProcessQuotas(is_embedded=not announce)
     services: list[ServiceSocket] = []
     neighbours = Neighbours(
         node_urls=node_metrics, services=lambda: [service.metrics for service in services if service.metrics]
     )
     for name, listening in sockets.items():
-        make = partial(make_service, name, {**config, **(own_config or {}).get(name, {})}, listening, pool, neighbours)
+        settings = {**config, **(own_config or {}).get(name, {})}
+        make = partial(make_service, name, settings, listening, pool, neighbours, quotas=quotas)
         services.append(ServiceSocket(name, listening, make, partial(write_error, name)))
     security, _ = split_security(config)
     server = ServiceServer(services, access=access, tls=security.tls)

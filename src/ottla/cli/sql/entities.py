@@ -112,11 +112,13 @@ def _queries(queries: Sequence[Entity], output: str) -> None:
 
 
 def _losses(query: Entity) -> list[str]:
-    """Return a line for the records that a query has skipped, and one for each warning."""
+    """Return a line for the records that a query has skipped, for each warning, and for a quota."""
     lines = [f"warning: {warning['message']}" for warning in query.get("warnings") or ()]
     if by_reason := query.get("skippedByReason"):
         reasons = ", ".join(f"{reason}: {count}" for reason, count in sorted(by_reason.items()))
         lines.insert(0, f"skipped records ({reasons}), the last at {query['lastSkipped']}")
+    if throttled := query.get("throttled"):
+        lines.append(throttled)
     return lines
 
 

@@ -21,6 +21,7 @@ PREFIXES: Final = tuple(f"{kind}." for kind in KINDS)
 PRINCIPAL_SETTINGS: Final = ("security.protocol", "sasl.mechanism", "sasl.jaas.config")
 """What the override policy `Principal` allows."""
 PASSWORD_SETTINGS: Final = ("sasl.username", "sasl.password")
+_LOGIN_SETTINGS: Final = ("bootstrap.servers", "sasl.", "ssl.keystore.", "ssl.certificate.")
 _WEAKER_DELIVERY: Final = ("producer.acks", "producer.enable.idempotence")
 _REQUIRED: Final = {"bootstrap.servers": "localhost:9092"}
 """Completes a single setting to a configuration that can be validated."""
@@ -67,6 +68,10 @@ class ConnectorClients(Struct, frozen=True, kw_only=True):
     def consumer_admin(self) -> dict[str, Any]:
         """Return the settings of an admin client with the consumer's principal, which sees the topics of sinks."""
         return applicable(self.consumer, "admin")
+
+    def login(self, kind: Kind) -> dict[str, Any]:
+        """Return the settings that decide in which cluster, and for which user, a client's bytes are counted."""
+        return {key: value for key, value in getattr(self, kind).items() if key.startswith(_LOGIN_SETTINGS)}
 
     def overridden(self, config: Values) -> "ConnectorClients":
         """Return the settings with a connector's login and overrides."""

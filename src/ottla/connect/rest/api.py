@@ -125,6 +125,7 @@ class ConnectApi:
             group=self._connect.settings.group_id,
             jobs=[job for job in self.health.jobs() if job.name in visible],
             not_ready=self._connect.not_ready(),
+            quota_warnings=await self._connect.quotas.warnings_for(caller_of(request)),
         )
         return json_response(report)
 

@@ -13,6 +13,7 @@ from ottla.connect.runtime.status_store import Status, Statuses
 from ottla.connect.runtime.stored_json import TaskId
 from ottla.model.machine import Decision
 from ottla.services.pool.pool import WorkerPool
+from ottla.services.quotas.cluster_quotas import ClusterQuotas
 from ottla.services.security.authors import Authors
 from ottla.services.topic_machine import TopicRecord
 from ottla.settings.definition import Values
@@ -24,6 +25,7 @@ class Herder(Protocol):
     """The state of all connectors, and the commands that change it."""
 
     settings: WorkerSettings
+    quotas: ClusterQuotas
     pool: WorkerPool
     configs: Configs
     offsets: Offsets

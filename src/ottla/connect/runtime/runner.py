@@ -42,6 +42,8 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.services.pool.errors import JobUnavailableError
 from ottla.services.pool.job import Job
 from ottla.services.pool.pool import WorkerPool
+from ottla.services.quotas.meter import Usage
+from ottla.services.quotas.user_quota import UserQuota
 from ottla.services.topic_machine import TopicRecord
 
 log = get_logger(__name__)
@@ -72,6 +74,10 @@ class RunnerHost(Protocol):
 
     def earlier_drops(self, task: TaskId) -> TaskHealth: ...
 
+    def quota_of(self, connector: str) -> UserQuota:
+        """Return the quota of a connector's author, for one task."""
+        ...
+
     def status_changed(self, runner: "Runner") -> None: ...
 
     def topics_used(self, task: TaskId, topics: Sequence[str]) -> None: ...
@@ -98,9 +104,11 @@ class Runner:
         specification = task_specification(
             host.settings.of_team(team), task.connector, self.config, task.task, task_count
         )
+        self._quota = host.quota_of(task.connector)
+        specification = replace(specification, has_author=self._quota.user is not None)
         # A connector with one task is mostly idle. One with several has asked for several cores.
         self._job = Job(host.pool, f"task {task}", ENTRY_POINT, specification, light=task_count == 1)
-        self._job.serve(TaskMessage, self._answer)
+        self._job.serve(TaskMessage | Usage, self._answer)
         self._backoff = Backoff(RESTART_SECONDS, RESTART_SECONDS_MAX)
         self._restart_seconds: float | None = None
         """The delay after the last failure; None if that failure is permanent."""
@@ -134,7 +142,7 @@ class Runner:
         except (TimeoutError, JobUnavailableError):
             return None
 
-    async def _answer(self, message: TaskMessage) -> object:
+    async def _answer(self, message: TaskMessage | Usage) -> object:
         match message:
             case FenceRequest():
                 await self._host.fence_earlier_tasks(self.task.connector, self._task_count)
@@ -148,6 +156,8 @@ class Runner:
                     pass  # A renewal that has begun must not land after the run's first commit.
             case LevelsRequest():
                 return self._host.log_levels.changes
+            case Usage():
+                return await self._quota.settle(message)
             case Progress():
                 self._progress(message)
             case Failed():

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from ottla.client._internal import metered
 from ottla.connect.api.errors import BadRecordError, ConfigError, PermanentError
 from ottla.connect.api.records import SourceOffset, SourcePartition
 from ottla.connect.config.connector_config import ConnectorConfig
@@ -31,6 +32,7 @@ from ottla.connect.tasks.source import run_source
 from ottla.services.errors import causes, describe, is_rejection
 from ottla.services.pool.context import JobContext
 from ottla.services.pool.errors import encodable
+from ottla.services.quotas.meter import job_meter
 from ottla.services.topic_machine import TopicRecord
 
 DEFECTS: Final = (AssertionError, AttributeError, NameError, TypeError, LookupError)
@@ -59,7 +61,10 @@ async def run_task(context: JobContext) -> None:
         owner.without_secrets = config.without_secrets
         config.raise_errors()
         run = Run(given, config, owner, context.stopping)
-        await (run_source(run) if config.connector.kind == "source" else run_sink(run))
+        if given.has_author and not run.logs_in_itself:
+            run.meter = job_meter(context)
+        with metered(run.meter):
+            await (run_source(run) if config.connector.kind == "source" else run_sink(run))
     except Stopping:
         pass
     except Exception as error:

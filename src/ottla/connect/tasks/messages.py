@@ -36,6 +36,8 @@ class TaskSpecification(Struct, frozen=True, kw_only=True):
     offsets_topic: str
     offsets_replicas_max: int
     call_timeout_ms: int
+    has_author: bool = False
+    """If so, the task reports its ``Usage`` of the author's quotas."""
 
     @property
     def restrictions(self) -> Restrictions:

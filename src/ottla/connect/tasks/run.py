@@ -22,6 +22,7 @@ from ottla.runtime.backoff import Backoff
 from ottla.runtime.futures import wait_for
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.errors import describe, is_retriable
+from ottla.services.quotas.meter import Meter
 from ottla.services.topic_machine import TopicRecord
 
 IDLE_SECONDS: Final = 0.1
@@ -87,8 +88,16 @@ class Run:
         """The repairs that a source's task gets before its next poll."""
         self.reason: str | None = None
         """What the runtime is waiting for."""
+        self.meter: Meter | None = None
+        """Applies the quotas of the connector's author."""
         self._retry_reason: str | None = None
         self._is_unacknowledged = False
+
+    @property
+    def logs_in_itself(self) -> bool:
+        """True if its records are read or written with the connector's own login, whose quotas the brokers apply."""
+        kind: Final = "producer" if self.config.connector.kind == "source" else "consumer"
+        return self.clients.login(kind) != self.specification.clients.login(kind)
 
     @cached_property
     def ahead_thread(self) -> TaskThread:
@@ -200,6 +209,8 @@ class Run:
         reason = self.reason or context.reason
         kind = context.wait_kind if reason and not self.reason else "warning"
         if self.thread.busy_seconds <= STALL_SECONDS:
+            if self.meter is not None and self.meter.throttled and (reason is None or kind == "idle"):
+                return self.meter.throttled, "idle"
             return reason, kind
         if reason is None or kind == "idle":
             reason = "a call to the other system has not returned"

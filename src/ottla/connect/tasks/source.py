@@ -154,6 +154,8 @@ class _Source:
         loop, stopping = asyncio.get_running_loop(), self._run.stopping
         async with self._writing:
             while not stopping.is_set():
+                if await self._pause_for_quota():
+                    continue
                 idle_until = loop.time() + IDLE_SECONDS
                 batch = await self._poll()
                 await self._finish_write()
@@ -164,6 +166,23 @@ class _Source:
             await self._finish_write()
             self._writing.start(self._transactions.finish())
             await self._finish_write()
+
+    async def _pause_for_quota(self) -> bool:
+        """Pause for a moment if the author's quota is used up, and return True if so.
+
+        An open transaction could time out, so it is committed first. One that only the connector may end is continued.
+        """
+        meter = self._run.meter
+        if meter is None or not (seconds := await meter.pause_seconds()):
+            return False
+        await self._finish_write()
+        if self._transactions.waits_for_connector:
+            return False
+        self._writing.start(self._transactions.finish())
+        await self._finish_write()
+        await self._run.call(self._task.keep_alive)
+        await wait_for(self._run.stopping, seconds)
+        return True
 
     def _recapture(self, request: Recapture) -> None:
         """Pass a repair to the task. Its id is committed with the next poll, and so with the task's note of it."""
@@ -216,6 +235,10 @@ class _Transactions:
         self._open: _Commit | None = None
         self._deadline = 0.0
 
+    @property
+    def waits_for_connector(self) -> bool:
+        return self._open is not None and self._boundary == "connector"
+
     def is_due(self, batch: _Batch) -> bool:
         """Return True if a transaction is open, and ends with this batch."""
         if self._open is None:
@@ -252,7 +275,7 @@ class _Transactions:
         return await self._commit(self._open) if self.is_due(batch) else None
 
     async def finish(self) -> _Commit | None:
-        """End the open transaction before a stop. One that the connector has not completed is aborted."""
+        """End the open transaction before a stop or a pause. One that the connector has not completed is aborted."""
         if self._open is None:
             return None
         if self._boundary == "interval":

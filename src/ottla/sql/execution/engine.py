@@ -14,6 +14,8 @@ from ottla.client import ErrorCode, KafkaError, Producer
 from ottla.runtime.supervisor import Supervisor
 from ottla.security.acls.model import Operation
 from ottla.services.pool.pool import WorkerPool
+from ottla.services.quotas.cluster_quotas import ClusterQuotas, ProcessQuotas
+from ottla.services.quotas.user_quota import READS
 from ottla.services.security.authors import AuthoredJob, Authors
 from ottla.services.security.callers import UNRESTRICTED, Caller, topic
 from ottla.services.topic_machine import MachineTopic, TopicDriver, TopicRecord
@@ -88,7 +90,14 @@ class Engine:
     A method with a ``caller`` raises ``HttpError`` unless this user has the permissions for it.
     """
 
-    def __init__(self, config: Mapping[str, Any], pool: WorkerPool | None = None, *, keeps_state: bool = False) -> None:
+    def __init__(
+        self,
+        config: Mapping[str, Any],
+        pool: WorkerPool | None = None,
+        quotas: ProcessQuotas | None = None,
+        *,
+        keeps_state: bool = False,
+    ) -> None:
         """With ``keeps_state``, there is a default for the state directory."""
         self._needs_state_directory = keeps_state and STATE_DIR not in config
         self._pool = pool or WorkerPool()
@@ -105,6 +114,7 @@ class Engine:
         self._executing = asyncio.Lock()
         self._lookups = LookupPlans()
         self._authors = Authors(clients)
+        self.quotas = ClusterQuotas("sql", clients, quotas, applies_quotas=bool(self.cluster.settings.security.methods))
         # Keys go to the partitions that Java's clients choose: rows of a join meet there.
         self._producer = Producer.from_config({"delivery.timeout.ms": INSERT_MS} | clients, dialect="java", linger_ms=0)
         self.queries: PersistentQueries
@@ -117,10 +127,14 @@ class Engine:
             await stack.enter_async_context(self._producer)
             await self._driver.start()
             stack.push_async_callback(self._driver.stop)
+            self.quotas.start()
+            stack.push_async_callback(self.quotas.stop)
             if self._needs_state_directory:
                 await self._choose_state_directory(stack)
             cleanup = Cleanup(QUERY_PREFIX, self.cluster.admin, self.catalog, self._driver.catch_up)
-            self.queries = PersistentQueries(QUERY_PREFIX, self.cluster, self._pool, self._config, cleanup)
+            self.queries = PersistentQueries(
+                QUERY_PREFIX, self.cluster, self._pool, self._config, cleanup, quotas=self.quotas
+            )
             stack.push_async_callback(self.queries.stop)
             # Pull queries that arrive now must find the persistent queries, to wait for their state.
             await self.queries.reconcile(self.catalog)
@@ -323,10 +337,11 @@ class Engine:
             query_id=query_id,
             plan=plan,
             start=start,
+            user=caller.principal,
             # A query that ends writes no topic, and closes no window before its end.
             timestamp_ahead_ms=TIMESTAMP_MAX if options.bounded else timestamp_ahead_ms(properties),
         )
-        return RemotePushQuery(self._pool, specification)
+        return RemotePushQuery(self._pool, specification, self.quotas.of(caller.principal, READS))
 
     async def _plan(self, select: Select, sources: Catalog, options: Options, caller: Caller) -> Plan:
         """Plan a client's query. If that fails, it may name fields that the samples of its topics lack."""
@@ -336,7 +351,7 @@ class Engine:
             if not options.topics:
                 raise
         # Sampling has checked that the caller may read these topics.
-        scan = TopicScan(self.cluster)
+        scan = TopicScan(self.cluster, self.quotas.of(caller.principal, READS).meter())
         sample = partial(self._sample, caller)
         schemas = schemas_for(caller, self.cluster.schemas, refuse_values=True)
         topics = await with_rare_fields(select, options.topics, schemas, sample, scan.values)

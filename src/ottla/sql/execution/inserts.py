@@ -36,6 +36,10 @@ class Record(Struct, frozen=True):
     value: bytes | None
     timestamp_ms: int | None
 
+    @property
+    def size_bytes(self) -> int:
+        return len(self.key or b"") + len(self.value or b"")
+
 
 class Inserter:
     """Makes the records of one stream or table, whose schemas are registered."""

@@ -11,6 +11,8 @@ from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.offset_retention import keep_offsets
 from ottla.services.pool.pool import WorkerPool
+from ottla.services.quotas.cluster_quotas import ClusterQuotas
+from ottla.services.quotas.user_quota import READS, WRITES
 from ottla.sql.execution.cluster import Cluster
 from ottla.sql.execution.query_jobs import PersistentSpecification
 from ottla.sql.execution.remote_queries import RemotePersistentQuery
@@ -26,7 +28,14 @@ class PersistentQueries:
     """All queries that this server runs."""
 
     def __init__(
-        self, prefix: str, cluster: Cluster, pool: WorkerPool, config: Mapping[str, Any], cleanup: Cleanup
+        self,
+        prefix: str,
+        cluster: Cluster,
+        pool: WorkerPool,
+        config: Mapping[str, Any],
+        cleanup: Cleanup,
+        *,
+        quotas: ClusterQuotas,
     ) -> None:
         """``config`` has the settings of the server, for its jobs."""
         self.running: dict[str, RemotePersistentQuery] = {}
@@ -35,6 +44,7 @@ class PersistentQueries:
         self._prefix = prefix
         self._cluster = cluster
         self._cleanup = cleanup
+        self._quotas = quotas
         self._reconciling = asyncio.Condition()
         self._renewing = asyncio.Lock()
         self._supervisor = Supervisor()
@@ -64,6 +74,7 @@ class PersistentQueries:
                     query=query,
                     application_id=self.application_id(query),
                     paused=query.id in catalog.paused,
+                    user=catalog.query_creators.get(query.id),
                 )
                 for query in catalog.queries.values()
             }
@@ -79,7 +90,8 @@ class PersistentQueries:
             self.running = {query_id: job for query_id, job in self.running.items() if query_id not in outdated}
             for query_id, specification in wanted.items():
                 if query_id not in self.running:
-                    self.running[query_id] = job = RemotePersistentQuery(self._pool, specification)
+                    quota = self._quotas.of(specification.user, READS + WRITES)
+                    self.running[query_id] = job = RemotePersistentQuery(self._pool, specification, quota)
                     self._supervisor.spawn(job.run(), f"query {query_id}")
             if not self._has_background_tasks:
                 self._start_background_tasks()

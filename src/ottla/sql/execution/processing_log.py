@@ -49,7 +49,7 @@ _COLUMNS: Final = """logger STRING, level STRING, time BIGINT, message STRUCT<ty
   kafkaStreamsThreadError STRUCT<errorMessage STRING, threadName STRING, cause ARRAY<STRING>>>"""
 
 
-class Losses(Struct, frozen=True, kw_only=True):
+class Losses(Struct, frozen=True, kw_only=True, tag=True):
     """Of one query, since it has started on this server."""
 
     by_reason: dict[str, int] = {}

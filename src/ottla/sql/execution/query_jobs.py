@@ -12,8 +12,10 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from ottla.client._internal import metered
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.pool.context import JobContext
+from ottla.services.quotas.meter import job_meter
 from ottla.sql.errors import StateMissing
 from ottla.sql.execution.cluster import cluster_of
 from ottla.sql.execution.persistent_query import RunningQuery
@@ -39,6 +41,8 @@ class PersistentSpecification(Struct, frozen=True, kw_only=True):
     query: Query
     application_id: str
     paused: bool
+    user: str | None = None
+    """The principal whose quotas apply."""
 
 
 class PushSpecification(Struct, frozen=True, kw_only=True):
@@ -47,6 +51,8 @@ class PushSpecification(Struct, frozen=True, kw_only=True):
     plan: Plan
     start: Start
     timestamp_ahead_ms: int
+    user: str | None = None
+    """The principal whose quota applies."""
 
 
 class StatusRequest(Struct, frozen=True, tag=True):
@@ -96,6 +102,8 @@ class QueryStatus(Struct, frozen=True, kw_only=True):
     expression_failures: int = 0
     expression_failed_at: float | None = None
     """When the last one happened, in seconds since 1970."""
+    throttled: str | None = None
+    """The quota that slows it down, if one does."""
 
 
 async def run_persistent_query(context: JobContext) -> None:
@@ -133,7 +141,8 @@ async def run_persistent_query(context: JobContext) -> None:
             await stack.enter_async_context(cluster.admin)
         context.serve(QueryRequest, answer)
         async with _writing(running.log), asyncio.TaskGroup() as group:
-            group.create_task(running.run(), name=f"query {given.query.id}")
+            with metered(None if given.user is None else job_meter(context)):
+                group.create_task(running.run(), name=f"query {given.query.id}")
             await context.stopping.wait()
             running.stop()
 
@@ -147,7 +156,8 @@ async def run_push_query(context: JobContext) -> None:
         async with cluster.admin, _writing(log):
             query = PushQuery(given.plan, given.start, cluster, log, given.timestamp_ahead_ms)
             try:
-                await query.open()
+                with metered(None if given.user is None else job_meter(context)):
+                    await query.open()
                 await context.emit(pickle.dumps([]))
                 reported = Losses()
                 async for changes in query.changes():

@@ -15,6 +15,8 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.services.pool.errors import JobUnavailableError, RemoteError
 from ottla.services.pool.job import Job
 from ottla.services.pool.pool import WorkerPool
+from ottla.services.quotas.meter import Allowance, Usage
+from ottla.services.quotas.user_quota import UserQuota
 from ottla.sql.errors import SqlError, StateMissing
 from ottla.sql.execution.key_lookups import KeyLookups
 from ottla.sql.execution.persistent_query import SETTLED_SECONDS
@@ -51,13 +53,15 @@ PULL_SECONDS: Final = 2 * WAIT_SECONDS
 class RemotePersistentQuery:
     """A persistent query. The job restarts the query after an error; this restarts the job if it loses its worker."""
 
-    def __init__(self, pool: WorkerPool, specification: PersistentSpecification) -> None:
+    def __init__(self, pool: WorkerPool, specification: PersistentSpecification, quota: UserQuota) -> None:
         self.specification = specification
         self.status = QueryStatus(state="PAUSED" if specification.paused else "RUNNING")
         """As of the last ``refresh``."""
         self.is_stopped = False
         self._id = specification.query.id
         self._job = Job(pool, f"query {self._id}", PERSISTENT_QUERY, specification)
+        self._job.serve(Usage, quota.settle)
+        self._quota = quota
         self._backoff = Backoff()
         self._restart_at = 0.0
         self._job_failure: str | None = None
@@ -76,7 +80,7 @@ class RemotePersistentQuery:
         """Update ``status``, and return True. It stays as it is if the job does not reply."""
         with suppress(JobUnavailableError, RemoteError, TimeoutError):
             status = await self._job.call(StatusRequest(), QueryStatus, seconds=STATUS_SECONDS)
-            self.status = replace(status, failure=status.failure or self._job_failure)
+            self.status = replace(status, failure=status.failure or self._job_failure, throttled=self._quota.throttled)
             return True
         return False
 
@@ -161,7 +165,8 @@ class RemotePullQuery:
 class RemotePushQuery:
     """A push query: ``open`` it, read ``changes``, ``close`` it. It has no commits, so it ends with its worker."""
 
-    def __init__(self, pool: WorkerPool, specification: PushSpecification) -> None:
+    def __init__(self, pool: WorkerPool, specification: PushSpecification, quota: UserQuota) -> None:
+        self.quota = quota
         self.plan = specification.plan
         self.columns = specification.plan.columns
         self.losses = Losses()
@@ -169,7 +174,7 @@ class RemotePushQuery:
         self._events: asyncio.Queue[bytes | Losses | Exception | None] = asyncio.Queue(1)
         """The job waits while this is full, and so reads no faster than the client."""
         self._job = Job(pool, "a push query", PUSH_QUERY, specification)
-        self._job.serve(bytes | Losses, self._events.put)
+        self._job.serve(bytes | Losses | Usage, self._answer)
         self._supervisor = Supervisor()
 
     async def open(self) -> None:
@@ -191,6 +196,12 @@ class RemotePushQuery:
     async def close(self) -> None:
         """Cancel the job."""
         await self._supervisor.stop()
+
+    async def _answer(self, message: bytes | Losses | Usage) -> Allowance | None:
+        if isinstance(message, Usage):
+            return await self.quota.settle(message)
+        await self._events.put(message)
+        return None
 
     async def _run(self) -> None:
         try:

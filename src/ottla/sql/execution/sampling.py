@@ -5,6 +5,8 @@ from collections.abc import AsyncGenerator, Mapping
 from typing import Final
 
 from ottla.client import Consumer, ConsumerRecord, TopicPartition
+from ottla.client._internal import metered
+from ottla.services.quotas.meter import Meter
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.cluster import Cluster
 from ottla.sql.formats.samples import Sample, Sampled
@@ -48,7 +50,8 @@ async def sample_topic(name: str, cluster: Cluster) -> Sample:
 class TopicScan:
     """Reads the committed values of topics, for a limited time."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, meter: Meter | None = None) -> None:
+        self._meter = meter
         self._cluster = cluster
         self._deadline = time.monotonic() + SCAN_SECONDS_MAX
         self.is_incomplete = False
@@ -56,14 +59,15 @@ class TopicScan:
 
     async def values(self, name: str) -> AsyncGenerator[list[Sampled], None]:
         """Yield the values up to the current end offsets, in batches. Raises ``KafkaError``."""
-        consumer = Consumer.from_config(
-            self._cluster.settings.clients,
-            dialect="java",
-            topics=[name],
-            isolation_level="read_committed",
-            auto_offset_reset="earliest",
-            prefetch_bytes=BYTES_MAX,
-        )
+        with metered(self._meter):
+            consumer = Consumer.from_config(
+                self._cluster.settings.clients,
+                dialect="java",
+                topics=[name],
+                isolation_level="read_committed",
+                auto_offset_reset="earliest",
+                prefetch_bytes=BYTES_MAX,
+            )
         async with consumer:
             ends = await consumer.end_offsets()
             await consumer.assign(await consumer.start_offsets())

@@ -77,6 +77,7 @@ class QueryHealth:
             jobs=[job for job in jobs if job.name in visible],
             not_ready=engine.not_ready(),
             omitted=omitted,
+            quota_warnings=[] if local else await engine.quotas.warnings_for(caller),
         )
 
     async def _watch(self) -> None:
@@ -110,6 +111,9 @@ class QueryHealth:
             job = replace(job, warnings=(status.outage, *job.warnings))
         elif not status.has_started and not tasks:
             obstacle = "it has not got its tasks"
+        elif status.throttled is not None:
+            # It may process nothing for as long as its user has to repay a large batch.
+            self._watches.pop(query, None)
         stall = self._watches.setdefault(query, ProgressWatch()).observe(time.monotonic(), obstacle, tasks)
         return replace(job, state="running" if status.has_started else "starting", stall=stall)
 

@@ -92,7 +92,7 @@ def fields(columns: Sequence[Column]) -> list[Entity]:
     return list(map(_field, columns))
 
 
-def push_query(query_id: str, text: str) -> Entity:
+def push_query(query_id: str, text: str, throttled: str | None = None) -> Entity:
     return {
         "queryString": text,
         "sinks": [],
@@ -101,7 +101,7 @@ def push_query(query_id: str, text: str) -> Entity:
         "statusCount": {"RUNNING": 1},
         "queryType": "PUSH",
         "state": "RUNNING",
-    }
+    } | throttle_fields(throttled)
 
 
 def persistent_query(query: Query, status: QueryStatus | None) -> Entity:
@@ -117,8 +117,12 @@ def persistent_query(query: Query, status: QueryStatus | None) -> Entity:
     }
     if status is not None:
         # ksqlDB does not have these fields.
-        entity |= {"failure": status.failure} | loss_fields(status.losses)
+        entity |= {"failure": status.failure} | loss_fields(status.losses) | throttle_fields(status.throttled)
     return entity
+
+
+def throttle_fields(throttled: str | None) -> Entity:
+    return {} if throttled is None else {"throttled": throttled}
 
 
 def loss_fields(losses: Losses) -> Entity:

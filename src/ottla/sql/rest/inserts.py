@@ -19,6 +19,7 @@ from starlette.types import Receive, Scope, Send
 from ottla.client import KafkaError
 from ottla.runtime.slicing import time_sliced
 from ottla.services.http import HttpError, HttpLimits
+from ottla.services.quotas.user_quota import WRITES
 from ottla.services.security.callers import Caller
 from ottla.services.security.routes import caller_of
 from ottla.sql.errors import SqlError
@@ -77,6 +78,7 @@ class _Acknowledgments(Response):
         del self.headers["content-length"]
         self._engine = engine
         self._caller = caller
+        self._meter = engine.quotas.of(caller.principal, WRITES).meter()
         self._inserter = inserter
         self._lines = lines
         self._outcomes: asyncio.Queue[_Outcome | None] = asyncio.Queue(LINES_MAX)
@@ -93,9 +95,13 @@ class _Acknowledgments(Response):
         try:
             with suppress(ClientDisconnect):
                 async for line in self._lines:
+                    if self._meter is not None:
+                        await self._meter.wait()
                     await self._outcomes.put(await self._write(line))
         except HttpError as error:
             await self._outcomes.put(error.message)
+        if self._meter is not None:
+            await self._meter.pause_seconds()  # It reports the last row.
         await self._outcomes.put(None)
 
     async def _write(self, line: bytes) -> _Outcome:
@@ -104,6 +110,8 @@ class _Acknowledgments(Response):
             if not self._engine.catalog.has(relation):  # Its name may now be that of a stream over another topic.
                 self._inserter = await self._engine.inserter(relation.name, self._caller)
             record = self._inserter.of_json({_name(key): value for key, value in _decode_row(line).items()})
+            if self._meter is not None:
+                self._meter.record_written(record.size_bytes)
             return await self._engine.write_soon(self._inserter.relation.topic, record)
         except (ValueError, RecursionError, KafkaError, ConnectionError) as error:
             return str(error)[:MESSAGE_CHARACTERS_MAX]

@@ -15,9 +15,11 @@ from starlette.responses import Response
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from ottla.client import KafkaError
+from ottla.client._internal import metered
 from ottla.runtime.logging import get_logger
 from ottla.runtime.slicing import time_sliced
 from ottla.services.http import HttpError, read_json
+from ottla.services.quotas.user_quota import READS, UserQuota
 from ottla.services.security.callers import Caller
 from ottla.services.security.routes import caller_of
 from ottla.sql.errors import SqlError, StateMissing
@@ -164,14 +166,16 @@ class QueryRoutes:
             return await self._pulled(query, query_id, form, caller)
         reads_table = any(source.kind == "TABLE" for source in query.plan.sources)
         header = form.header(query_id, query.columns, select.emit is None and reads_table)
-        close = await self._open(TransientQuery(query_id, text, query.plan, properties, caller.key), query)
+        close = await self._open(TransientQuery(query_id, text, query.plan, properties, caller.key, query.quota), query)
         return Result(
             self._pushed(query, header, form, select.limit, is_push=select.emit is not None), form.media_type, close
         )
 
     async def _pulled(self, query: RemotePullQuery, query_id: str, form: Form, caller: Caller) -> Result:
+        quota = self._engine.quotas.of(caller.principal, READS)
+        await quota.admit()
         try:
-            return await _pull_result(query, query_id, form, caller)
+            return await _pull_result(query, query_id, form, caller, quota)
         except StateMissing:
             # A lookup needs permission only for the table, and the failure of its query may name the sources.
             persistent = query.table.specification.query
@@ -184,7 +188,9 @@ class QueryRoutes:
         await authorize_topic(caller, statement.topic, cluster, internal=True)
         query_id = transient_id(statement.topic)
         printer = TopicPrinter(statement, replace(cluster, schemas=schemas_for(caller, cluster.schemas)))
-        close = await self._open(TransientQuery(query_id, text, None, {}, caller.key), printer)
+        quota = self._engine.quotas.of(caller.principal, READS)
+        with metered(quota.meter()):
+            close = await self._open(TransientQuery(query_id, text, None, {}, caller.key, quota), printer)
         return Result(self._printed(printer, query_id, form), "text/plain", close)
 
     async def _open(
@@ -275,10 +281,11 @@ def _is_set(parameter: str, connection: HTTPConnection) -> bool:
     return value == "true"
 
 
-async def _pull_result(query: RemotePullQuery, query_id: str, form: Form, caller: Caller) -> Result:
+async def _pull_result(query: RemotePullQuery, query_id: str, form: Form, caller: Caller, quota: UserQuota) -> Result:
     header = form.header(query_id, query.columns, True)
     present = header.present
     rows = [form.before + form.row(present(row)) + form.behind async for row in time_sliced(await query.rows())]
+    await quota.record(read=sum(map(len, rows)))
     if form.has_warnings:  # Only then: it takes longer than a lookup.
         await query.table.refresh()
         subject = f"the result of {query.table.specification.query.id} is incomplete"

@@ -39,7 +39,8 @@ class QueryDescriptions:
         statuses = await statuses_of(self._engine, catalog)
         persistent = [entities.persistent_query(query, statuses.get(query.id)) for query in catalog.queries.values()]
         push = [
-            entities.push_query(query.id, query.text) for query in (await self._transient.of(caller)).push_queries()
+            entities.push_query(query.id, query.text, query.quota.throttled)
+            for query in (await self._transient.of(caller)).push_queries()
         ]
         return {"@type": "queries", "queries": persistent + push}
 
@@ -99,12 +100,14 @@ class QueryDescriptions:
     def _running(self, query: Query, status: QueryStatus | None, tasks: Sequence[TaskStatus]) -> Entity:
         status = status or QueryStatus()
         errors = [{"timestamp": 0, "errorMessage": status.failure, "type": "UNKNOWN"}] if status.failure else []
-        progress = {"queryErrors": errors, "tasksMetadata": list(map(_task_metadata, tasks))}
+        progress: Entity = {"queryErrors": errors, "tasksMetadata": list(map(_task_metadata, tasks))}
+        progress |= entities.throttle_fields(status.throttled)
         return self._persistent(query) | self._state(status.state) | progress | entities.loss_fields(status.losses)
 
     def _pushing(self, query: TransientQuery) -> Entity:
         assert query.plan is not None
         description = _description(query.id, query.text, query.plan.columns, query.properties)
+        description |= entities.throttle_fields(query.quota.throttled)
         return description | _plan_fields(query.plan) | self._state("RUNNING") | {"queryType": "PUSH"}
 
     def _state(self, state: str) -> Entity:

@@ -11,6 +11,7 @@ from ottla.client import KafkaError
 from ottla.runtime.slicing import time_sliced
 from ottla.security.acls.model import Operation
 from ottla.services.http import HttpError, json_response, read_json
+from ottla.services.quotas.user_quota import WRITES
 from ottla.services.security.callers import Caller, topic
 from ottla.services.security.routes import caller_of
 from ottla.sql.errors import SqlError
@@ -31,6 +32,7 @@ from ottla.sql.rest.protocol import (
     ASSERTION_FAILED,
     BAD_STATEMENT,
     FORBIDDEN,
+    THROTTLED,
     USE_QUERY,
     KsqlRequest,
     StatementError,
@@ -53,6 +55,7 @@ class WrongRoute(SqlError):
     """A statement whose result is a stream."""
 
 
+REFUSAL_CODES: Final = {403: FORBIDDEN, 429: THROTTLED}
 ERROR_CODES: Final[Mapping[type[Exception], int]] = {WrongRoute: USE_QUERY, AssertionFailed: ASSERTION_FAILED}
 
 
@@ -102,9 +105,9 @@ class StatementRoutes:
                 code = ERROR_CODES.get(type(error), BAD_STATEMENT)
                 raise StatementError(str(error), parsed.text, code, done) from None
             except HttpError as error:
-                if error.status != 403:
+                if error.status not in REFUSAL_CODES:
                     raise
-                raise StatementError(error.message, parsed.text, FORBIDDEN, done) from None
+                raise StatementError(error.message, parsed.text, REFUSAL_CODES[error.status], done) from None
             if entity is not None:
                 text = masked(parsed.text)[0] if isinstance(parsed.statement, nodes.CreateConnector) else parsed.text
                 done.append({"warnings": []} | entity | {"statementText": text})
@@ -139,8 +142,7 @@ class StatementRoutes:
                 await caller.require_administrator()
                 return await assert_schema(statement, engine.cluster.schemas)
             case nodes.InsertValues():
-                inserter = await engine.inserter(statement.name, caller)
-                await engine.write(inserter.relation.topic, inserter.of_statement(statement))
+                await self._insert(statement, caller)
             case nodes.SetProperty():
                 session.set_property(statement.name, statement.value)
             case nodes.DefineVariable():
@@ -148,6 +150,14 @@ class StatementRoutes:
             case _:
                 assert_never(statement)
         return None
+
+    async def _insert(self, statement: nodes.InsertValues, caller: Caller) -> None:
+        quota = self._engine.quotas.of(caller.principal, WRITES)
+        await quota.admit()
+        inserter = await self._engine.inserter(statement.name, caller)
+        record = inserter.of_statement(statement)
+        await quota.record(written=record.size_bytes)
+        await self._engine.write(inserter.relation.topic, record)
 
     async def _listing(self, statement: Listing, text: str, session: Session) -> Entity:
         caller = session.caller

@@ -4,6 +4,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.services.quotas.user_quota import UserQuota
 from ottla.services.security.callers import Caller
 from ottla.sql.plan.steps import Plan
 from ottla.sql.properties import Properties
@@ -22,6 +23,7 @@ class TransientQuery(Struct, frozen=True):
     properties: Properties
     owner: str
     """The ``Caller.key`` of its request."""
+    quota: UserQuota
 
 
 class TransientQueries:

@@ -122,7 +122,7 @@ async def test_a_statement_that_another_server_has_overtaken_is_decided_again(en
 
 async def test_a_pull_query_waits_for_the_replacement_of_its_query(engine: OfflineEngine) -> None:
     pool: Any = Mock(**{"choose.side_effect": OSError("no worker")})
-    engine.queries = PersistentQueries("", engine.cluster, pool, {}, Mock(run=AsyncMock()))
+    engine.queries = PersistentQueries("", engine.cluster, pool, {}, Mock(run=AsyncMock()), quotas=engine.quotas)
     table = "TABLE t AS SELECT id, COUNT(*) AS n{} FROM s GROUP BY id;"
     await engine.run(f"CREATE {table.format('')}")
     replacement = parse(f"CREATE OR REPLACE {table.format(', COUNT(*) + 1 AS more')}")[0]

@@ -66,6 +66,7 @@ class Engine(OfflineEngine):
         return SimpleNamespace(
             plan=Mock(sources=[]),
             losses=Losses(),
+            quota=self.quotas.of(None, ()),
             columns=COLUMNS,
             open=AsyncMock(),
             close=AsyncMock(wraps=self.closed.set),
