@@ -16,6 +16,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 from ottla.registry import errors
 from ottla.registry.schemas.schema import InvalidSchema, Reference, Resolve, Schema
+from ottla.services.quotas.fairness import CURRENT_USER, FairSlots
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -93,10 +94,10 @@ class SchemaWork:
 
 
 class SchemaThreads:
-    """Runs the schema work of all requests, in at most ``THREADS_MAX`` threads at a time."""
+    """Runs the schema work of all requests, in at most ``THREADS_MAX`` threads at a time. No user gets all."""
 
     def __init__(self) -> None:
-        self._slots = asyncio.Semaphore(THREADS_MAX)
+        self._slots = FairSlots(THREADS_MAX, user_max=THREADS_MAX - 1)
 
     async def complete(self, resolve: Resolve, attempt: Callable[[SchemaWork], Awaitable[T]]) -> T:
         """Repeat ``attempt`` until all the work that it needs is done. Return its result."""
@@ -115,7 +116,7 @@ class SchemaThreads:
         """
         abandoned = threading.Event()
         try:
-            async with asyncio.timeout(BATCH_SECONDS_MAX), self._slots:
+            async with asyncio.timeout(BATCH_SECONDS_MAX), self._slots.slot(CURRENT_USER.get()):
                 return await asyncio.to_thread(lambda: [job() for job in jobs if not abandoned.is_set()])
         except TimeoutError:
             raise errors.timed_out(f"processing the schemas took more than {BATCH_SECONDS_MAX:g} s") from None

@@ -43,6 +43,11 @@ class Caller:
         self._granted: dict[Operation, set[Resource]] = {}
 
     @property
+    def user_key(self) -> str | None:
+        """Equal for all requests of one user, whichever token they have; None without authentication."""
+        return self.principal or self.key or None
+
+    @property
     def is_restricted(self) -> bool:
         """False if the service has no authentication."""
         return self._permissions is not None

@@ -7,7 +7,7 @@ Refusals and changes are written to the audit log here, so that no handler can f
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from starlette.requests import HTTPConnection, Request
@@ -35,6 +35,7 @@ Rule = Callable[[Caller, Any], Awaitable[None]]
 
 AUTHENTICATOR: Final = "ottla.authenticator"
 _CALLER: Final = "ottla.caller"
+_UNTIL_RESPONDED: Final = "ottla.until_responded"
 CONFIRM_SECONDS: Final = 15.0
 
 
@@ -113,6 +114,7 @@ def _checked(
         if authenticator is None or rule is public:
             return await handler(request)
         request.scope[_CALLER] = caller = await authenticator.authenticate(request)
+        request.scope[_UNTIL_RESPONDED].enter_context(authenticator.shares.request(caller.user_key))
         with auditing_refusals(caller):
             await rule(caller, request)
             return await handler(request)
@@ -140,7 +142,8 @@ def _confirming(app: ASGIApp) -> ASGIApp:
         try:
             async with asyncio.timeout(None) as permitted:
                 supervisor.spawn(_end_when_revoked(scope, permitted), "permissions of a request")
-                await app(scope, receive, send)
+                with ExitStack() as scope[_UNTIL_RESPONDED]:
+                    await app(scope, receive, send)
         except TimeoutError:
             if not permitted.expired():
                 raise

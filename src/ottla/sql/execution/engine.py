@@ -15,6 +15,7 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.security.acls.model import Operation
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.quotas.cluster_quotas import ClusterQuotas, ProcessQuotas
+from ottla.services.quotas.fairness import FairSlots
 from ottla.services.quotas.user_quota import READS
 from ottla.services.security.authors import AuthoredJob, Authors
 from ottla.services.security.callers import UNRESTRICTED, Caller, topic
@@ -111,7 +112,7 @@ class Engine:
         )
         self._changed = asyncio.Event()
         self._driver = TopicDriver(_Followed(self.metastore, self._changed), commands, clients)
-        self._executing = asyncio.Lock()
+        self._executing = FairSlots()
         self._lookups = LookupPlans()
         self._authors = Authors(clients)
         self.quotas = ClusterQuotas("sql", clients, quotas, applies_quotas=bool(self.cluster.settings.security.methods))
@@ -180,7 +181,7 @@ class Engine:
         return accepted
 
     async def _submit(self, parsed: nodes.Parsed, properties: Properties, caller: Caller) -> Accepted:
-        async with self._executing:
+        async with self._executing.slot(caller.user_key):
             for _ in range(ATTEMPTS):
                 await self._driver.catch_up()
                 try:

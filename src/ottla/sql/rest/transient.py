@@ -4,6 +4,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.services.quotas.fairness import is_within_share
 from ottla.services.quotas.user_quota import UserQuota
 from ottla.services.security.callers import Caller
 from ottla.sql.plan.steps import Plan
@@ -34,9 +35,14 @@ class TransientQueries:
         """By the id in upper case: TERMINATE takes it without quotes."""
 
     def add(self, query: TransientQuery) -> None:
-        """Raises ``StatementError`` beyond the limit."""
+        """Raises ``StatementError`` beyond the limit, and beyond a user's share of it."""
         if len(self._by_id) >= PUSH_QUERIES_MAX:
             reason = f"{PUSH_QUERIES_MAX} push queries are running, which is the limit: close one first"
+            raise StatementError(reason, query.text, TOO_MANY_QUERIES)
+        user = query.quota.user
+        held = sum(other.quota.user == user for other in self._by_id.values())
+        if user is not None and not is_within_share(held, len(self._by_id), PUSH_QUERIES_MAX):
+            reason = f"user {user} runs {held} push queries, and the rest is kept for other users: close one first"
             raise StatementError(reason, query.text, TOO_MANY_QUERIES)
         self._by_id[query.id.upper()] = query
 
