@@ -39,6 +39,7 @@ PURE_PACKAGES = frozenset(
         "wire",
         "model",
         "settings",
+        "masking",
     }
 )
 FORBIDDEN_IN_PURE = frozenset(

@@ -103,8 +103,10 @@ class ConfigKey(NamedTuple):
         return value
 
     def shown(self, text: str | None) -> str:
-        """Return ``text`` for a message, hidden if the key is secret."""
-        return "[hidden]" if self.sensitive else str(text)
+        """Return ``text`` for a message, without its secrets."""
+        from ottla.masking.settings import masked_settings  # noqa: PLC0415 - only for errors
+
+        return masked_settings({self.name: str(text)}, [self.name] if self.sensitive else [])[self.name]
 
 
 class Row(NamedTuple):

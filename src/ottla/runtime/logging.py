@@ -2,10 +2,16 @@
 
 ``get_logger(name).bind(node=1).info("log recovered", partition="orders-0", ms=12)`` prints
 ``log recovered node=1 partition=orders-0 ms=12``. Output goes through the standard ``logging`` package.
+The handler of Ottla's own processes masks secrets, also in tracebacks.
 """
 
 import logging
-from typing import Any
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, Final
+
+_masks: Final[list[Callable[[str], str]]] = []
+"""One for each configuration whose secrets this process uses. Like the loggers, they are shared by all threads."""
 
 
 class EventLogger:
@@ -52,8 +58,32 @@ def log_info_events(name: str) -> None:
 def log_to_stderr(level: str) -> None:
     """Write Ottla's log to stderr, because stdout is for data."""
     handler = logging.StreamHandler()
-    handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)-7s %(name)s %(message)s"))
+    handler.setFormatter(_MaskingFormatter("%(asctime)s %(levelname)-7s %(name)s %(message)s"))
     root = logging.getLogger("ottla")
     root.addHandler(handler)
     root.setLevel(level.upper())
     root.propagate = False
+    if logging.lastResort is not None:  # It writes the warnings of libraries, such as database drivers.
+        logging.lastResort.setFormatter(_MaskingFormatter())
+
+
+@contextmanager
+def masked_in_log(mask: Callable[[str], str]) -> Iterator[None]:
+    """Apply ``mask`` to every line that this process logs during the block."""
+    _masks.append(mask)
+    try:
+        yield
+    finally:
+        _masks.remove(mask)
+
+
+class _MaskingFormatter(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        line = super().format(record)
+        for mask in tuple(_masks):
+            line = mask(line)
+        if not any(sign in line for sign in ("://", "Basic ", "Bearer ")):
+            return line
+        from ottla.masking.messages import without_credentials  # noqa: PLC0415 - a broker's start logs no such line
+
+        return without_credentials(line)

@@ -90,11 +90,18 @@ class Setting(Struct, frozen=True):
         try:
             parsed = self._convert(value)
         except ValueError as error:
-            shown = "the value" if self.secret else repr(value)
+            shown = self._quoted(value)
             raise ValueError(f"{shown} is not valid: {error}" + (f" ({self.hint})" if self.hint else "")) from None
         if self.validator is not None:
             self.validator(parsed)
         return parsed
+
+    def _quoted(self, value: Any) -> str:
+        from ottla.masking.settings import masked_value  # noqa: PLC0415 - only for errors
+
+        if self.secret:
+            return "the value"
+        return repr(masked_value(self.name, value) if isinstance(value, str) else value)
 
     def _convert(self, value: Any) -> Any:
         match self.type:

@@ -1,6 +1,5 @@
 """The settings of a SQL server, under the names of ksqlDB's properties file."""
 
-import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -10,6 +9,7 @@ from msgspec import Struct
 
 from ottla.client._internal import CLIENT_SETTINGS
 from ottla.formats.registry.config import split_config
+from ottla.masking.settings import masked_value, without_user_info
 from ottla.runtime.http_client import Endpoint, parse_endpoint
 from ottla.services.security.settings import SecuritySettings, split_security
 from ottla.settings.definition import Definition, Values
@@ -20,7 +20,6 @@ from ottla.streams.topology import TOPIC_NAME
 SERVICE_ID: Final = "default_"
 CONNECT_URL: Final = "ksql.connect.url"
 STATE_DIR: Final = "ksql.streams.state.dir"
-_USER_INFO: Final = re.compile(r"(^|,)(\s*\w+://)?[^,]*@")
 
 
 def _check_listener(url: str) -> None:
@@ -159,6 +158,6 @@ def _shown(values: Values) -> dict[str, str | None]:
         if setting.prefix is None and setting.support is Support.ACTIVE:
             value = values[setting.name]
             text = str(value).lower() if isinstance(value, bool) else str(value)
-            text = _USER_INFO.sub(r"\1\2", text) if setting.name.endswith((".url", ".listener")) else text
-            shown[setting.name] = None if value is None else text
+            text = without_user_info(text) if setting.name.endswith((".url", ".listener")) else text
+            shown[setting.name] = None if value is None else masked_value(setting.name, text)
     return shown

@@ -1,6 +1,5 @@
 """`ottla profile`: create, use, list, show, delete; `path` and `prompt` for scripts."""
 
-import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
@@ -25,8 +24,6 @@ from ottla.cli.profiles import (
 
 T = TypeVar("T")
 
-SECRETS: Final = ("password", "secret", "token", "jaas", "key.pem", "keystore.key", "user.info")
-URL_PASSWORD: Final = re.compile(r"(://[^/:@,]*:)[^/,]+(?=@)")
 COLUMNS: Final = (
     Column("NAME", lambda row: ("* " if row.current else "  ") + row.name),
     Column("BOOTSTRAP", lambda row: row.bootstrap),
@@ -164,4 +161,6 @@ def _guard(act: Callable[[], T]) -> T:
 
 def _masked(key: str, value: str) -> str:
     """Return the value of a setting without its secret, which may be the password in a URL."""
-    return "(hidden)" if any(word in key for word in SECRETS) else URL_PASSWORD.sub(r"\1(hidden)", value)
+    from ottla.masking.settings import masked_value
+
+    return masked_value(key, value, "(hidden)")

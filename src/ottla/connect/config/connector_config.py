@@ -17,12 +17,14 @@ from ottla.connect.config.connector_settings import COMMON, OFFSETS_TOPIC, SINK,
 from ottla.connect.config.converter_settings import converter_configs
 from ottla.connect.config.misplaced_settings import misplaced_settings
 from ottla.connect.config.providers import ConfigProviders
-from ottla.connect.config.secrets import HIDDEN, hidden, without_secrets
 from ottla.connect.config.teams import Team
 from ottla.connect.config.topic_groups import topic_groups
 from ottla.connect.config.transform_chain import transform_chain
 from ottla.connect.connectors import CONNECTORS
 from ottla.connect.plugins import Plugin
+from ottla.masking.messages import Secrets
+from ottla.masking.names import HIDDEN
+from ottla.masking.settings import masked_settings
 from ottla.settings.definition import Definition
 from ottla.settings.errors import InvalidSettingsError
 
@@ -31,6 +33,10 @@ _MATCHED_BY_SIMPLE_NAME: Final = tuple(
     f".{name}{suffix}" for name in ("FileStreamSource", "FileStreamSink", "JdbcSource") for suffix in ("", "Connector")
 )
 """Release 0.2.0 accepted these in any package, so stored configurations may have any."""
+_PLACEHOLDER_GIVEN: Final = (
+    f"{HIDDEN} is the placeholder for a masked value: provide the actual value. "
+    "A stored value is kept only if the hosts, ports, URLs and class that it is used with stay the same"
+)
 
 
 class Restrictions(Struct, frozen=True, kw_only=True):
@@ -121,8 +127,11 @@ class ConnectorConfig:
 
     def without_secrets(self, text: str) -> str:
         """Return a message without the configuration's passwords and the values of its config providers."""
-        passwords = [self.text[key] for key in secret_keys(self.plugin, self.text)]
-        return without_secrets(text, self.text, [*self._provided, *passwords])
+        return self._secrets.mask(text)
+
+    @cached_property
+    def _secrets(self) -> Secrets:
+        return Secrets(self.text, secret_keys(self.plugin, self.text), self._provided)
 
     def _confine(self, team: Team, definition: Definition) -> None:
         advice = f". A team has only the providers in {team.setting('config.providers')}"
@@ -141,7 +150,7 @@ class ConnectorConfig:
         values, directories = self.values, self.restrictions.directories
         yield from self._unresolved
         for key in (key for key, value in self.text.items() if HIDDEN in value):
-            yield ConfigError(key, f"{HIDDEN} is the placeholder for a masked value: provide the actual value")
+            yield ConfigError(key, _PLACEHOLDER_GIVEN)
         yield from values.errors
         for converter in self.converters.values():
             yield from converter.errors
@@ -211,10 +220,15 @@ def secret_keys(plugin: ConnectorPlugin, config: Mapping[str, str]) -> list[str]
 
 def masked(config: Mapping[str, str]) -> dict[str, str]:
     """Return a stored configuration as it may be shown."""
-    shown = hidden(config)
-    with suppress(ConfigError):
-        shown |= {key: HIDDEN for key in secret_keys(plugin_of(config, stored=True), config) if config[key]}
-    return shown
+    return masked_settings(config, stored_secret_keys(config))
+
+
+def stored_secret_keys(config: Mapping[str, str]) -> list[str]:
+    """Like ``secret_keys``, for a connector whose class may be unknown to this worker."""
+    try:
+        return secret_keys(plugin_of(config, stored=True), config)
+    except ConfigError:
+        return []
 
 
 def default_converters(config: Mapping[str, str]) -> Mapping[str, str]:

@@ -6,7 +6,6 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from ottla.connect.config.connector_config import ConnectorPlugin, definition_of, problems
-from ottla.connect.config.secrets import restored
 from ottla.connect.config.worker_settings import WorkerSettings
 from ottla.connect.connectors import CONNECTORS
 from ottla.connect.converters import CONVERTERS
@@ -18,6 +17,7 @@ from ottla.connect.runtime.config_store import texts
 from ottla.connect.runtime.preflight import preflight
 from ottla.connect.tasks.messages import PreflightReport
 from ottla.connect.transforms import PREDICATES, TRANSFORMS
+from ottla.masking.round_trip import restored
 from ottla.runtime.logging import get_logger
 from ottla.services.http import HttpError, json_response, path_value, read_json
 from ottla.services.pool.errors import JobUnavailableError, RemoteError

@@ -12,9 +12,9 @@ from msgspec import Struct, field
 
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.connector_config import ConnectorConfig, Restrictions, errors_in, task_count
-from ottla.connect.config.secrets import restored
 from ottla.connect.runtime.stored_json import TaskId, json_record, read_value, set_or_delete
 from ottla.connect.tasks.messages import Recapture
+from ottla.masking.round_trip import restored
 from ottla.model.machine import Decision
 from ottla.services.http import HttpError
 from ottla.services.topic_machine import TopicRecord

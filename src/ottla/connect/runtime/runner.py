@@ -14,7 +14,6 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from ottla.connect.config.secrets import without_secrets
 from ottla.connect.config.worker_settings import WorkerSettings
 from ottla.connect.runtime.log_levels import LogLevels
 from ottla.connect.runtime.sink_offset_keeper import SinkOffsetKeeper
@@ -36,6 +35,7 @@ from ottla.connect.tasks.messages import (
     TaskMessage,
     task_specification,
 )
+from ottla.masking.messages import without_secrets
 from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor

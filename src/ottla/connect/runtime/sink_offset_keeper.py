@@ -12,12 +12,12 @@ from weakref import WeakValueDictionary
 from ottla.client import Admin, TopicPartition
 from ottla.connect.config.client_settings import ConnectorClients, override_errors
 from ottla.connect.config.connector_config import ConnectorConfig, kind_of
-from ottla.connect.config.secrets import without_secrets
 from ottla.connect.config.worker_settings import WorkerSettings
 from ottla.connect.runtime.config_store import Configs
 from ottla.connect.runtime.stored_json import TaskId
 from ottla.connect.tasks.contexts import owner_of
 from ottla.connect.tasks.offsets import sink_group
+from ottla.masking.messages import without_secrets
 from ottla.services import offset_retention
 from ottla.services.errors import describe
 from ottla.services.offset_retention import OffsetKeeper

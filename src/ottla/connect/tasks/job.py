@@ -12,7 +12,6 @@ from ottla.client._internal import metered
 from ottla.connect.api.errors import BadRecordError, ConfigError, PermanentError
 from ottla.connect.api.records import SourceOffset, SourcePartition
 from ottla.connect.config.connector_config import ConnectorConfig
-from ottla.connect.config.secrets import without_secrets
 from ottla.connect.tasks.messages import (
     Counts,
     CountsRequest,
@@ -29,6 +28,8 @@ from ottla.connect.tasks.messages import (
 from ottla.connect.tasks.run import Run, Stopping
 from ottla.connect.tasks.sink import run_sink
 from ottla.connect.tasks.source import run_source
+from ottla.masking.messages import without_secrets
+from ottla.runtime.logging import masked_in_log
 from ottla.services.errors import causes, describe, is_rejection
 from ottla.services.pool.context import JobContext
 from ottla.services.pool.errors import encodable
@@ -60,11 +61,12 @@ async def run_task(context: JobContext) -> None:
         config = ConnectorConfig(given.config, given.restrictions, stored=True)
         owner.without_secrets = config.without_secrets
         config.raise_errors()
-        run = Run(given, config, owner, context.stopping)
-        if given.has_author and not run.logs_in_itself:
-            run.meter = job_meter(context)
-        with metered(run.meter):
-            await (run_source(run) if config.connector.kind == "source" else run_sink(run))
+        with masked_in_log(config.without_secrets):
+            run = Run(given, config, owner, context.stopping)
+            if given.has_author and not run.logs_in_itself:
+                run.meter = job_meter(context)
+            with metered(run.meter):
+                await (run_source(run) if config.connector.kind == "source" else run_sink(run))
     except Stopping:
         pass
     except Exception as error:

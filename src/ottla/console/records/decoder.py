@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Literal
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.console.records.masking import masked
 from ottla.formats.display.decodings import Decoder
 from ottla.formats.display.records import UNLIMITED, Record, RecordDisplay, header_name
 from ottla.formats.display.rendering import TEXT_MAX, Rendered, show
 from ottla.formats.display.search import TextSearch
 from ottla.formats.framing import Part
+from ottla.masking.records import masked_record
 
 if TYPE_CHECKING:
     from ottla.formats.display.registered import RegisteredValues
@@ -56,13 +56,13 @@ class RecordDecoder:
             offset=record.offset,
             timestamp=record.timestamp,
             key=self._render("key", record.key, record),
-            value=self._render("value", masked(record.key, record.value), record),
+            value=self._render("value", masked_record(record.key, record.value), record),
             headers=[(header_name(name), self._render(None, data, record)) for name, data in record.headers],
         )
 
     def matches(self, search: TextSearch, record: Record) -> bool:
         """Return True if a search finds a record. It does not find masked secrets."""
-        value = masked(record.key, record.value)
+        value = masked_record(record.key, record.value)
         if value is not record.value:
             record = replace(record, value=value)
         return search.matches(record, self._display)

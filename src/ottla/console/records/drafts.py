@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 from msgspec import Struct
 
 from ottla.console.records.encoder import Base64, WriterSchema
-from ottla.console.records.masking import masked
 from ottla.formats.display.records import Record
 from ottla.formats.display.rendering import NUMBER_BYTES
 from ottla.formats.framing import Part, may_have_prefix, schema_header
+from ottla.masking.records import masked_record
 from ottla.services.http import HttpError
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class RecordDraft(Struct, frozen=True, kw_only=True):
 
 def draft_of(record: Record, registry: "RegistryClient | None") -> RecordDraft:
     """Return the draft of a record. Blocks while it asks the registry. Raises ``HttpError``."""
-    if masked(record.key, record.value) != record.value:
+    if masked_record(record.key, record.value) != record.value:
         raise HttpError(409, "this record has secrets that the console masks, so a copy would overwrite them")
     headers = [
         (_text_or_base64(name.encode(errors="surrogateescape")), None if data is None else _text_or_base64(data))

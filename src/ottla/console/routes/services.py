@@ -13,9 +13,9 @@ from starlette.requests import Request
 from ottla.console.backends import Backends
 from ottla.console.records.sql_search import DELIMITED
 from ottla.console.routes.endpoint import Endpoint, Input, StreamEndpoint, body, decode
+from ottla.masking.settings import masked_settings
 from ottla.services.guard import SQL_SCRIPT_PATH
 from ottla.services.http import HttpError
-from ottla.services.secrets import hidden
 
 REGISTRY_ROOTS: Final = ("subjects", "schemas", "config", "compatibility")
 CONNECT_ROOTS: Final = ("connectors", "connector-plugins")
@@ -95,7 +95,7 @@ def _without_secrets(value: Any) -> Any:
         return [_without_secrets(item) for item in value]
     if not isinstance(value, dict):
         return value
-    texts = hidden({key: item for key, item in value.items() if isinstance(item, str)})
+    texts = masked_settings({key: item for key, item in value.items() if isinstance(item, str)})
     return {key: texts[key] if key in texts else _without_secrets(item) for key, item in value.items()}
 
 

@@ -8,6 +8,7 @@ from typing import Final
 from ottla.client import Consumer, RecordBatch, TopicPartition
 from ottla.formats.framing import Headers, Part
 from ottla.formats.registry_client import RegistryClientError
+from ottla.masking.records import masked_record
 from ottla.runtime.slicing import time_sliced
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.cluster import Cluster
@@ -71,7 +72,7 @@ class TopicPrinter:
                 return
             record = batch[index]
             key = self._keys.text(record.key, record.headers)
-            value = self._values.text(record.value, record.headers)
+            value = self._values.text(masked_record(record.key, record.value), record.headers)
             formats = f"Key format: {self._keys.formats}", f"Value format: {self._values.formats}"
             yield from (line for line in formats if line not in self._announced)
             self._announced = set(formats)

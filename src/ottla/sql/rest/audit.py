@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 
+from ottla.masking.statements import masked_statements
 from ottla.services.security.callers import Caller
 from ottla.services.security.routes import auditing_refusals
 from ottla.sql.metastore.resolution import CommandStatement
 from ottla.sql.parser import statement_ast as nodes
-from ottla.sql.rest.masking import masked
 
 _Change = CommandStatement | nodes.InsertValues | nodes.CreateConnector | nodes.DropConnector
 
@@ -26,4 +26,4 @@ def _logged_text(parsed: nodes.Parsed) -> str:
     """Return the statement without secrets and without records: readers of the log may have no right to either."""
     if isinstance(parsed.statement, nodes.InsertValues):
         return f"INSERT INTO {parsed.statement.name} VALUES (...);"  # noqa: S608 - logged, never run
-    return masked(parsed.text)[0]
+    return masked_statements(parsed.text)

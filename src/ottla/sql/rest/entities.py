@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ottla.formats.types.model import DataType
+from ottla.masking.settings import masked_settings
 from ottla.sql.execution.processing_log import Losses
 from ottla.sql.execution.query_jobs import QueryStatus
 from ottla.sql.metastore.catalog import Catalog
@@ -44,7 +45,8 @@ def types(catalog: Catalog) -> Entity:
 
 
 def variables(defined: Mapping[str, str]) -> Entity:
-    return {"@type": "variables", "variables": [{"name": name, "value": defined[name]} for name in sorted(defined)]}
+    shown = masked_settings(defined)
+    return {"@type": "variables", "variables": [{"name": name, "value": shown[name]} for name in sorted(shown)]}
 
 
 def properties(server: ServerSettings, given: Mapping[str, Any]) -> Entity:

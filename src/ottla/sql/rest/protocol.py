@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from ottla.client import KafkaError
 from ottla.formats.types.model import DataType
+from ottla.masking.statements import masked_statements, masked_syntax_error
 from ottla.runtime.slicing import time_sliced
 from ottla.services.http import HttpError
 from ottla.sql.errors import SqlError
@@ -15,7 +16,6 @@ from ottla.sql.execution.engine import Engine
 from ottla.sql.parser.statement_ast import Parsed
 from ottla.sql.parser.statements import parse_each
 from ottla.sql.rest.entities import Entity
-from ottla.sql.rest.masking import masked
 
 BAD_REQUEST, BAD_STATEMENT, USE_QUERY, TOO_MANY_QUERIES = 40000, 40001, 40002, 40003
 FORBIDDEN, NOT_FOUND, ASSERTION_FAILED, THROTTLED = 40300, 40400, 41700, 42900
@@ -64,8 +64,8 @@ class StatementError(HttpError):
     """A statement that was rejected, with the entities of those that ran before it."""
 
     def __init__(self, message: str, text: str, code: int = BAD_STATEMENT, entities: Sequence[Entity] = ()) -> None:
-        self.text, message = masked(text, message)
-        super().__init__(code // 100, message, code)
+        super().__init__(code // 100, masked_syntax_error(message, text), code)
+        self.text = masked_statements(text)
         self.entities = entities
 
 

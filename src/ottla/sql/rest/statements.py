@@ -8,6 +8,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from ottla.client import KafkaError
+from ottla.masking.statements import masked_statements
 from ottla.runtime.slicing import time_sliced
 from ottla.security.acls.model import Operation
 from ottla.services.http import HttpError, json_response, read_json
@@ -27,7 +28,6 @@ from ottla.sql.rest.assertions import AssertionFailed, assert_schema, assert_top
 from ottla.sql.rest.audit import audited
 from ottla.sql.rest.connectors import Connectors, connectors_for
 from ottla.sql.rest.entities import Entity
-from ottla.sql.rest.masking import masked
 from ottla.sql.rest.protocol import (
     ASSERTION_FAILED,
     BAD_STATEMENT,
@@ -109,7 +109,8 @@ class StatementRoutes:
                     raise
                 raise StatementError(error.message, parsed.text, REFUSAL_CODES[error.status], done) from None
             if entity is not None:
-                text = masked(parsed.text)[0] if isinstance(parsed.statement, nodes.CreateConnector) else parsed.text
+                is_connector = isinstance(parsed.statement, nodes.CreateConnector)
+                text = masked_statements(parsed.text) if is_connector else parsed.text
                 done.append({"warnings": []} | entity | {"statementText": text})
         return json_response(done, media_type=STREAMED)
 

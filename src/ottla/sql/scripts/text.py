@@ -3,6 +3,7 @@
 import re
 from typing import Final, NamedTuple
 
+from ottla.masking.statements import masked_statements, masked_syntax_error
 from ottla.sql.parser.lexer import split
 
 EXCERPT_CHARACTERS: Final = 200
@@ -20,8 +21,8 @@ class Statement(NamedTuple):
 
     @property
     def excerpt(self) -> str:
-        """The beginning of the statement as one line, for messages."""
-        return " ".join(_without_leading_space(self.text).split())[:EXCERPT_CHARACTERS]
+        """The beginning of the statement as one line and without secrets, for messages."""
+        return " ".join(masked_statements(_without_leading_space(self.text)).split())[:EXCERPT_CHARACTERS]
 
 
 class Script:
@@ -36,7 +37,7 @@ class Script:
 
     def explain(self, message: str, statement: Statement) -> str:
         """Return an error about a statement with its place, and with the statement if the script has several."""
-        message = self._locate(message, statement)
+        message = self._locate(masked_syntax_error(message, statement.text), statement)
         if len(self.statements) == 1:
             return message
         if not message.endswith(("?", ".")):

@@ -4,12 +4,13 @@ import pytest
 
 from ottla.connect.api import ConfigError
 from ottla.connect.config.connector_config import ConnectorConfig, definition_of, masked, problems
-from ottla.connect.config.secrets import HIDDEN, hidden, restored, without_secrets
 from ottla.connect.config.worker_settings import SETTINGS as WORKER_SETTINGS
 from ottla.connect.config.worker_settings import worker_settings
 from ottla.connect.connectors import CONNECTORS
 from ottla.connect.converters import CONVERTERS
 from ottla.formats.registry.config import SETTINGS as REGISTRY_CLIENT_SETTINGS
+from ottla.masking.names import HIDDEN
+from ottla.masking.settings import masked_settings
 from ottla.settings.values import render
 
 JDBC = {
@@ -115,66 +116,6 @@ def test_missing_settings_are_named_once() -> None:
     assert "unknown connector class 'Nope'" in wrong({"connector.class": "Nope"})["connector.class"]
 
 
-def test_secrets_are_not_shown() -> None:
-    config = {
-        "connection.password": "s3cret",
-        "connection.url": "jdbc:postgresql://db/shop?user=reader&password=s3cret&ssl=true",
-        "value.converter.schema.registry.url": "http://me:pa%2Fss@registry:8081",
-        "value.converter.basic.auth.user.info": "me:pass",
-        "value.converter.basic.auth.credentials.source": "USER_INFO",
-        "topic.prefix": "shop-",
-    }
-    assert hidden(config) == {
-        "connection.password": HIDDEN,
-        "connection.url": f"jdbc:postgresql://db/shop?user=reader&password={HIDDEN}&ssl=true",
-        "value.converter.schema.registry.url": f"http://me:{HIDDEN}@registry:8081",
-        "value.converter.basic.auth.user.info": HIDDEN,
-        "value.converter.basic.auth.credentials.source": "USER_INFO",
-        "topic.prefix": "shop-",
-    }
-    assert without_secrets("cannot log in with s3cret or pa/ss", config) == f"cannot log in with {HIDDEN} or {HIDDEN}"
-
-
-@pytest.mark.parametrize(
-    ("url", "shown"),
-    [
-        ("http://localhost:8081", "http://localhost:8081"),
-        (
-            "jdbc:postgresql://db:5432/shop?password=a/b@c&ssl=true",
-            "jdbc:postgresql://db:5432/shop?password=*&ssl=true",
-        ),
-        ("http://a:8081,http://me:p@ss/word@b:8081", "http://a:8081,http://me:*@b:8081"),
-    ],
-)
-def test_the_port_of_an_address_is_no_secret(url: str, shown: str) -> None:
-    config = {"value.converter.schema.registry.url": url}
-    assert hidden(config) == {"value.converter.schema.registry.url": shown.replace("*", HIDDEN)}
-    assert without_secrets("port 8081 or 5432 does not answer", config) == "port 8081 or 5432 does not answer"
-
-
-@pytest.mark.parametrize(
-    ("password", "shown"),
-    [
-        ("postgres", "io.debezium.connector.postgresql.PostgresConnector: jdbc:postgresql://me:*@db failed"),
-        ("postgres", "-p* password%3D*x '*' io.debezium *"),
-        ("password", "database.password is *"),
-        ("org.apache.x", "*.y"),
-    ],
-)
-def test_a_password_is_masked_everywhere_but_within_public_names(password: str, shown: str) -> None:
-    assert without_secrets(shown.replace("*", password), {"database.password": password}) == shown.replace("*", HIDDEN)
-
-
-def test_a_configuration_that_was_shown_can_be_sent_back() -> None:
-    stored = {"connection.password": "s3cret", "connection.url": "jdbc:postgresql://db/shop?password=x1y2"}
-    assert restored({**hidden(stored), "mode": "bulk"}, stored) == {**stored, "mode": "bulk"}
-    # What was changed around the secret is not guessed at.
-    assert (
-        HIDDEN
-        in restored({"connection.url": f"jdbc:postgresql://other/shop?password={HIDDEN}"}, stored)["connection.url"]
-    )
-
-
 def test_the_settings_of_a_worker_are_told_from_those_of_clients() -> None:
     settings = worker_settings(
         {
@@ -245,8 +186,11 @@ def test_every_password_is_masked_and_every_default_is_valid() -> None:
         for setting in definition_of(plugin):
             shown = masked({"connector.class": plugin.class_name, setting.name: "s3cret"})
             assert not setting.secret or shown[setting.name] == HIDDEN
+            # The console does not know the types of another cluster's connectors.
+            for name in (setting.name, *setting.aliases) if setting.secret and setting.prefix is None else ():
+                assert masked_settings({name: "s3cret"}) == {name: HIDDEN}
             assert setting.default in (None, "", ()) or setting.parse(render(setting.default)) == setting.default
     for definition in (*(plugin.load().settings for plugin in CONVERTERS), WORKER_SETTINGS, REGISTRY_CLIENT_SETTINGS):
         for setting in definition:
-            assert not setting.secret or hidden({setting.name: "s3cret"}) == {setting.name: HIDDEN}
+            assert not setting.secret or masked_settings({setting.name: "s3cret"}) == {setting.name: HIDDEN}
             assert setting.default is None or setting.parse(render(setting.default)) == setting.default

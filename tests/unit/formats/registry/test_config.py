@@ -13,9 +13,10 @@ import pytest
 from harness.http_stub import Reply, Stub, http_stub, self_signed
 from ottla.client import ConfigError
 from ottla.connect.config.connector_config import problems
-from ottla.connect.config.secrets import HIDDEN, hidden
 from ottla.formats import RegistryClient, RegistryClientError
 from ottla.formats.registry.config import registry_config
+from ottla.masking.names import HIDDEN
+from ottla.masking.settings import masked_settings
 
 SCHEMA = Reply(200, {"schema": '"string"'})
 BASIC = "Basic a2V5OnNlOmNyZXQ="
@@ -129,7 +130,7 @@ def test_what_cannot_be_obeyed_is_rejected_by_name(settings: dict[str, str]) -> 
 
 @pytest.mark.parametrize("name", ["bearer.auth.token", "schema.registry.ssl.keystore.key", "ssl.key.pem"])
 def test_connect_hides_the_secrets_of_a_converter(name: str) -> None:
-    assert hidden({f"value.converter.{name}": "secret"}) == {f"value.converter.{name}": HIDDEN}
+    assert masked_settings({f"value.converter.{name}": "secret"}) == {f"value.converter.{name}": HIDDEN}
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from ottla.console.records.masking import masked
+from ottla.masking.records import masked_record
 
 PROPERTIES = {
     "connection.url": "jdbc:postgresql://db/shop?password=s3cret",
@@ -34,12 +34,12 @@ SHOWN = PROPERTIES | {
     ],
 )
 def test_secrets_are_masked_and_the_rest_stays(key: bytes, stored: object, shown: object) -> None:
-    assert json.loads(masked(key, json.dumps(stored).encode()) or b"") == shown
+    assert json.loads(masked_record(key, json.dumps(stored).encode()) or b"") == shown
 
 
 @pytest.mark.parametrize("end", [b"", b'\xff"}}', b'"},"deep":' + b"[" * 100_000], ids=["cut", "Latin-1", "nested"])
 def test_a_configuration_that_cannot_be_parsed_is_masked_whole(end: bytes) -> None:
-    assert masked(b"connector-orders", b'{"properties":{"password":"s3cret' + end) == b"[hidden]"
+    assert masked_record(b"connector-orders", b'{"properties":{"password":"s3cret' + end) == b"[hidden]"
 
 
 @pytest.mark.parametrize(
@@ -54,4 +54,4 @@ def test_a_configuration_that_cannot_be_parsed_is_masked_whole(end: bytes) -> No
     ],
 )
 def test_other_records_keep_their_bytes(key: bytes | None, value: bytes | None) -> None:
-    assert masked(key, value) == value
+    assert masked_record(key, value) == value

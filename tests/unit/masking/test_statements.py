@@ -1,8 +1,8 @@
-"""Secrets in the statements that a response repeats. Covers: sql/rest/masking."""
+"""Secrets in the statements that a response repeats. Covers: masking."""
 
 import pytest
 
-from ottla.sql.rest.masking import LENGTH_MAX, masked
+from ottla.masking.statements import LENGTH_MAX, masked_statements
 
 
 @pytest.mark.parametrize(
@@ -15,10 +15,10 @@ from ottla.sql.rest.masking import LENGTH_MAX, masked
     ],
 )
 def test_only_the_values_of_connectors_and_secret_settings_are_masked(shown: str) -> None:
-    assert masked(shown.replace("?", "'se;cr''et'"))[0] == shown.replace("?", "'[hidden]'")
+    assert masked_statements(shown.replace("?", "'se;cr''et'")) == shown.replace("?", "'[hidden]'")
 
 
 def test_a_string_that_is_not_closed_or_is_cut_is_masked() -> None:
     beginning = "CREATE SINK CONNECTOR c WITH ('a'="
     for rest in ("'secret);", f"'{'secret' * LENGTH_MAX}');"):
-        assert masked(beginning + rest)[0] == f"{beginning}'[hidden]'"
+        assert masked_statements(beginning + rest) == f"{beginning}'[hidden]'"

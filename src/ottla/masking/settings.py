@@ -1,0 +1,30 @@
+"""Settings as they may be shown."""
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from ottla.masking.embedded import embedded_secrets, replaced
+from ottla.masking.names import HIDDEN, is_secret
+
+_USER_INFO: Final = re.compile(r"(^|,(?=\s*\w+://))(\s*\w+://)?(?:(?!,\s*\w+://).)*@", re.DOTALL)
+
+
+def masked_settings(config: Mapping[str, str], declared: Collection[str] = ()) -> dict[str, str]:
+    """Return a configuration without its secrets. ``declared`` are the names of its settings of type PASSWORD."""
+    return {name: HIDDEN if value and name in declared else masked_value(name, value) for name, value in config.items()}
+
+
+def masked_value(name: str, value: str, placeholder: str = HIDDEN) -> str:
+    """Return the placeholder for a secret setting, and any other value without the secrets in it.
+
+    ``jdbc:postgresql://db/shop?password=x`` becomes ``jdbc:postgresql://db/shop?password=[hidden]``.
+    """
+    if value and is_secret(name):
+        return placeholder
+    return replaced(value, embedded_secrets(name, value), placeholder)
+
+
+def without_user_info(urls: str) -> str:
+    """Return comma-separated addresses without ``USER:PASSWORD@``, so that they can still be used as addresses."""
+    return _USER_INFO.sub(r"\1\2", urls)
