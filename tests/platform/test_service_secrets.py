@@ -1,6 +1,7 @@
 """`ottla start` whose services log in with OAUTHBEARER, and the secrets of their settings and connectors.
 
-All secrets begin with ``SECRET``. No response, log line or command line may contain one.
+Secrets begin with ``SECRET``, or are random ones of ``harness.planted_secrets``.
+No response, log line or command line may contain one.
 """
 
 from __future__ import annotations
@@ -13,10 +14,12 @@ from collections.abc import Iterator
 from contextlib import suppress
 from itertools import product
 from pathlib import Path
+from random import Random
 from typing import Any, NamedTuple
 
 import pytest
 
+from harness import planted_secrets, seeds
 from harness.credentials import UNSECURED_TOKENS, Authority, jaas, openssl, unsigned_token
 from harness.http_stub import Reply, Request, http_stub
 from harness.processes import children, wait_until
@@ -139,12 +142,13 @@ def leaks(texts: dict[str, str]) -> dict[str, str]:
     """Return the beginning of the first secret of each text that has one, with the characters before it."""
     pattern = re.compile("|".join(map(re.escape, (SECRET, *ENCODED))), re.IGNORECASE)
     found = {name: pattern.search(text) for name, text in texts.items()}
-    return {name: texts[name][max(0, at.start() - 80) : at.end() + 30] for name, at in found.items() if at}
+    fixed = {name: texts[name][max(0, at.start() - 80) : at.end() + 30] for name, at in found.items() if at}
+    return fixed | planted_secrets.leaks(texts)
 
 
-def wait_for_failure(platform: Platform) -> str:
+def wait_for_failure(platform: Platform, name: str = "refused") -> str:
     def task() -> Any:
-        return platform.admin.ask(platform.urls["connect"], "/connectors/refused/status").json["tasks"][0]
+        return platform.admin.ask(platform.urls["connect"], f"/connectors/{name}/status").json["tasks"][0]
 
     wait_until(lambda: task()["state"] == "FAILED", seconds=120, what="the failure of the sink", pause=0.1)
     return str(task()["trace"])
@@ -179,15 +183,15 @@ def filled(path: str, values: dict[str, list[str]]) -> list[str]:
     return [template.format(*chosen) for chosen in product(*(values.get(name, ["1"]) for name in names))]
 
 
-def store_stopped_connectors(platform: Platform) -> None:
-    """Store a connector of each class with a secret in each of its passwords. The API would reject most of them."""
+def store_stopped_connectors(platform: Platform, configs: dict[str, dict[str, str]]) -> None:
+    """Write connectors to the config topic. The API would reject most of them."""
     login = {"sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": PASSWORD}
     tls = {"security.protocol": "SASL_SSL", "ssl.ca.location": str(platform.directory / "tls" / "ca.pem")}
     with Producer.from_config({"bootstrap.servers": platform.urls["bootstrap"], **tls, **login}) as producer:
-        for number, plugin in enumerate(CONNECTORS):
-            config = {"name": f"stopped-{number}", **platform.planted(plugin)}
+        for name, settings in configs.items():
+            config = {"name": name, **settings}
             for kind, value in (("target-state", {"state": "STOPPED"}), ("connector", {"properties": config})):
-                producer.send("connect-configs", json.dumps(value).encode(), key=f"{kind}-stopped-{number}".encode())
+                producer.send("connect-configs", json.dumps(value).encode(), key=f"{kind}-{name}".encode())
     path = f"/connectors/{config['name']}"
     wait_until(lambda: platform.admin.ask(platform.urls["connect"], path).status == 200, seconds=60, what="connectors")
 
@@ -195,7 +199,8 @@ def store_stopped_connectors(platform: Platform) -> None:
 @pytest.mark.usefixtures("pipeline")
 def test_no_response_has_a_secret(platform: Platform) -> None:
     wait_for_failure(platform)
-    store_stopped_connectors(platform)
+    stopped_connectors = {f"stopped-{number}": platform.planted(plugin) for number, plugin in enumerate(CONNECTORS)}
+    store_stopped_connectors(platform, stopped_connectors)
     values = {
         "name": ["refused", "stopped-0"],
         "task": ["0"],
@@ -240,6 +245,93 @@ def test_no_response_has_a_secret(platform: Platform) -> None:
     assert not found, json.dumps(found, indent=1)
     for shown in ("connect GET /connectors/stopped-0", "console GET /api/v1/topics/connect-configs/records?limit=200"):
         assert "[hidden]" in replies[shown].text
+
+
+def random_config(plugin: ConnectorPlugin, rng: Random) -> dict[str, str]:
+    """Return a configuration that is never run, with a random secret in each password, URL and kind of value."""
+    holders = planted_secrets.HOLDERS
+    config = {name: hold(planted_secrets.secret(rng)) for name, hold in holders.items()}
+    for setting in definition_of(plugin):
+        for name in (setting.name, *setting.aliases):
+            if setting.secret:
+                config[name.replace("*", "sasl.password")] = planted_secrets.secret(rng)
+            elif name.endswith(("url", "uri", "endpoint")):
+                config[name] = holders[rng.choice(["raw.url", "encoded.url", "jdbc"])](planted_secrets.secret(rng))
+    for prefix in ("consumer.override.", "producer.override.", "ottla.client."):
+        config[f"{prefix}sasl.jaas.config"] = holders["sasl.jaas.config"](planted_secrets.secret(rng))
+    config["value.converter.schema.registry.url"] = holders["raw.url"](planted_secrets.secret(rng))
+    return config | {"connector.class": plugin.class_name, "value.converter": "AvroConverter"}
+
+
+def create_statement(name: str, config: dict[str, str]) -> str:
+    options = ", ".join("'{}'='{}'".format(key, value.replace("'", "''")) for key, value in config.items())
+    return f"CREATE SINK CONNECTOR `{name}` WITH ({options});"
+
+
+def quote_request(request: Request) -> Reply:
+    return Reply(400, {"refused": request.target, "headers": dict(request.headers)})
+
+
+def fail_with_quoted_secrets(platform: Platform, name: str, rng: Random) -> None:
+    """Run an HTTP sink until it fails with a response that quotes its credentials."""
+    in_headers = tuple(text for text in planted_secrets.AWKWARD if text.isascii() and text != "|")
+    with http_stub(quote_request) as server:
+        config = {
+            "connector.class": "HttpSink",
+            "topics": "doubled",
+            "value.converter": "StringConverter",
+            "http.api.url": f"{server.url}/?token={planted_secrets.marker(rng)}",
+            "auth.type": "BASIC",
+            "connection.user": "app",
+            "connection.password": planted_secrets.secret(rng),
+            "headers": f"X-Tenant:{planted_secrets.secret(rng, in_headers)}",
+            "errors.log.enable": "true",
+        }
+        platform.put_connector(name, config)
+        assert "refused" in wait_for_failure(platform, name)
+
+
+@pytest.mark.usefixtures("pipeline")
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 10))])
+def test_random_secrets_are_in_no_response_record_view_or_log(platform: Platform, seed: int) -> None:
+    rng, admin, urls = Random(seeds.seed(seed)), platform.admin, platform.urls
+    configs = {f"random-{seed}-{number}": random_config(plugin, rng) for number, plugin in enumerate(CONNECTORS)}
+    fail_with_quoted_secrets(platform, f"quoted-{seed}", rng)
+    store_stopped_connectors(platform, configs)
+    replies = {}
+    for name, config in rng.sample(list(configs.items()), 8):
+        validate = f"/connector-plugins/{config['connector.class']}/config/validate"
+        replies[validate] = admin.ask(urls["connect"], validate, config, method="PUT")
+        replies[f"PATCH {name}"] = admin.ask(urls["connect"], f"/connectors/{name}/config", {}, method="PATCH")
+        statement = create_statement(f"new-{name}", config)
+        replies[f"CREATE {name}"] = admin.sql(urls["sql"], statement)
+        replies[f"cut {name}"] = admin.sql(urls["sql"], statement[: rng.randrange(len(statement))])
+    replies["DESCRIBE"] = admin.sql(urls["sql"], f"DESCRIBE CONNECTOR `quoted-{seed}`;")
+    listing = "/connectors?expand=info&expand=status"
+    views = {
+        "Connect": admin.ask(urls["connect"], listing),
+        "console": admin.ask(urls["console"], f"/api/v1/connect{listing}"),
+    }
+    for topic in ("connect-configs", "connect-status"):
+        views[topic] = admin.first_event(urls["console"], f"/api/v1/topics/{topic}/records?limit=200")
+    views["PRINT"] = admin.sql(urls["sql"], f"PRINT 'connect-configs' FROM BEGINNING LIMIT {2 * len(configs)};")
+    texts = {name: reply.text for name, reply in (replies | views).items()}
+    found = leaks(texts | {"the log": (platform.directory / "log").read_text()})
+    assert not found, json.dumps(found, indent=1)
+    assert [name for name, reply in views.items() if "[hidden]" not in reply.text] == []
+
+
+def test_a_masked_configuration_keeps_its_secret_only_for_the_same_host(platform: Platform) -> None:
+    url, path = platform.urls["connect"], "/connectors/kept/config"
+    with http_stub(Reply(200)) as server, http_stub(Reply(200)) as other:
+        login = {"auth.type": "BASIC", "connection.user": "app", "connection.password": SECRET}
+        config = {"connector.class": "HttpSink", "topics": "none", "http.api.url": server.url, **login}
+        new = {"name": "kept", "config": config, "initial_state": "STOPPED"}
+        assert platform.admin.ask(url, "/connectors", new).status == 201
+        shown = platform.admin.ask(url, path).json
+        assert platform.admin.ask(url, path, shown | {"topics": "other"}, method="PUT").status == 200
+        refused = platform.admin.ask(url, path, shown | {"http.api.url": other.url}, method="PUT")
+    assert (refused.status, "connection.password: [hidden] is the placeholder" in refused.text) == (400, True)
 
 
 @pytest.mark.usefixtures("pipeline")

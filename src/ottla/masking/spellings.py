@@ -66,7 +66,7 @@ def _decoded(written: str) -> Iterator[str]:
     with suppress(ValueError):
         yield json.loads(f'"{written}"')
     # A parser splits a password that is not escaped, and its error quotes a piece as a host or a parameter.
-    for delimiters in ("&", "[&?#/@:;]"):
+    for delimiters in ("&", ",", "[&?#/@:;,]"):
         pieces = (piece for piece in re.split(delimiters, written) if len(piece) >= _PIECE_LENGTH_MIN)
         yield from (text for piece in pieces for text in (piece, unquote_plus(piece)))
 

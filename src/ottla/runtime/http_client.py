@@ -61,9 +61,10 @@ def parse_endpoint(url: str) -> Endpoint:
     except ValueError:
         valid = False
     if not valid:
-        _, at, address = url.rpartition("@")
-        shown = f"...@{address}" if at else url
-        hint = ", and percent-encode / ? # [ ] in a user name or password (/ is %2F)" if at else ""
+        from ottla.masking.settings import masked_invalid_url  # noqa: PLC0415 - only for errors
+
+        shown = masked_invalid_url(url)
+        hint = ", and percent-encode / ? # [ ] in a user name or password (/ is %2F)" if shown != url else ""
         raise ValueError(f"{shown!r} is not a valid URL: use http://HOST:PORT or https://HOST:PORT{hint}")
     authorization = basic_auth(unquote(parts.username), unquote(parts.password or "")) if parts.username else None
     return Endpoint(urlunsplit(parts._replace(netloc=parts.netloc.rpartition("@")[2], fragment="")), authorization)

@@ -30,6 +30,12 @@ SHOWN = PROPERTIES | {
         (b"connector-orders", {"properties": PROPERTIES}, {"properties": SHOWN}),
         (b"task-orders-0", {"properties": PROPERTIES}, {"properties": SHOWN}),
         (b"connector-old", {"payload": {"properties": PROPERTIES}}, {"payload": {"properties": SHOWN}}),
+        (
+            b"connector-typed",
+            {"properties": {"pin": "1234"}, "ottla.passwords": ["pin"]},
+            {"properties": {"pin": "[hidden]"}, "ottla.passwords": ["pin"]},
+        ),
+        (b"status-task-a-0", {"trace": "at http://me:s3cret@host"}, {"trace": "at http://me:[hidden]@host"}),
         (b"session-key", {"key": "c2VjcmV0", "algorithm": "Hmac"}, {"key": "[hidden]", "algorithm": "Hmac"}),
     ],
 )

@@ -4,7 +4,7 @@ import pytest
 
 from ottla.masking.messages import without_secrets
 from ottla.masking.names import HIDDEN
-from ottla.masking.settings import masked_settings, masked_value, without_user_info
+from ottla.masking.settings import masked_invalid_url, masked_settings, masked_value, without_user_info
 
 
 def test_secrets_are_not_shown() -> None:
@@ -83,6 +83,18 @@ def test_the_rest_of_a_value_with_a_secret_is_shown(shown: str) -> None:
 
 def test_a_setting_is_secret_by_its_type() -> None:
     assert masked_settings({"pin": "1234", "id": "1234"}, ["pin"]) == {"pin": HIDDEN, "id": "1234"}
+
+
+@pytest.mark.parametrize(
+    ("url", "shown"),
+    [
+        ("http://me:s3cret", "http://me:..."),
+        ("ftp://me:s3cret@host", "...@host"),
+        ("ftp://host:21/a", "ftp://host:21/a"),
+    ],
+)
+def test_an_invalid_url_is_quoted_without_what_may_be_a_password(url: str, shown: str) -> None:
+    assert masked_invalid_url(url) == shown
 
 
 def test_addresses_lose_their_users_too() -> None:

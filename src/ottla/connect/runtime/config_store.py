@@ -11,9 +11,18 @@ import msgspec
 from msgspec import Struct, field
 
 from ottla.connect.api.errors import ConfigError
-from ottla.connect.config.connector_config import ConnectorConfig, Restrictions, errors_in, task_count
+from ottla.connect.config.connector_config import (
+    ConnectorConfig,
+    Restrictions,
+    errors_in,
+    masked,
+    stored_secret_keys,
+    task_count,
+)
 from ottla.connect.runtime.stored_json import TaskId, json_record, read_value, set_or_delete
 from ottla.connect.tasks.messages import Recapture
+from ottla.masking.names import is_secret
+from ottla.masking.records import DECLARED_FIELD
 from ottla.masking.round_trip import restored
 from ottla.model.machine import Decision
 from ottla.services.http import HttpError
@@ -146,7 +155,9 @@ class Configs:
         self, name: str, changes: Mapping[str, Any], author: Author = NO_AUTHOR
     ) -> Decision[TopicRecord, Stored]:
         """Change some settings of a connector; those that become None are removed. Raises ``HttpError``."""
-        merged = {**self.find(name), **changes}
+        # A member of a team cannot read the stored secrets, so it must not redirect them either.
+        current = masked(self.find(name)) if author.is_member else self.find(name)
+        merged = {**current, **changes}
         return self.put(name, {key: value for key, value in merged.items() if value is not None}, author=author)
 
     def delete(self, name: str) -> Decision[TopicRecord, bool]:
@@ -171,7 +182,8 @@ class Configs:
         return [self._pause_record(name, self.revoked.get(name), restored=True) for name in self.connectors]
 
     def _connector_record(self, name: str, properties: dict[str, str], author: Author) -> TopicRecord:
-        stored = _Properties(properties, author.principal, author.is_member, self.team_of(name))
+        passwords = tuple(key for key in stored_secret_keys(properties) if not is_secret(key))
+        stored = _Properties(properties, author.principal, author.is_member, self.team_of(name), passwords)
         return json_record(f"connector-{name}", stored)
 
     def _check_task_limit(self, name: str, properties: Mapping[str, str]) -> None:
@@ -270,6 +282,7 @@ class _Properties(Struct, omit_defaults=True):
     author: str | None = field(default=None, name="ottla.author")
     is_member: bool = field(default=False, name="ottla.author.is.member")
     team: str | None = field(default=None, name="ottla.team")
+    passwords: tuple[str, ...] = field(default=(), name=DECLARED_FIELD)
 
 
 class _Target(Struct, omit_defaults=True):

@@ -190,6 +190,18 @@ def test_a_worker_refuses_grants_that_cannot_work(settings: dict[str, str], reas
         worker_settings(WORKER | settings)
 
 
+def test_a_member_cannot_patch_a_stored_secret_to_another_host() -> None:
+    configs = Configs(restrictions=worker_settings(WORKER | {"ottla.connect.team.a.hosts": "one,two"}).restrictions)
+    member = Author("User:alice", is_member=True)
+    sink = HTTP | {"http.api.url": "http://one", "headers": "X-Key:s3cret"}
+    configs.apply(configs.put("a.x", sink, author=member).records[0], 0)
+    configs.apply(configs.change("a.x", {"topics": "a.u"}, member).records[0], 1)
+    assert configs.find("a.x")["headers"] == "X-Key:s3cret"
+    with pytest.raises(HttpError, match=r"headers: \[hidden\] is the placeholder"):
+        configs.change("a.x", {"http.api.url": "http://two"}, member)
+    assert configs.change("a.x", {"http.api.url": "http://two"}).records
+
+
 def test_a_connector_keeps_the_team_that_it_was_created_with() -> None:
     before, after = Configs(), Configs(restrictions=worker_settings(WORKER).restrictions)
     member = Author("User:alice", is_member=True)
