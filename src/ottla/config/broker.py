@@ -486,7 +486,10 @@ def _protocols(read: _Reader, controller_names: tuple[str, ...]) -> dict[str, st
 def _inter_broker_listener(read: _Reader, listeners: tuple[Listener, ...], controller_names: tuple[str, ...]) -> str:
     named: str | None = read["inter.broker.listener.name"]
     protocol = read["security.inter.broker.protocol"]
-    if protocol != "PLAINTEXT" and "broker" in read["process.roles"]:
+    if "broker" not in read["process.roles"]:
+        # A controller does not use this listener, and often has the settings of the brokers.
+        return (named or "PLAINTEXT").upper()
+    if protocol != "PLAINTEXT":
         if named is not None:
             raise ConfigError(
                 "security.inter.broker.protocol",
@@ -496,8 +499,6 @@ def _inter_broker_listener(read: _Reader, listeners: tuple[Listener, ...], contr
     if named is None:
         fallback = next((one.name for one in listeners if one.name not in controller_names), None)
         plain = next((one.name for one in listeners if one.name == "PLAINTEXT"), fallback)
-        if plain is None and "broker" not in read["process.roles"]:
-            return "PLAINTEXT"
         if plain is None:
             raise ConfigError("listeners", "There must be at least one listener that is not a controller listener.")
         return plain

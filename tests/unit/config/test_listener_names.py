@@ -48,3 +48,13 @@ def test_the_spellings_of_a_prefix_in_variables(variable: str, key: str) -> None
 def test_an_underscore_that_is_not_doubled_is_reported() -> None:
     name = "KAFKA_LISTENER_NAME_SASL_SSL_PLAIN_SASL_JAAS_CONFIG"
     assert "write _ as __" in read_variables({name: "x"}).ignored[name]
+
+
+def test_a_controller_may_name_the_listener_between_brokers() -> None:
+    controller = {
+        "process.roles": "controller",
+        "controller.quorum.voters": "1@127.0.0.1:1",
+        "listeners": "CONTROLLER://127.0.0.1:1",
+        "inter.broker.listener.name": "INTERNAL",
+    }
+    assert BrokerConfig.parse(controller).broker_listeners == ()
