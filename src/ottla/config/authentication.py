@@ -39,6 +39,12 @@ _BUILT_IN_CLASSES: Final = (
 )
 """Apache Kafka's classes whose behaviour Ottla has. Any other class could change which credentials are accepted."""
 _KAFKA_PACKAGE: Final = "org.apache.kafka.common.security."
+_IN_PLACE_OF_CLASSES: Final = {
+    "PLAIN": f'list the users in {JAAS} as user_NAME="PASSWORD", or use SCRAM or OAUTHBEARER',
+    "SCRAM-SHA-256": "store the users in the cluster with `ottla user create`",
+    "SCRAM-SHA-512": "store the users in the cluster with `ottla user create`",
+    "OAUTHBEARER": "set sasl.oauthbearer.jwks.endpoint.url, .expected.issuer and .expected.audience instead",
+}
 _REQUIRED_SCOPE: Final = "unsecuredValidatorRequiredScope"
 
 
@@ -269,7 +275,7 @@ def _jaas_options(settings: ListenerSettings, listener: str, mechanism: str) -> 
     for key in _CLASS_KEYS:
         name = settings.text(key)
         if name and not (name.startswith(_KAFKA_PACKAGE) and name.rpartition(".")[2] in _BUILT_IN_CLASSES):
-            raise settings.error(key, f"the Java class {name} cannot be loaded")
+            raise settings.error(key, f"the Java class {name} cannot be loaded; {_IN_PLACE_OF_CLASSES[mechanism]}")
     text = settings.text(JAAS)
     if text is None:
         return {}

@@ -19,7 +19,7 @@ delegation.token.secret.key | password | null | medium | read-only | any | activ
     Secret that signs delegation tokens, the same on all nodes. Without it, delegation tokens are disabled.
 principal.builder.class | class
 | org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder | medium | per-broker | any | refused
-    Java class that builds the principal of a connection; only Kafka's default is supported.
+    Only Kafka's default class builds principals; use ssl.principal.mapping.rules or sasl.oauthbearer.sub.claim.name.
 sasl.client.callback.handler.class | class | null | medium | read-only | any | active
     Java class for SASL on the client side; only Apache Kafka's own classes are accepted.
 sasl.enabled.mechanisms | list | GSSAPI | medium | per-broker | any | active
