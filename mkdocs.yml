@@ -92,6 +92,7 @@ nav:
       - how-to/move-clients.md
       - how-to/pytest.md
       - how-to/testcontainers.md
+      - how-to/use-a-kafka-configuration.md
       - how-to/move-to-apache.md
       - upgrading.md
       - upgrading/from-0.2.md
