@@ -88,6 +88,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/platform/test_kafka_streams.py": ("streams",),
     "tests/platform/test_health.py": PLATFORM,
     "tests/platform/test_metrics.py": PLATFORM,
+    "tests/platform/test_missing_permissions.py": ("cli", "connect", "sql", "streams"),
     "tests/platform/test_offset_retention.py": ("connect", "sql", "streams"),
     "tests/platform/test_postgres_source.py": ("connect",),
     "tests/platform/test_registr*.py": ("cli", "registry"),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
@@ -29,12 +29,16 @@ class Topics:
     async def list_topics(self, **_: Any) -> list[Any]:
         return await self.describe_topics(list(self.topics))
 
+    async def find_topics(self, names: Iterable[str]) -> dict[str, Any]:
+        return {topic.name: topic for topic in await self.describe_topics([*filter(self.topics.__contains__, names)])}
+
     async def describe_topics(self, names: list[str]) -> list[Any]:
         if missing := set(names) - self.topics.keys():
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, missing.pop())
         return [
             SimpleNamespace(
                 name=topic.name,
+                internal=False,
                 partitions=dict.fromkeys(
                     range(topic.partitions), SimpleNamespace(replicas=range(topic.replication_factor))
                 ),

@@ -42,7 +42,7 @@ MEANINGS: Final = {
         "stopped broker.",
     ),
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: Explanation(
-        "the topic or partition does not exist, or this user is not authorized to see it",
+        "the topic or partition does not exist",
         "`ottla topic list` lists the topics; `ottla topic create` creates one.",
     ),
     ErrorCode.INVALID_FETCH_SIZE: Explanation(

@@ -34,6 +34,9 @@ from ottla.services.library_errors import class_of_library_error
 
 E = TypeVar("E", bound=Exception)
 
+ONLY_VISIBLE_TOPICS: Final = "only topics that the user may describe can match"
+"""For the message about a pattern without a topic: brokers leave the others out of their lists without an error."""
+
 _NETWORK_ERRNOS: Final = frozenset({errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENETUNREACH})
 _SYSTEM_ERRNOS: Final = frozenset(
     {errno.EACCES, errno.EDQUOT, errno.EIO, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOSPC, errno.EROFS}

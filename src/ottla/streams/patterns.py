@@ -12,7 +12,7 @@ from typing import Final
 from ottla.client import Admin, KafkaError
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.services.errors import is_retriable
+from ottla.services.errors import ONLY_VISIBLE_TOPICS, is_retriable
 from ottla.streams.errors import TopologyError
 from ottla.streams.runtime.settings import Program, settings_of
 from ottla.streams.topology import Matches
@@ -67,7 +67,10 @@ class PatternFollower:
             assert source.pattern is not None
             pattern = source.pattern.pattern
             if not topics:
-                raise TopologyError(f"no input topic matches {pattern!r}. Create one, then restart the program")
+                raise TopologyError(
+                    f"no input topic matches {pattern!r}; {ONLY_VISIBLE_TOPICS}. "
+                    "Create one or grant Read on it, then restart the program"
+                )
             log.info("topics match a pattern", app=self._app.name, pattern=pattern, topics=list(topics))
         self._app.topology.read_matches(matches)
         self._matches = matches
@@ -106,6 +109,12 @@ class PatternFollower:
             self._looking_up = None
         return None if self._is_stopping else matches
 
+    async def _topic_names(self, admin: Admin) -> list[str]:
+        """Raises ``AuthorizationError`` if a topic that was read has left the list because its ACL was deleted."""
+        listed = {topic.name for topic in await admin.list_topics()}
+        read = {name for names in (self._matches or {}).values() for name in names}
+        return sorted(listed.union(await admin.find_topics(read - listed)))
+
     async def _look_up(self, unless: Matches | None = None) -> Matches:
         """Return the matching topics, as soon as they differ from ``unless``."""
         side_outputs = self._app.dead_letter_topic, self._app.late_topic
@@ -113,7 +122,7 @@ class PatternFollower:
             try:
                 async with Admin(**self._admin_settings) as admin:
                     while True:
-                        names = [topic.name for topic in await admin.list_topics()]
+                        names = await self._topic_names(admin)
                         matches = self._app.topology.matches(names, side_outputs)
                         if matches != unless:
                             return matches

@@ -15,6 +15,7 @@ from typing import Final
 
 from ottla.client import (
     Admin,
+    AuthorizationError,
     Consumer,
     KafkaError,
     RebalanceListener,
@@ -382,6 +383,8 @@ class Worker(RebalanceListener):
             await self._consumer.partitions()
         except UnknownTopicError as error:
             raise TopologyError(f"an input topic was deleted: {error.message}") from None
+        except AuthorizationError:
+            raise
         except (ConnectionError, KafkaError):
             self._topics_due = time.monotonic() + MISSING_SECONDS
 

@@ -116,6 +116,7 @@ def list_partitions(
     from ottla.operations.partitions import place_rows
 
     async def look(admin: "Admin") -> list[PlacementRow]:
+        await _check_permitted(admin, topics)
         rows = await place_rows(admin, await admin.list_topics(internal=True))
         chosen = set(_chosen([TopicPartition(row.topic, row.partition) for row in rows], topics, numbers))
         return [row for row in rows if TopicPartition(row.topic, row.partition) in chosen]
@@ -190,7 +191,7 @@ def move(
             return layout.away_from(source, targets, count=replicas)
         return layout.onto(targets) if replicas is None else layout.resized(replicas, targets)
 
-    return _carry_out(plan, **options)
+    return _carry_out(plan, topics or [partition.topic for partition in given or ()], **options)
 
 
 @command.command()
@@ -215,7 +216,7 @@ def balance(*, topics: tuple[str, ...], leaders_only: bool, **options: Any) -> i
         chosen = _chosen(sorted(picture.partitions), topics, ())
         return Layout(picture.partitions, picture.racks, chosen).balanced(leaders_only=leaders_only)
 
-    return _carry_out(plan, **options)
+    return _carry_out(plan, topics, **options)
 
 
 @command.command()
@@ -306,6 +307,7 @@ def cancel(*, topics: tuple[str, ...], numbers: tuple[int, ...], yes: bool, conn
 
 def _carry_out(
     make_plan: "Callable[[ClusterSnapshot], Plan]",
+    topics: Sequence[str],
     *,
     throttle: int | None,
     saved: Any,
@@ -322,7 +324,11 @@ def _carry_out(
     from ottla.operations.partitions import picture
     from ottla.operations.reassignment_plan import NotEnoughBrokers
 
-    now = run_client(_with(connection, picture))
+    async def look(admin: "Admin") -> "ClusterSnapshot":
+        await _check_permitted(admin, topics)
+        return await picture(admin)
+
+    now = run_client(_with(connection, look))
     try:
         plan = make_plan(now)
     except NotEnoughBrokers as error:
@@ -385,6 +391,13 @@ def _read_file(content: bytes) -> "Plan":
         raise click.BadParameter(str(error), param_hint="--file") from None
 
 
+async def _check_permitted(admin: "Admin", topics: Sequence[str]) -> None:
+    """Raise ``AuthorizationError`` for a topic that --topic names, and that the lists of this user would lack."""
+    from ottla.operations.offset_reset import parse_chosen
+
+    await admin.find_topics(topic for topic, _ in parse_chosen(topics) if set(topic).isdisjoint("*?["))
+
+
 def _chosen(known: "Sequence[TopicPartition]", topics: Sequence[str], numbers: Sequence[int]) -> "list[TopicPartition]":
     """Return the partitions that --topic and --partition select."""
     from fnmatch import fnmatchcase
@@ -422,6 +435,7 @@ async def _leaders(
     """Return the leader of each partition, and the preferred one."""
     from ottla.model import TopicPartition
 
+    await _check_permitted(admin, topics)
     known = {
         TopicPartition(topic.name, partition.partition): (partition.leader, partition.replicas[0])
         for topic in await admin.list_topics(internal=True)

@@ -357,7 +357,7 @@ async def _matching(connection: Connection, names: Sequence[str]) -> list[str]:
     for name in names:
         matches = matching(known, name) if _is_pattern(name) else [name]
         if not matches:
-            raise Failure(f"no topic matches {name!r}", "`ottla topic list` lists the topics.")
+            raise Failure(f"no topic matches {name!r}", "`ottla topic list` lists the topics that you may describe.")
         names_found |= dict.fromkeys(matches)
     skipped = [
         name for name in names_found if (is_state_topic(name) or name == REMOTE_LOG_METADATA) and name not in names

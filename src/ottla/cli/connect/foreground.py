@@ -24,6 +24,7 @@ from ottla.connect.connectors.mirror.dedicated import Deployment
 from ottla.connect.service import Connect
 from ottla.connect.tasks.error_policy import ErrorPolicy
 from ottla.connect.tasks.pipeline import Pipeline
+from ottla.connect.tasks.sink_group import describe_missing
 from ottla.connect.testing import SourceTester
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.values.json_numbers import encode_json
@@ -122,9 +123,10 @@ def _sink_records(config: ConnectorConfig, worker: WorkerSettings, idle_seconds:
     clients = worker.connector_clients.overridden(config.values)
     names, pattern = config.values["topics"], config.values["topics.regex"]
     with Admin.from_config(clients.consumer_admin) as admin:
-        topics = [topic for topic in admin.list_topics() if topic.name in names or re.fullmatch(pattern, topic.name)]
+        wanted = names or [topic.name for topic in admin.list_topics() if re.fullmatch(pattern, topic.name)]
+        topics = admin.find_topics(wanted).values()
     if not topics:
-        say(f"waiting: no topic exists for {', '.join(names) or pattern}")
+        say(f"waiting: {describe_missing(names, pattern, ())}")
         return
     pipeline = Pipeline(config, ErrorPolicy(config, 0))
     settings = {key: value for key, value in clients.consumer.items() if key != "group.id"}

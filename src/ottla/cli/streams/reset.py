@@ -50,6 +50,8 @@ class Plan(Struct, frozen=True, kw_only=True):
 
 async def plan(admin: Admin, request: Request) -> Plan:
     """Return what a reset would change. Raises ``Failure`` if it is not safe."""
+    # A named topic that the user may not describe raises here. It would be missing from the counts.
+    await admin.find_topics((*request.input_topics, *request.internal_topics))
     name, counts = request.name, await applications.partition_counts(admin)
     application = await applications.look_up(admin, name)
     if application is None:

@@ -118,7 +118,7 @@ class Restore(Struct, frozen=True, kw_only=True):
         await self.apply_configs(validate_only=False)
 
     async def _topic(self, name: str) -> TopicMetadata | None:
-        return next((topic for topic in await self.admin.list_topics(internal=True) if topic.name == name), None)
+        return (await self.admin.find_topics([name])).get(name)
 
     async def _takeover(self) -> str:
         """Return the cluster's latest takeover. The topic's later uploads name it, and are of the same history."""

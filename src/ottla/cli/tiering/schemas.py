@@ -54,8 +54,7 @@ async def restore_schemas(
             f"the records seem to have the schema ids {shown_names(planned.unknown)}, but the bucket has no copy of "
             "these schemas. Unless the registry has them, import them with their ids before you read the topic"
         )
-    has_registry = any(topic.name == TOPIC for topic in await admin.list_topics(internal=True))
-    if planned.records and (has_registry or (planned.versions and not dry_run)):
+    if planned.records and (await admin.find_topics([TOPIC]) or (planned.versions and not dry_run)):
         subjects = Subjects()
         driver = TopicDriver(subjects, MachineTopic(name=TOPIC), clients)
 

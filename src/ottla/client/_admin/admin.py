@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 from ottla.client._cluster.cluster import Cluster, RecoveryStrategy, TopicMetadata, topic_error
 from ottla.client._config.validation import check_admin_options
 from ottla.model import TopicPartition, Uuid
-from ottla.wire.errors import KafkaError
+from ottla.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -125,10 +125,23 @@ class Admin:
         return await delete_topics(self._cluster, names, timeout_ms=self._timeout_ms)
 
     async def list_topics(self, *, internal: bool = False) -> list[TopicMetadata]:
-        """Return all topics, sorted by name."""
+        """Return the topics that the user may describe, sorted by name. To test a name, use ``find_topics``."""
         await self._cluster.refresh(None)
         topics = [self._cluster.known_topic(name) for name in sorted(self._cluster.topic_names)]
         return [topic for topic in topics if topic is not None and (internal or not topic.internal)]
+
+    async def find_topics(self, names: Iterable[str]) -> dict[str, TopicMetadata]:
+        """Return those of the topics that exist, by name.
+
+        Raises ``AuthorizationError`` for a name that the user may not describe, whether or not the topic exists.
+        """
+        wanted = list(dict.fromkeys(names))
+        errors = await self._cluster.refresh(wanted) if wanted else {}
+        for name, code in errors.items():
+            if code not in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION):
+                raise topic_error(name, code)
+        topics = [self._cluster.known_topic(name) for name in wanted]
+        return {topic.name: topic for topic in topics if topic is not None}
 
     async def describe_topics(self, names: Iterable[str]) -> list[TopicMetadata]:
         """Return these topics. Raises ``KafkaError`` for the first that does not exist."""

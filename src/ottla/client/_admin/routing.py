@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from ottla.client._cluster.cluster import REPEATABLE, Cluster, is_broken_connection
 from ottla.client._cluster.retry import Retries
@@ -19,11 +19,16 @@ T = TypeVar("T")
 TIMEOUT_MS = 30_000
 READ_ONLY = REPEATABLE | {ApiKey.DESCRIBE_LOG_DIRS, ApiKey.LIST_GROUPS, ApiKey.LIST_TRANSACTIONS}
 
+_DENIAL_WITHOUT_SUBJECT: Final = "Authorization failed."
+"""Apache Kafka's message, for example when it refuses to create a topic."""
+
 
 def outcome(code: int, message: str | None, subject: str, value: T) -> T | KafkaError:
     """Return ``value``, or the error for ``code``."""
     if code == ErrorCode.NONE:
         return value
+    if message == _DENIAL_WITHOUT_SUBJECT:
+        message = f"{subject}: {message}"
     return error_of(code, message or f"{subject}: {ErrorCode.of(code).description}")
 
 

@@ -118,8 +118,15 @@ class Admin:
         return self._portal.run(self._client.delete_topics(names))
 
     def list_topics(self, *, internal: bool = False) -> list[TopicMetadata]:
-        """Return all topics, sorted by name."""
+        """Return the topics that the user may describe, sorted by name. To test a name, use ``find_topics``."""
         return self._portal.run(self._client.list_topics(internal=internal))
+
+    def find_topics(self, names: Iterable[str]) -> dict[str, TopicMetadata]:
+        """Return those of the topics that exist, by name.
+
+        Raises ``AuthorizationError`` for a name that the user may not describe, whether or not the topic exists.
+        """
+        return self._portal.run(self._client.find_topics(names))
 
     def describe_topics(self, names: Iterable[str]) -> list[TopicMetadata]:
         """Return these topics. Raises ``KafkaError`` for the first that does not exist."""

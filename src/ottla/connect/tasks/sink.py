@@ -198,8 +198,7 @@ class _Sink:
     async def _refresh_partitions(self, *, rewind: bool = False) -> None:
         """Read all partitions that this task has now. With ``rewind``, read again what was not put."""
         partitions, recreated = await self._subscription.refresh()
-        missing = self._subscription.missing
-        self._run.reason = f"no topic exists for {', '.join(missing)}" if missing else None
+        self._run.reason = self._subscription.missing
         known = self._offsets.consumed.keys()
         kept = {partition for partition in partitions & known if partition.topic not in recreated}
         if kept == partitions == known and not rewind:

@@ -6,7 +6,7 @@ own, which continues while the connector's thread is blocked or a call is retrie
 
 import asyncio
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from ottla.client import Admin, Consumer, ErrorCode, KafkaError, TopicPartition
 from ottla.connect.tasks.contexts import SinkTaskContext
@@ -14,7 +14,7 @@ from ottla.connect.tasks.run import Run
 from ottla.connect.tasks.sink_offsets import Commit, SinkOffsets
 from ottla.runtime.logging import get_logger
 from ottla.services import offset_retention
-from ottla.services.errors import describe
+from ottla.services.errors import ONLY_VISIBLE_TOPICS, describe
 
 log = get_logger(__name__)
 
@@ -23,8 +23,8 @@ class Subscription:
     """The partitions of one task."""
 
     def __init__(self, run: Run, admin: Admin, context: SinkTaskContext) -> None:
-        self.missing: list[str] = []
-        """The topics, or the pattern, for which nothing exists."""
+        self.missing: str | None = None
+        """Says for which topics, or for which pattern, nothing exists."""
         self._admin = admin
         self._context = context
         self._topics = frozenset(run.config.values["topics"])
@@ -32,13 +32,17 @@ class Subscription:
         self._topic_ids: dict[str, object] = {}
 
     async def refresh(self) -> tuple[set[TopicPartition], set[str]]:
-        """Return the task's partitions, and the topics that were deleted and created again since the last call."""
-        topics = [topic for topic in await self._admin.list_topics() if self._is_wanted(topic.name)]
+        """Return the task's partitions, and the topics that were deleted and created again since the last call.
+
+        Raises ``AuthorizationError`` for a topic that the sink names, or has read, and may not describe.
+        """
+        names = self._topics or await self._matching_names()
+        topics = list((await self._admin.find_topics(sorted(names))).values())
         topic_ids: dict[str, object] = {topic.name: topic.topic_id for topic in topics}
         recreated = {name for name, topic_id in topic_ids.items() if self._topic_ids.get(name, topic_id) != topic_id}
         self._topic_ids = topic_ids
         self._context.partition_counts.update((topic.name, len(topic.partitions)) for topic in topics)
-        self.missing = sorted(self._topics - topic_ids.keys()) if self._topics or topics else [self._pattern.pattern]
+        self.missing = describe_missing(self._topics, self._pattern.pattern, topic_ids.keys())
         partitions = (TopicPartition(topic.name, number) for topic in topics for number in topic.partitions)
         return {partition for partition in partitions if self._context.owns(*partition)}, recreated
 
@@ -52,12 +56,21 @@ class Subscription:
 
     async def current(self, partitions: Iterable[TopicPartition]) -> set[TopicPartition]:
         """Return those partitions whose topics were not deleted since the last refresh. Raises ``KafkaError``."""
-        topics = await self._admin.list_topics()
-        names = {topic.name for topic in topics if self._topic_ids.get(topic.name) == topic.topic_id}
+        topics = await self._admin.find_topics(self._topic_ids)
+        names = {name for name, topic in topics.items() if self._topic_ids.get(name) == topic.topic_id}
         return {partition for partition in partitions if partition.topic in names}
 
-    def _is_wanted(self, topic: str) -> bool:
-        return topic in self._topics if self._topics else self._pattern.fullmatch(topic) is not None
+    async def _matching_names(self) -> set[str]:
+        """Return the earlier matches too: a topic leaves the list when it is deleted, and when its ACL is."""
+        listed = await self._admin.list_topics()
+        return {topic.name for topic in listed if self._pattern.fullmatch(topic.name)} | self._topic_ids.keys()
+
+
+def describe_missing(names: Collection[str], pattern: str, found: Collection[str]) -> str | None:
+    """Return the status of a sink that lacks some of its named topics, or has no topic for its pattern."""
+    if missing := sorted(set(names).difference(found)):
+        return f"no topic exists for {', '.join(missing)}"
+    return None if found else f"no topic matches {pattern}; {ONLY_VISIBLE_TOPICS}"
 
 
 class SinkGroup:

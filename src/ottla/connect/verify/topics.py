@@ -30,9 +30,10 @@ class Topics:
         self._consumer = consumer
         self._control = control
 
-    def partitions(self) -> list[TopicPartition]:
-        """Return the partitions of all topics."""
-        return [TopicPartition(topic.name, number) for topic in self.admin.list_topics() for number in topic.partitions]
+    def partitions(self, names: Iterable[str] | None = None) -> list[TopicPartition]:
+        """Return the partitions of these topics, or of all that the user may describe. Raises ``KafkaError``."""
+        topics = self.admin.list_topics() if names is None else self.admin.find_topics(sorted(names)).values()
+        return [TopicPartition(topic.name, number) for topic in topics for number in topic.partitions]
 
     def starts(self, partitions: Iterable[TopicPartition]) -> Offsets:
         return self._offsets(partitions, "earliest")

@@ -60,6 +60,7 @@ async def plan(request: Request, backends: Backends) -> list[MoveRow]:
     wanted, now = parameters(request, Goal), await picture(backends.admin)
     chosen = [partition for partition in sorted(now.partitions) if wanted.topic in ("", partition.topic)]
     if wanted.topic and not chosen:
+        await backends.admin.find_topics([wanted.topic])  # Raises if the user may not describe it.
         raise HttpError(404, f"topic {wanted.topic} does not exist")
     layout = Layout(now.partitions, now.racks, [partition for partition in chosen if partition not in now.offline])
     try:

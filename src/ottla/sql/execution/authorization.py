@@ -98,9 +98,8 @@ async def authorize_select(caller: Caller, select: Select, catalog: Catalog) -> 
 async def authorize_topic(caller: Caller, name: str, cluster: Cluster, *, internal: bool) -> None:
     """Require Read on a topic. Raises ``SqlError`` for a missing one, with a similar name that the caller may see."""
     await caller.require(Operation.READ, topic(name))
-    existing = await cluster.topics(internal=internal)
-    if name not in existing:
-        visible = sorted(await caller.visible_topics(existing))
+    if not await cluster.find_topics(name, internal=internal):
+        visible = sorted(await caller.visible_topics(await cluster.topics(internal=internal)))
         same = next((f"; did you mean {known}?" for known in visible if known.lower() == name.lower()), None)
         raise SqlError(f"topic {name!r} does not exist{same or suggestion(name, visible, 0)}")
 
@@ -176,7 +175,7 @@ def _controlled(caller: Caller, change: Change, catalog: Catalog) -> list[Relati
 
 async def _require_creation(caller: Caller, name: str, cluster: Cluster) -> None:
     """Require the permission to create a topic, unless it exists."""
-    if name not in await cluster.topics() and not await caller.may(Operation.CREATE, CLUSTER):
+    if not await cluster.find_topics(name) and not await caller.may(Operation.CREATE, CLUSTER):
         await caller.require(Operation.CREATE, topic(name))
 
 

@@ -24,7 +24,13 @@ class Cluster(Struct, frozen=True):
     peers: Peers
 
     async def topics(self, *, internal: bool = False) -> dict[str, TopicMetadata]:
+        """Return the topics that the server's user may describe."""
         return {topic.name: topic for topic in await self.admin.list_topics(internal=internal)}
+
+    async def find_topics(self, *names: str, internal: bool = False) -> dict[str, TopicMetadata]:
+        """Return those of the topics that exist. Raises ``AuthorizationError`` if the server's user cannot tell."""
+        found = await self.admin.find_topics(names)
+        return {name: topic for name, topic in found.items() if internal or not topic.internal}
 
 
 def cluster_of(config: Mapping[str, Any]) -> Cluster:

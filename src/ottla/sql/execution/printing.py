@@ -37,7 +37,7 @@ class TopicPrinter:
     async def open(self) -> None:
         """Choose where to begin: what is written after this is printed. Raises ``SqlError``."""
         name = self._statement.topic
-        topics = {topic.name: topic for topic in await self._cluster.admin.list_topics(internal=True)}
+        topics = await self._cluster.find_topics(name, internal=True)
         if name not in topics:
             raise SqlError(f"topic {name!r} does not exist")
         consumer = Consumer.from_config(

@@ -32,7 +32,7 @@ LISTING_BACKOFF_SECONDS: Final = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 1.0, 2.0)
 
 async def provide_source(source: Relation, options: TopicOptions, cluster: Cluster) -> None:
     """Provide for CREATE STREAM or TABLE. It creates a missing topic if it says with how many partitions."""
-    topic = (await cluster.topics()).get(source.topic)
+    topic = (await cluster.find_topics(source.topic)).get(source.topic)
     if topic is not None:
         await _check_topic(topic, options, cluster)
     elif options.partitions is None:
@@ -46,15 +46,17 @@ async def provide_source(source: Relation, options: TopicOptions, cluster: Clust
 
 async def provide_sink(query: Query, options: TopicOptions, cluster: Cluster) -> None:
     """Provide for a query that writes a topic. A new one has the partitions, replicas and retention of its source."""
-    sink, sources, topics = query.sink, query.plan.sources, await cluster.topics()
+    sink, sources, late_topic = query.sink, query.plan.sources, query.plan.late_topic
     assert sink is not None
+    names = [relation.topic for relation in (*sources, sink)]
+    topics = await cluster.find_topics(*names, *([] if late_topic is None else [late_topic]))
     for relation in (*sources, sink) if query.kind == "INSERTQUERY" else sources:
         if relation.topic not in topics:
             raise topic_gone(relation)
     _check_copartitioning(query, topics)
     if sink.topic in topics:
         await _check_topic(topics[sink.topic], options, cluster)
-    if (late_topic := query.plan.late_topic) is not None and late_topic in topics:
+    if late_topic is not None and late_topic in topics:
         await _check_late_topic(late_topic, cluster)
     await check_given_schemas(sink, cluster.schemas)
     await register_schemas(sink, cluster)
@@ -73,7 +75,7 @@ async def provide_late_topic(query: Query, cluster: Cluster) -> None:
     """Create the topic for a query's late rows if it is missing, with the partitions and replicas of its result."""
     if (name := query.plan.late_topic) is None or query.sink is None:
         return
-    topics = await cluster.topics()
+    topics = await cluster.find_topics(name, query.sink.topic)
     if name not in topics and (result := topics.get(query.sink.topic)) is not None:
         topic = NewTopic(name, len(result.partitions), replicas_of(result), {"cleanup.policy": "delete"})
         await _create_topic(topic, cluster)
@@ -205,6 +207,6 @@ async def _create_topic(topic: NewTopic, cluster: Cluster) -> None:
     if isinstance(result, KafkaError) and result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
         raise result
     for backoff_seconds in LISTING_BACKOFF_SECONDS:
-        if topic.name in await cluster.topics():
+        if await cluster.find_topics(topic.name):
             return
         await asyncio.sleep(backoff_seconds)

@@ -58,7 +58,7 @@ class PushQuery:
 
     async def open(self) -> None:
         """Choose where to begin: what is written after this is seen. Raises ``SqlError``."""
-        topics = await self._cluster.topics()
+        topics = await self._cluster.find_topics(*(source.topic for source in self._sources))
         for source in self._sources:
             if source.topic not in topics:
                 raise SqlError(f"topic {source.topic!r} does not exist")

@@ -24,7 +24,7 @@ POLL_SECONDS: Final = 0.1
 
 async def sample_topic(name: str, cluster: Cluster) -> Sample:
     """Return a sample of the committed records. Raises ``SqlError`` and ``KafkaError``."""
-    topics = await cluster.topics()
+    topics = await cluster.find_topics(name)
     if name not in topics:
         raise SqlError(f"topic {name!r} does not exist")
     partitions = [TopicPartition(name, number) for number in topics[name].partitions]

@@ -30,7 +30,7 @@ async def assert_topic(statement: AssertTopic, cluster: Cluster) -> Entity:
     name, wanted = statement.topic, topic_options(statement.options)
 
     async def fault() -> str | None:
-        topic = next((topic for topic in await cluster.admin.list_topics(internal=True) if topic.name == name), None)
+        topic = (await cluster.find_topics(name, internal=True)).get(name)
         if topic is None or not statement.exists:
             return _existence_fault(f"topic {name!r}", exists=topic is not None, expected=statement.exists)
         counts = (

@@ -176,13 +176,14 @@ class Committer:
         finally:
             await supervisor.stop()
 
-    async def _missing(self, changelogs: Iterable[TopicPartition]) -> set[TopicPartition]:
-        """Return the changelogs whose topics the cluster does not have; none if it does not answer promptly."""
+    async def _missing(self, changelogs: Collection[TopicPartition]) -> set[TopicPartition]:
+        """Return the changelogs whose topics the cluster does not have; none if it does not tell promptly."""
         try:
             async with asyncio.timeout(STALL_SECONDS), Admin(**self._settings.admin) as admin:
-                topic_ids: set[bytes] = {topic.topic_id for topic in await admin.list_topics()}
+                topics = await admin.find_topics(place.topic for place in changelogs)
         except (OSError, KafkaError):
             return set()
+        topic_ids: set[bytes] = {topic.topic_id for topic in topics.values()}
         return {place for place in changelogs if self._restored[place].topic_id not in topic_ids}
 
     def _due(self, intake: Intake, changed: Collection[TopicPartition]) -> dict[TopicPartition, int]:

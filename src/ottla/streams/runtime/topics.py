@@ -52,6 +52,9 @@ async def create_topics(
         for part in topology.split()
         for store in part.stores
     }
+    # The list also lacks the topics that the user may not describe. A request for their names raises.
+    unlisted = await admin.find_topics(sorted({*topology.readers(), *configs} - existing.keys()))
+    existing |= {name: len(topic.partitions) for name, topic in unlisted.items()}
     internal = internal_partitions(topology, existing)
     wanted = [
         NewTopic(name, partitions, settings.replication_factor, {**configs[name], **settings.topic_config})

@@ -94,7 +94,7 @@ class MirrorCheckpoints(SourceTask):
         """Read new offset syncs. Return True once those that existed at the start are read."""
         if self._syncs_end is None:
             admin = self._source if self._flow.syncs_side == "source" else self._target
-            if self._flow.syncs_topic not in {topic.name for topic in admin.list_topics()}:
+            if not admin.find_topics([self._flow.syncs_topic]):
                 self._context.waiting(f"no MirrorSourceConnector has created {self._flow.syncs_topic} yet")
                 return False
             self._context.waiting(None)

@@ -1,8 +1,9 @@
 """One direction between two clusters: which topics and groups it covers, how copies are named, and its clients."""
 
 import math
+import re
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, ClassVar, Final, Literal
 
 from ottla.client import ErrorCode, KafkaError, NewTopic
@@ -14,6 +15,7 @@ from ottla.formats.java.regex import Regex
 
 Side = Literal["source", "target"]
 HEARTBEATS: Final = "heartbeats"
+_PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9._-]+")
 _SIDES: Final[tuple[Side, ...]] = ("source", "target")
 _KINDS: Final[tuple[Kind, ...]] = ("consumer", "producer", "admin")
 _COMPACTED: Final = {"cleanup.policy": "compact"}
@@ -60,6 +62,12 @@ class Flow:
         if is_heartbeats and self.config["heartbeats.replication.enabled"]:
             return True
         return self.matches("topics", topic) and not self.matches("topics.exclude", topic)
+
+    def named_topics(self, listed: Collection[str]) -> list[str]:
+        """Return the patterns of ``topics`` that are plain names, and that match none of the ``listed`` topics."""
+        unmatched = [pattern.pattern for pattern in self._patterns["topics"] if not any(map(pattern.fullmatch, listed))]
+        names = [pattern.replace(r"\.", ".") for pattern in unmatched]
+        return [name for name in names if _PLAIN_NAME.fullmatch(name) and self.mirrors(name)]
 
     def remote_topic(self, topic: str) -> str:
         """Return the name of a topic's copy."""

@@ -4,13 +4,14 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any, Final
 
-from ottla.client import ConsumerRecord, RecordMetadata, TopicPartition
+from ottla.client import AuthorizationError, ConsumerRecord, RecordMetadata, TopicPartition
 from ottla.client.sync import Admin, Consumer, Producer
 from ottla.connect.api import DataType, Header, PermanentError, SourceContext, SourceRecord, SourceTask, Values
 from ottla.connect.connectors.mirror.flow import Flow, MirrorConnector, Timer
 from ottla.connect.connectors.mirror.records import offset_sync
 from ottla.connect.connectors.mirror.remote_topics import RemoteTopics
 from ottla.runtime.logging import get_logger
+from ottla.services.errors import ONLY_VISIBLE_TOPICS
 
 log = get_logger(__name__)
 
@@ -117,16 +118,31 @@ class MirrorSource(SourceTask):
                 counts[topic.name] = len(topic.partitions)
         failures = self._remote.create(counts) if self._remote else {}
         reasons = [f"cannot create the copy of {topic}: {reason}" for topic, reason in failures.items()]
+        reasons += self._denials({topic.name for topic in topics})
         if reasons:
             self._context.waiting("; ".join(reasons[:5]), kind="stalled")
         else:
-            self._context.waiting(None if topics else "no topic of the source matches")
+            self._context.waiting(None if topics else f"no topic of the source matches; {ONLY_VISIBLE_TOPICS}")
         self._is_incomplete = bool(failures) or not topics
         owned = {partition for partition in owned if partition.topic not in failures or partition in self._positions}
         if owned != self._positions.keys():
             starts = self._start_offsets(owned - self._positions.keys())
             self._positions = {partition: (self._positions | starts)[partition] for partition in owned}
             self._consumer.assign(self._positions)
+
+    def _denials(self, listed: set[str]) -> list[str]:
+        """Return the errors for the topics that the configuration names, and that the user may not describe.
+
+        Raises ``AuthorizationError`` for a topic that is being mirrored, as the consumer would.
+        """
+        self._source.find_topics({partition.topic for partition in self._positions} - listed)
+        denials = []
+        for name in self._flow.named_topics(listed) if self._flow.config["enabled"] else ():
+            try:
+                self._source.find_topics([name])
+            except AuthorizationError as error:
+                denials.append(f"in the source: {error}")
+        return denials
 
     def _start_offsets(self, partitions: set[TopicPartition]) -> dict[TopicPartition, int]:
         starts = self._consumer.start_offsets(partitions) if partitions else {}

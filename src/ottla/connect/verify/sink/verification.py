@@ -31,6 +31,7 @@ from ottla.connect.verify.reports import Progress, TableReport
 from ottla.connect.verify.sink.replay import Replay
 from ottla.connect.verify.sink.shadow import Shadow
 from ottla.connect.verify.topics import Offsets, Topics, open_topics
+from ottla.services.errors import ONLY_VISIBLE_TOPICS
 
 REPAIRS_MAX: Final = 3
 """A repair is repeated if it has raced with the sink, or if a foreign key needs the rows of another table first."""
@@ -76,11 +77,11 @@ class _SinkOffsets:
     def ends(self) -> Offsets:
         partitions = [
             partition
-            for partition in self.topics.partitions()
+            for partition in self.topics.partitions(self._names or None)
             if partition.topic in self._names or self._pattern.fullmatch(partition.topic)
         ]
         if not partitions:
-            raise CannotTell("none of the sink's topics exists")
+            raise CannotTell("none of the sink's topics exists" + ("" if self._names else f"; {ONLY_VISIBLE_TOPICS}"))
         starts = self.topics.starts(partition for partition in partitions if partition not in self.replayed)
         self.topics_without_beginning |= {partition.topic for partition, start in starts.items() if start}
         self.replayed |= starts

@@ -256,7 +256,7 @@ class _Verification:
             return []
         topics = self._sides.topics
         names = {comparison.topic for comparison in comparisons}
-        ends: Offsets = topics.high_watermarks(part for part in topics.partitions() if part.topic in names)
+        ends: Offsets = topics.high_watermarks(topics.partitions(names))
         return self._each(comparisons, lambda comparison: comparison.read_topic(ends))
 
     def _each(self, comparisons: Sequence[Comparison], step: Callable[[Comparison], None]) -> list[Comparison]:
