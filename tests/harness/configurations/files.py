@@ -58,6 +58,8 @@ class Installed:
 def install(name: str, root: Path, stores: Path, provider_url: str) -> Installed:
     """Write the files. Every address becomes one of 127.0.0.1."""
     ports: dict[str, int] = defaultdict(free_port)
+    # Kafka's home in Strimzi's image. Apache Kafka requires the `allowed.paths` of a provider to exist.
+    (root / "opt/kafka").mkdir(parents=True)
     sections = {}
     for header, given in read_sections(name).items():
         text = _ADDRESS.sub(lambda address: f"127.0.0.1:{ports[address[1]]}", given)
