@@ -266,6 +266,23 @@ async def test_the_partial_file_of_a_killed_release_is_hidden_reused_and_deleted
     assert [path.name for path in tmp_path.rglob("*")] == remaining
 
 
+@pytest.mark.parametrize(("root_mode", "allowed"), [(None, 0o700), (0o755, 0o700), (0o2770, 0o770)])
+async def test_tiered_records_are_private(root_mode: int | None, allowed: int, tmp_path: Path) -> None:
+    root = tmp_path / "mount" / "bucket"
+    if root_mode is not None:
+        root.mkdir(parents=True)
+        root.chmod(root_mode)
+    umask = os.umask(0o002)
+    try:
+        with closing(open_bucket(root.as_uri(), "", {})) as bucket:
+            await bucket.put_async("topic/0/segment", b"records")
+            await bucket.create_async("owner", b"cluster")
+    finally:
+        os.umask(umask)
+    created = [*root.rglob("*"), *([root] if root_mode is None else [])]
+    assert {path.stat().st_mode & 0o777 for path in created} == {allowed, allowed & 0o666}
+
+
 async def test_an_upload_that_is_deleted_meanwhile_does_not_appear_in_part(tmp_path: Path) -> None:
     async def chunks() -> AsyncIterator[bytes]:
         yield b"first"

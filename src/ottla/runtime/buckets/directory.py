@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from stat import S_ISREG
+from stat import S_ISREG, S_IWGRP
 from typing import BinaryIO, Final, Protocol, TypeVar
 from zlib import crc32
 
@@ -37,11 +37,14 @@ class AllowedPaths(Protocol):
 
 
 class _AllPaths:
+    def __init__(self, permissions: Callable[[], int]) -> None:
+        self._permissions = permissions
+
     def resolve(self, path: str | Path) -> Path:
         return Path(path)
 
     def open(self, path: str | Path, flags: int) -> int:
-        return os.open(path, flags, 0o666)
+        return os.open(path, flags, self._permissions() & 0o666)
 
 
 class DirectoryBucket:
@@ -49,12 +52,13 @@ class DirectoryBucket:
 
     def __init__(self, url: str, root: Path, *, is_shared: bool, allowed: AllowedPaths | None = None) -> None:
         """Other programs read and write in a directory that ``is_shared``: partial files are hidden from them, and
-        empty subdirectories stay. In any other, a subdirectory is removed with its last object."""
+        empty subdirectories stay. In any other, a subdirectory is removed with its last object, and new files
+        are private."""
         self.url = url.rstrip("/")
         self._root = root
         self._is_shared = is_shared
         self._partial_suffix = _SHARED_PARTIAL if is_shared else EXCLUSIVE_PARTIAL
-        self._allowed = allowed or _AllPaths()
+        self._allowed = allowed or _AllPaths(self._permissions)
         # Not the loop's threads, because a network file system may hang. They start with the first asynchronous call.
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="bucket")
 
@@ -151,7 +155,7 @@ class DirectoryBucket:
         """Put an object unless it exists. Writers exclude each other by a lock on its partial file."""
         with self._errors(name):
             path = self._allowed.resolve(self._path(name))
-            _make_directory(path.parent)
+            self._make_parents(path)
             partial_path = self._partial_of(path)
             with open(self._allowed.open(partial_path, os.O_WRONLY | os.O_CREAT), "wb") as file:
                 fcntl.flock(file, fcntl.LOCK_EX)
@@ -171,7 +175,7 @@ class DirectoryBucket:
             path = self._allowed.resolve(self._path(name))
             if path.name.endswith(self._partial_suffix):
                 raise ObjectStoreError(f"names that end with {self._partial_suffix} are reserved for partial files")
-            _make_directory(path.parent)
+            self._make_parents(path)
             os.close(self._allowed.open(self._partial_of(path), os.O_WRONLY | os.O_CREAT | os.O_TRUNC))
         return path
 
@@ -191,6 +195,21 @@ class DirectoryBucket:
     def _open_partial(self, path: Path) -> BinaryIO:
         # Without O_CREAT: if the upload was cleaned up meanwhile, a new file would lack its first chunks.
         return open(self._allowed.open(self._partial_of(path), os.O_WRONLY | os.O_APPEND), "ab")
+
+    def _make_parents(self, path: Path) -> None:
+        if not path.parent.exists():
+            _make_directory(self._root.parent, 0o777)
+            _make_directory(path.parent, self._permissions())
+
+    def _permissions(self) -> int:
+        """Return the mode of a new directory, before the umask."""
+        if self._is_shared:
+            return 0o777
+        with suppress(FileNotFoundError):
+            # Brokers that run as different users share the directory through its group.
+            if self._root.stat().st_mode & S_IWGRP:
+                return 0o770
+        return 0o700
 
     def _path(self, name: str) -> Path:
         check_name(name)
@@ -226,9 +245,9 @@ def _etag(status: os.stat_result) -> str:
     return f"{status.st_mtime_ns:x}-{status.st_size:x}"
 
 
-def _make_directory(path: Path) -> None:
+def _make_directory(path: Path, mode: int) -> None:
     """Create a directory and those above it, durably."""
     if not path.exists():
-        _make_directory(path.parent)
-        path.mkdir(exist_ok=True)
+        _make_directory(path.parent, mode)
+        path.mkdir(mode, exist_ok=True)
         sync_directory(path.parent)
