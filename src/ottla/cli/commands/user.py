@@ -162,9 +162,15 @@ def _existing(connection: Connection, name: str, wanted: Sequence[str]) -> list[
     existing = [row.mechanism for row in run_client(_credentials(connection, name))]
     missing = [mechanism for mechanism in wanted if mechanism not in existing]
     if missing or not existing:
-        raise Failure(
-            f"user {name!r} has no {' or '.join(missing) or 'SCRAM'} credential", "`ottla user list` lists the users."
-        )
+        from ottla.config.local_security import ADMIN, PASSWORD_FILE
+
+        hint = "`ottla user list` lists the users."
+        if name == ADMIN and not existing:
+            hint = (
+                f"with `ottla start --secure`, its password is the file {PASSWORD_FILE} in the data directory: "
+                "change that file and start again."
+            )
+        raise Failure(f"user {name!r} has no {' or '.join(missing) or 'SCRAM'} credential", hint)
     return list(wanted or existing)
 
 

@@ -56,6 +56,10 @@ def test_a_password_among_the_arguments_is_not_repeated(ottla: Command) -> None:
         assert "hunter2" not in ottla(f"user {verb} eve hunter2", 2, stdin=b"secret\n")
 
 
+def test_the_administrator_is_told_where_its_password_is(ottla: Command) -> None:
+    assert "admin.password in the data directory" in ottla("user set-password admin", 1, stdin=b"secret\n")
+
+
 def test_the_permissions_that_come_with_a_name_are_mentioned(
     ottla: Command, broker: KafkaBroker, caplog: pytest.LogCaptureFixture
 ) -> None:
