@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import logging
+import re
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import urlsplit
 
 import msgspec
 import pytest
 
 from harness.clusters import make_node
+from harness.command import Ottla
 from harness.credentials import Authority, jaas
 from harness.processes import free_port, wait_until
 from harness.secured import SecuredNode
 from harness.secured_services import SCHEMA, User, on_cluster, on_topics
 from harness.services import Service, serving
-from ottla.cli.launch.services_process import make_service, open_socket, url_of, write_error
+from ottla.cli.launch.services_process import SERVICES, make_service, open_socket, url_of, write_error
 from ottla.client import Admin
 from ottla.operations.acls import create_acls, delete_acls, list_acls
 from ottla.runtime.http_client import TransportError
@@ -148,6 +153,96 @@ def test_pull_queries_reach_the_partitions_of_another_server(setup: Setup, tmp_p
         group = alice.sql(first.url, "SHOW QUERIES EXTENDED;").json[0]["queryDescriptions"][0]["consumerGroupId"]
         scan = msgspec.msgpack.encode(Forwarded(application=group, scan=Scan(store="any"), partitions=[0]))
         assert "the user may not describe it" in setup.user("bob").ask(first.url, "/internal/scan", scan).text
+
+
+def audit_events(messages: list[str]) -> list[dict[str, str]]:
+    """Parse lines of the audit log. The key ``event`` has the text before the first key."""
+    return [
+        {"event": message.partition(" principal=")[0]}
+        | {key: json.loads(value) for key, value in re.findall(r'(\w+)=("(?:[^"\\]|\\.)*")', message)}
+        for message in messages
+    ]
+
+
+def test_the_audit_log_names_the_user_of_each_change_and_refusal(
+    setup: Setup, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO, "ottla.audit")
+    stream = "CREATE STREAM audited (v INT) WITH (KAFKA_TOPIC='shop-audited', VALUE_FORMAT='JSON', PARTITIONS=1);"
+    connector = {"connector.class": "FileStreamSink", "topics": "shop-audited", "file": str(tmp_path / "out")}
+    created = {"name": "audited", "config": connector, "initial_state": "STOPPED"}
+    made, denied, failed = "change made", "access denied", "change failed"
+    requests = [
+        ("alice", "registry", "POST", "/subjects/shop-audited-value/versions", SCHEMA, made),
+        ("alice", "registry", "POST", "/subjects/shop-audited-value/versions", {"schema": "{"}, failed),
+        ("alice", "registry", "POST", "/subjects/shop-audited-value", SCHEMA, None),
+        ("alice", "registry", "GET", "/subjects", None, None),
+        ("alice", "registry", "DELETE", "/subjects/shop-audited-value", None, denied),
+        ("service", "registry", "DELETE", "/subjects/shop-audited-value", None, made),
+        ("alice", "sql", "POST", "/ksql", {"ksql": f"SHOW STREAMS; {stream}"}, made),
+        ("alice", "sql", "POST", "/ksql", {"ksql": "INSERT INTO audited VALUES (987654);"}, made),
+        ("bob", "sql", "POST", "/ksql", {"ksql": "INSERT INTO audited VALUES (987654);"}, denied),
+        ("bob", "sql", "POST", "/query", {"ksql": "SELECT * FROM audited;"}, denied),
+        ("bob", "sql", "POST", "/inserts-stream", b'{"target": "audited"}\n{"v": 987654}\n', denied),
+        ("alice", "sql", "POST", "/ksql", {"ksql": "TERMINATE ALL;"}, denied),
+        ("alice", "sql", "POST", "/ksql", {"ksql": "DROP STREAM audited;"}, made),
+        ("alice", "connect", "POST", "/connectors", created, denied),
+        ("service", "connect", "POST", "/connectors", created | {"name": 'a"\u2028forged'}, failed),
+        ("service", "connect", "POST", "/connectors", created, made),
+        ("service", "connect", "DELETE", "/connectors/audited", None, made),
+        ("bob", "console", "DELETE", "/api/v1/topics/shop-audited", None, denied),
+        ("bob", "console", "GET", "/api/v1/topics/shop-audited/records", None, denied),
+        ("service", "console", "DELETE", "/api/v1/topics/shop-audited", None, made),
+    ]
+
+    def events_of(user: User, url: str, method: str, path: str, body: Any) -> list[dict[str, str]]:
+        caplog.clear()
+        user.ask(url, path, body, method=method)
+        messages = [record.getMessage() for record in caplog.records if record.name == "ottla.audit"]
+        assert not [message for message in messages if "987654" in message or len(message.splitlines()) > 1]
+        return audit_events(messages)
+
+    def check(urls: dict[str, str]) -> None:
+        for name, service, method, path, body, expected in requests:
+            events = events_of(setup.user(name), urls[service], method, path, body)
+            seen = [(event["event"], event["principal"], event["service"]) for event in events]
+            assert seen == ([] if expected is None else [(expected, f"User:{name}", service)]), (method, path, body)
+        guesser = User.with_password(setup.authority.file("ca.pem"), "alice", "987654")
+        (event,) = events_of(guesser, urls["sql"], "GET", "/info", None)
+        assert (event["event"], event["principal"]) == ("authentication failed", "User:alice")
+
+    async def scenario() -> None:
+        async with setup.in_this_process(*SERVICES) as urls:
+            await asyncio.to_thread(check, dict(zip(SERVICES, urls, strict=True)))
+
+    asyncio.run(scenario())
+
+
+def test_a_service_that_lends_its_login_is_reported(setup: Setup, tmp_path: Path) -> None:
+    ottla = Ottla(setup.bootstrap, tmp_path)
+
+    def login(user: str) -> list[str]:
+        settings = setup.client | {"sasl.username": user, "sasl.password": user}
+        return [f"-X{key}={value}" for key, value in settings.items()]
+
+    def findings(*options: str) -> list[str]:
+        report = json.loads(ottla.run("doctor", "-o", "json", *login("service"), *options).stdout)
+        return [row["finding"] for row in report["checks"] if row["check"] == "open services"]
+
+    # bob may not join the group of open services, so his console is found only at its URL.
+    with (
+        serving("registry", setup.bootstrap, tmp_path, *login("service")) as registry,
+        serving("console", setup.bootstrap, tmp_path, *login("bob")) as console,
+    ):
+        for service in (registry, console):
+            assert "acts with their Kafka login" in service.log.read_text()
+        wait_until(lambda: bool(findings()), seconds=120, what="the registry in its group")
+        by_group, by_url = findings(f"-Xschema.registry.url={registry.url}", f"-Xottla.metrics.url={console.url}")
+        assert re.match(f"the registry service at .*, port {urlsplit(registry.url).port} has no auth", by_group)
+        assert by_url.startswith(f"the console service at {console.url} has no authentication")
+    with setup.serve("registry", tmp_path / "secured", "kafkastore.") as registry:
+        assert "acts with their Kafka login" not in registry.log.read_text()
+        assert findings(f"-Xschema.registry.url={registry.url}") == []
 
 
 class Jobs:

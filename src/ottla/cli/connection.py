@@ -124,6 +124,11 @@ def resolved(config: dict[str, str], service: str = "") -> dict[str, str]:
     return resolve_client_settings(config, service)
 
 
+def implicit_profile() -> dict[str, str]:
+    """Return the settings of the current profile, unless the running command has named one."""
+    return _profiles(click.get_current_context().params["profile"])[0]
+
+
 def _combined(
     bootstrap: str | None,
     profile: str | None,

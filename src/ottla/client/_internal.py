@@ -18,7 +18,7 @@ _MODULES: Final = {
     "ottla.client._cluster.meter": ("metered",),
     "ottla.client._cluster.retry": ("is_retriable",),
     "ottla.client._config.keys": ("COMMON", "COMPANIONS", "REGISTRY_PREFIXES"),
-    "ottla.client._config.overrides": ("names_user", "overridden"),
+    "ottla.client._config.overrides": ("login_of", "names_user", "overridden"),
     "ottla.client._config.properties_file": ("read_properties",),
     "ottla.client._config.security": ("concerns_security", "security_options", "tls_settings", "without_effect"),
     "ottla.client._config.translation": (
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from ottla.client._cluster.meter import metered
     from ottla.client._cluster.retry import is_retriable
     from ottla.client._config.keys import COMMON, COMPANIONS, REGISTRY_PREFIXES
-    from ottla.client._config.overrides import names_user, overridden
+    from ottla.client._config.overrides import login_of, names_user, overridden
     from ottla.client._config.properties_file import read_properties
     from ottla.client._config.security import concerns_security, security_options, tls_settings, without_effect
     from ottla.client._config.translation import (

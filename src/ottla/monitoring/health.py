@@ -17,6 +17,7 @@ from ottla.model.hosts import canonical_url, is_loopback
 from ottla.monitoring.discovery import Address, Presence, find_connect, find_sql
 from ottla.monitoring.job_rules import CONNECTORS, QUERIES, JobKind, judge_jobs
 from ottla.monitoring.jobs import STALL_SECONDS, ServiceReport
+from ottla.monitoring.open_services import judge_open_services
 from ottla.monitoring.reports import (
     CONNECT_SECONDS,
     READ_SECONDS,
@@ -94,6 +95,17 @@ class ServiceAccess(Struct, frozen=True, kw_only=True):
     bootstrap_host: str
     uses_tls: bool
     in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] = asyncio.to_thread
+    has_login: bool = False
+    """Whether the caller logs in to the cluster. Only then is a service without authentication remarkable."""
+    console_urls: Sequence[str] = ()
+
+    def urls_of(self, host: str, port: int) -> list[str]:
+        """Return the URLs to try for a member of a group, which does not tell its scheme."""
+        if host in WILDCARDS or (is_loopback(host) and not is_loopback(self.bootstrap_host)):
+            host = self.bootstrap_host  # The services of `ottla start` run on the broker's machine.
+        address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        schemes = ("https", "http") if self.uses_tls else ("http", "https")
+        return [f"{scheme}://{address}" for scheme in schemes]
 
 
 async def judge_platform(
@@ -115,6 +127,8 @@ async def judge_platform(
         *(_check_registry(endpoint, access) for endpoint in access.registries),
         *(check.run(presence) for check, presence in zip(checks, presences, strict=True)),
     )
+    if deep and access.has_login:
+        findings.append(await judge_open_services(admin, _known_urls(access, presences)))
     cluster = await judge_cluster(admin, connection, deep=deep)
     return verdict([*cluster.checks, *(row for rows in findings for row in rows)])
 
@@ -127,6 +141,18 @@ async def _discover(admin: Admin) -> Sequence[Presence | str]:
             return [await service.find(admin, groups) for service in SERVICES]
     except (KafkaError, OSError) as error:
         return [str(error) or "a broker does not respond"] * len(SERVICES)
+
+
+def _known_urls(access: ServiceAccess, presences: Sequence[Presence | str]) -> dict[str, list[str]]:
+    """Return the configured and the discovered URLs, by the name of the service."""
+    urls = {"registry": [endpoint.url for endpoint in access.registries], "console": list(access.console_urls)}
+    for service, presence in zip(SERVICES, presences, strict=True):
+        known = urls[service.name] = []
+        if (endpoint := access.endpoints.get(service.name)) is not None:
+            known.append(endpoint.url)
+        for addresses in presence.groups.values() if isinstance(presence, Presence) else ():
+            known += [url for address in addresses[:ADDRESSES_MAX] for url in access.urls_of(*address)]
+    return urls
 
 
 async def _check_registry(endpoint: Endpoint, access: ServiceAccess) -> list[HealthRow]:
@@ -200,7 +226,7 @@ class _ServiceCheck:
     async def _ask_group(self, addresses: list[Address]) -> list[HealthRow]:
         """Return the findings of the first instance that responds."""
         failures: list[tuple[str, NoReport]] = []
-        for url in (url for address in addresses[:ADDRESSES_MAX] for url in self._urls(*address)):
+        for url in (url for address in addresses[:ADDRESSES_MAX] for url in self._access.urls_of(*address)):
             try:
                 report = await self._fetch(Endpoint(url))
             except NoReport as error:
@@ -215,15 +241,6 @@ class _ServiceCheck:
         # One of the two schemes is always wrong, and its error misleads.
         url, refusal = max(failures, key=lambda failure: failure[1].has_responded)
         return [self._unanswered(url, refusal, is_down=False)]
-
-    def _urls(self, host: str, port: int) -> list[str]:
-        """Return the URLs to try: a member does not tell its scheme."""
-        bootstrap = self._access.bootstrap_host
-        if host in WILDCARDS or (is_loopback(host) and not is_loopback(bootstrap)):
-            host = bootstrap  # The services of `ottla start` run on the broker's machine.
-        address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        schemes = ("https", "http") if self._access.uses_tls else ("http", "https")
-        return [f"{scheme}://{address}" for scheme in schemes]
 
     async def _fetch(self, endpoint: Endpoint) -> ServiceReport | None:
         try:

@@ -117,6 +117,33 @@ def test_the_file_of_a_service_replaces_the_profiles_user(
     assert (sasl and sasl.username) == user
 
 
+@pytest.mark.parametrize(
+    ("options", "authentication"),
+    [
+        ([], "basic"),
+        (["-b", "127.0.0.1:2"], "basic"),
+        (["-c", "ottla.services.authentication=none"], "none"),
+        (["--profile", "own"], None),
+        (["-Xsasl.username=viewer", "-Xsasl.password=secret"], None),
+        (["-b", "other:9092"], None),
+    ],
+)
+def test_a_console_that_takes_the_current_profiles_login_requires_one(
+    options: list[str], authentication: str | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use({key: value for key, value in BOUND.items() if not key.startswith("ssl.")})
+    started: list[Any] = []
+    monkeypatch.setattr(standalone_service, "run_standalone", lambda _name, config, *_: started.append(config))
+    assert run(["console", "start", *options]) == 0
+    assert started[0].get("ottla.services.authentication") == authentication
+
+
+def test_a_console_does_not_lend_the_current_profiles_certificate(capsys: pytest.CaptureFixture[str]) -> None:
+    use({key: value for key, value in PROFILE.items() if not key.startswith("sasl.")} | {"security.protocol": "SSL"})
+    assert run(["console", "start"]) == 2
+    assert "the console would act with the current profile's login" in capsys.readouterr().err
+
+
 def test_an_ignored_credential_is_reported_once(
     capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -24,8 +24,9 @@ async def examine(connection: Connection, scope: Scope, *, deep: bool) -> "Clust
 
 
 def _access(connection: Connection, scope: Scope) -> "ServiceAccess":
-    from ottla.cli.service_login import CONNECT_URL, SQL_URL, ServiceLogin, service_login
+    from ottla.cli.service_login import CONNECT_URL, METRICS_URL, SQL_URL, ServiceLogin, service_login
     from ottla.client import parse_bootstrap
+    from ottla.client._internal import login_of
     from ottla.formats.registry.config import split_config
     from ottla.monitoring.health import ServiceAccess
     from ottla.monitoring.reports import CONNECT_SECONDS, READ_SECONDS
@@ -41,10 +42,13 @@ def _access(connection: Connection, scope: Scope) -> "ServiceAccess":
                 endpoints[name] = parse_endpoint(url)
         except ValueError as error:
             raise click.BadParameter(str(error), param_hint=f"--{name}-url") from None
-    try:
-        registries = [parse_endpoint(url) for url in parse_list(config.get("schema.registry.url", ""))]
-    except ValueError as error:
-        raise click.UsageError(f"schema.registry.url: {error}") from None
+
+    def listed(key: str) -> list["Endpoint"]:
+        try:
+            return [parse_endpoint(url) for url in parse_list(config.get(key, ""))]
+        except ValueError as error:
+            raise click.UsageError(f"{key}: {error}") from None
+
     uses_tls = config.get("security.protocol", "").upper().endswith("SSL")
 
     def client(endpoint: "Endpoint") -> "HttpClient":
@@ -55,10 +59,12 @@ def _access(connection: Connection, scope: Scope) -> "ServiceAccess":
 
     return ServiceAccess(
         endpoints=endpoints,
-        registries=registries,
+        registries=listed("schema.registry.url"),
         registry_settings=split_config(config)[0],
         setting="--{}-url",
         client=client,
         bootstrap_host=parse_bootstrap(connection.bootstrap)[0][0],
         uses_tls=uses_tls,
+        has_login=bool(login_of(config)),
+        console_urls=[endpoint.url for endpoint in listed(METRICS_URL)],
     )

@@ -30,7 +30,7 @@ from ottla.runtime.logging import get_logger
 from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, access_rules
 from ottla.services.launcher import Launch, ServicesProcess
 from ottla.services.pool.settings import POOL_SETTINGS
-from ottla.services.security.settings import TLS_PREFIX, is_security_setting
+from ottla.services.security.settings import TLS_PREFIX, is_security_setting, split_security
 from ottla.settings.references import PROVIDERS
 from ottla.storage.file_names import CLUSTER_METADATA, SQL_STATE
 
@@ -213,6 +213,11 @@ def start_services(
     config = {"bootstrap.servers": bootstrap, **plan.settings}
     if (warning := exposure_warning(sockets, config, f"-c {SERVICES_HOST}=")) is not None:
         say(warning)
+    lent_login = None
+    if "security.protocol" in config and not split_security(config)[0].methods:
+        from ottla.cli.launch.lent_login import warn_of_lent_login
+
+        lent_login = warn_of_lent_login(sockets, config)
     own_settings = dict(plan.own_settings)
     addresses = {name: url_of(listening) for name, listening in sockets.items()}
     if any(key.startswith(TLS_PREFIX) for key in config):
@@ -239,11 +244,13 @@ def start_services(
         return tuple(name for name, topic in work_topics(plan).items() if name in sockets and holds_records(topic))
 
     def launch(descriptors: Mapping[str, int]) -> Launch:
-        given = Specification(config, dict(descriptors), with_work(), plan.advertised_hosts, own_settings, node_metrics)
+        given = Specification(
+            config, dict(descriptors), with_work(), plan.advertised_hosts, own_settings, node_metrics, lent_login
+        )
         return child_command(), given
 
     process = ServicesProcess(sockets, launch)
-    process.start(at_once=bool(with_work()))
+    process.start(at_once=bool(with_work()) or lent_login is not None)
     if on_listening is not None:
         on_listening(addresses)
     for name, address in addresses.items():

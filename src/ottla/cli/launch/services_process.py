@@ -7,7 +7,8 @@
 import errno
 import signal
 import sys
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
@@ -67,6 +68,8 @@ class Specification(Struct, frozen=True):
     """Further settings of single services, by their names."""
     node_metrics: tuple[str, ...] = ()
     """The URLs of the nodes' metrics, which the console includes in its own."""
+    lent_login: dict[str, str] | None = None
+    """The settings of the Kafka clients, if they log in and the services have no authentication."""
 
 
 def child_command() -> list[str]:
@@ -173,6 +176,7 @@ async def serve(
     announce: bool,
     own_config: Mapping[str, Mapping[str, str]] | None = None,
     node_metrics: tuple[str, ...] = (),
+    lent_login: Mapping[str, str] | None = None,
 ) -> None:
     """Serve until SIGTERM or SIGINT."""
     import asyncio
@@ -211,7 +215,7 @@ async def serve(
             server.stop()
 
         running.add_reader(sys.stdin.fileno(), on_stop_request)
-    async with pool, asyncio.TaskGroup() as group:
+    async with pool, _known_as_open(lent_login, sockets), asyncio.TaskGroup() as group:
         group.create_task(server.run(), name="services")
         for service in services:
             if service.name in at_once and await server.wake(service) is None:
@@ -219,6 +223,30 @@ async def serve(
             if announce:
                 sys.stdout.write(f"ready {service.name}={url_of(service.socket, security.scheme)}\n")
                 sys.stdout.flush()
+
+
+@asynccontextmanager
+async def _known_as_open(
+    lent_login: Mapping[str, str] | None, sockets: "Mapping[str, socket.socket]"
+) -> AsyncIterator[None]:
+    """Let `ottla doctor` find services that lend a login."""
+    if lent_login is None:
+        yield
+        return
+    import socket
+
+    from ottla.client._internal import applicable
+    from ottla.monitoring.open_services import announce_open
+    from ottla.runtime.supervisor import Supervisor
+
+    supervisor = Supervisor()
+    try:
+        for name, listening in sockets.items():
+            address = f"{socket.gethostname()}:{listening.getsockname()[1]}"
+            supervisor.spawn(announce_open(applicable(lent_login, "admin"), name, address), f"open {name}")
+        yield
+    finally:
+        await supervisor.stop()
 
 
 def _exit_with_parent() -> None:
@@ -266,6 +294,7 @@ def _child() -> None:
             announce=False,
             own_config=given.own_config,
             node_metrics=given.node_metrics,
+            lent_login=given.lent_login,
         )
     )
 

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from ottla.cli.connection import Connection, key_values, service_settings
+from ottla.cli.connection import Connection, implicit_profile, key_values, service_settings
 from ottla.cli.launch.service_properties import check_security_spelling, listener_of, own_name, with_https_settings
 from ottla.cli.launch.services_process import (
     DEFAULT_HOST,
@@ -57,13 +57,18 @@ def start_command(
         connection: Connection,
         properties: str | None = None,
     ) -> None:
+        from ottla.cli.launch.lent_login import with_console_login
+
         try:
             config = with_https_settings(service_settings(name, properties, assignments))
-            _check_settings(name, config)
+            if name == "console":
+                config = with_console_login(config, implicit_profile())
+            clients = _check_settings(name, config)
             listener_host, listener_port = listener_of(name, config.get("listeners", ""))
         except ValueError as error:
             raise click.UsageError(str(error)) from None
-        run_standalone(name, config, listener_host if host is None else host, listener_port if port is None else port)
+        host = listener_host if host is None else host
+        run_standalone(name, config, clients, host, listener_port if port is None else port)
 
     ready = f"Once ready, it prints `ready {name}=http://HOST:PORT` as the first line on stdout."
     start.help = f"{summary}\n\n{ready}" if summary else f"Start the {name} service. {ready}"
@@ -81,8 +86,8 @@ def _listener_options(name: str, properties_help: str) -> list[click.Parameter]:
     ]
 
 
-def _check_settings(name: str, config: Mapping[str, str]) -> None:
-    """Print the warnings about a service's settings. Raises ``ValueError`` for invalid ones."""
+def _check_settings(name: str, config: Mapping[str, str]) -> dict[str, str]:
+    """Print the warnings about a service's settings, and return those of its Kafka clients. Raises ``ValueError``."""
     from pkgutil import resolve_name
 
     from ottla.services import access
@@ -98,10 +103,12 @@ def _check_settings(name: str, config: Mapping[str, str]) -> None:
         for warning in (*settings.security.check_stores(), *settings.warnings):
             say(f"warning: {warning}")
     Connection(config=clients).check()
+    return clients
 
 
-def run_standalone(name: str, config: Mapping[str, str], host: str, port: int) -> None:
+def run_standalone(name: str, config: Mapping[str, str], clients: Mapping[str, str], host: str, port: int) -> None:
     """Serve one service until SIGTERM or SIGINT."""
+    from ottla.cli.launch.lent_login import warn_of_lent_login
     from ottla.runtime import loop
     from ottla.runtime.logging import log_to_stderr
     from ottla.services.access import access_rules
@@ -133,7 +140,8 @@ def run_standalone(name: str, config: Mapping[str, str], host: str, port: int) -
         }
     if (warning := exposure_warning(sockets, config, "--host ")) is not None:
         say(warning)
-    loop.run(serve(config, sockets, access=access, at_once=(name,), announce=True))
+    lent_login = None if split_security(config)[0].methods else warn_of_lent_login((name,), clients)
+    loop.run(serve(config, sockets, access=access, at_once=(name,), announce=True, lent_login=lent_login))
 
 
 def _check_pool_settings(name: str, config: Mapping[str, str]) -> None:

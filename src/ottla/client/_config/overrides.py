@@ -60,6 +60,14 @@ def names_user(settings: Mapping[str, Any]) -> bool:
     return bool(_given(_GROUPS[0], settings))
 
 
+def login_of(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings that say who a client is: its SASL user or its certificate. Empty for an anonymous one."""
+    protocol = str(settings.get("security.protocol", "")).strip().upper()
+    if protocol.startswith("SASL"):
+        return _given(_USER, settings) or {"security.protocol": protocol}  # A token may come from elsewhere.
+    return _given(_CERTIFICATE, settings) if protocol == "SSL" else {}
+
+
 def _apply(earlier: dict[str, T], later: Mapping[str, T]) -> dict[str, T]:
     replaced: set[str] = set()
     for group in _GROUPS:

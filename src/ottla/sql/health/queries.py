@@ -12,19 +12,21 @@ from ottla.client import KafkaError
 from ottla.model.counts import count_text
 from ottla.monitoring.discovery import instances
 from ottla.monitoring.jobs import DROP_SECONDS, SQL_PROTOCOL_TYPE, Drops, JobStatus, ServiceReport
+from ottla.monitoring.presence import announce
 from ottla.monitoring.reports import CONNECT_SECONDS, NoReport, fetch_report
 from ottla.runtime.http_client import Endpoint, HttpClient
 from ottla.runtime.supervisor import Supervisor
 from ottla.security.acls.model import CLUSTER, Operation
 from ottla.services.security.callers import Caller
 from ottla.sql.execution.authorization import visible_catalog
-from ottla.sql.execution.engine import Engine
+from ottla.sql.execution.engine import PREFIX, Engine
 from ottla.sql.execution.query_jobs import QueryStatus
 from ottla.sql.execution.remote_queries import RemotePersistentQuery
 from ottla.sql.health.progress import ProgressWatch
-from ottla.sql.health.servers import SERVERS_GROUP, announce
 from ottla.streams.queries.status import TaskStatus
 
+SERVERS_GROUP: Final = f"{PREFIX}servers"
+"""The groups of the queries cannot serve to find the servers: a query that fails at its start never joins its group."""
 WATCH_SECONDS: Final = 15.0
 """The time between observations while nothing asks, so that a single check finds a stall."""
 PEER_SECONDS: Final = 5.0
@@ -46,7 +48,8 @@ class QueryHealth:
             await queries.wait_until(lambda: bool(queries.running))
             supervisor = Supervisor()
             try:
-                supervisor.spawn(announce(self._engine.cluster.settings.clients, self._address), "servers' group")
+                clients = self._engine.cluster.settings.clients
+                supervisor.spawn(announce(clients, SERVERS_GROUP, SQL_PROTOCOL_TYPE, self._address), "servers' group")
                 supervisor.spawn(self._watch(), "progress of queries")
                 await queries.wait_until(lambda: not queries.running)
             finally:

@@ -1,34 +1,32 @@
-"""The group in which SQL servers are found. It assigns nothing: a member's client id has the server's address.
-
-The groups of the queries cannot serve for that, because a query that fails at its start never joins its group.
-"""
+"""Membership in a group that assigns nothing, so that ``discovery.instances`` finds a server's address."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from ottla.client import KafkaError
+from ottla.client import ErrorCode, KafkaError
 from ottla.client.worker_group import WorkerAssignment, WorkerGroup
-from ottla.monitoring.jobs import SQL_PROTOCOL_TYPE
 from ottla.runtime.logging import get_logger
-from ottla.sql.execution.engine import PREFIX
 
 log = get_logger(__name__)
 
-SERVERS_GROUP: Final = f"{PREFIX}servers"
 JOIN_AGAIN_SECONDS: Final = 60.0
+REFUSED_SECONDS: Final = 900.0
+"""Each refused attempt is an event in the audit log."""
 
 
-async def announce(clients: Mapping[str, Any], address: str) -> None:
+async def announce(clients: Mapping[str, Any], group_id: str, protocol_type: str, address: str) -> None:
     """Be a member of the group until cancelled."""
-    config = {**clients, "client.id": f"{SQL_PROTOCOL_TYPE}-{address}"}
+    config = {**clients, "client.id": f"{protocol_type}-{address}"}
     while True:
+        is_refused = False
         try:
-            async with WorkerGroup(config, SERVERS_GROUP, SQL_PROTOCOL_TYPE, _Member()) as group:
+            async with WorkerGroup(config, group_id, protocol_type, _Member()) as group:
                 await group.run()
         except (KafkaError, OSError) as error:
-            log.warning("health checks cannot find this server", group=SERVERS_GROUP, reason=error)
-        await asyncio.sleep(JOIN_AGAIN_SECONDS)
+            log.warning("health checks cannot find this server", group=group_id, reason=error)
+            is_refused = isinstance(error, KafkaError) and error.code is ErrorCode.GROUP_AUTHORIZATION_FAILED
+        await asyncio.sleep(REFUSED_SECONDS if is_refused else JOIN_AGAIN_SECONDS)
 
 
 class _Member:
