@@ -84,6 +84,7 @@ nav:
       - how-to/run-a-cluster.md
       - how-to/grow-a-cluster.md
       - how-to/secure-a-cluster.md
+      - how-to/two-teams.md
       - how-to/tiered-storage.md
       - how-to/recover.md
       - how-to/quotas.md

@@ -41,7 +41,7 @@ CLUSTERS = ("run-a-cluster.md", "grow-a-cluster.md", "tiered-storage.md", "recov
 """The pages that start their own nodes: `test_cluster_page`."""
 CDC_TUTORIAL = "cdc-tutorial.md"
 """The page that needs a database: `test_cdc_tutorial`."""
-OWN_TESTS = (*CLUSTERS, CDC_TUTORIAL, "acls.md", "secure-a-cluster.md")
+OWN_TESTS = (*CLUSTERS, CDC_TUTORIAL, "acls.md", "secure-a-cluster.md", "two-teams.md")
 BLOCK = re.compile(r"^```(\w+)(?: title=\"([\w.]+)\")?\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
