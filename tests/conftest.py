@@ -20,7 +20,14 @@ for place in (TESTS, TESTS.parent / "tools"):
 import oracle  # noqa: E402  # the path above comes first
 from harness import clusters, names  # noqa: E402  # the path above comes first
 
-pytest_plugins = ["harness.default_ports", "harness.seeds", "harness.selection", "harness.recordings", "harness.timing"]
+pytest_plugins = [
+    "harness.default_ports",
+    "harness.garbage_collector",
+    "harness.seeds",
+    "harness.selection",
+    "harness.recordings",
+    "harness.timing",
+]
 
 # Shorter intervals for tests. By default, members get a new assignment with a heartbeat every 5 s, and transactions
 # that have timed out are aborted every 10 s.
