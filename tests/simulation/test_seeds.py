@@ -13,7 +13,7 @@ from simulation.run import Plan, fingerprint, run
 pytestmark = pytest.mark.timeout(600)  # A test computes for half a minute, and may get a fraction of a core.
 
 SEEDS = 200
-SEEDS_IN_CI = 20
+SEEDS_IN_CI = 10
 SEEDS_A_TEST = 10
 FIRST_SEEDS = [
     pytest.param(first, marks=pytest.mark.soak if first >= SEEDS_IN_CI else ())
