@@ -289,6 +289,11 @@ class Jobs:
     def pass_to_dave(self) -> None:
         wait_until(lambda: self.are_revoked("carol", "carol"), seconds=120, what="the pause", pause=0.05)
         assert self.are_untouched("dave")
+        (own,) = self.carol.sql(self.sql, "SHOW QUERIES;").json[0]["queries"]
+        explained = self.carol.sql(self.sql, f"EXPLAIN {own['id']};").json[0]["queryDescription"]
+        assert own["state"] == explained["state"] == "PAUSED"
+        for reason in (own["failure"], explained["queryErrors"][0]["errorMessage"]):
+            assert "User:carol no longer has Read on Topic:salaries" in reason
         assert "Not resumed, because the author has lost a permission" in self.service.sql(self.sql, "RESUME ALL;").text
         assert self.resume(self.carol) == [403, 403]
         wait_until(lambda: self.are_revoked("carol", "carol"), seconds=60, what="both to stay paused", pause=0.05)
@@ -298,7 +303,8 @@ class Jobs:
     def finish(self) -> None:
         wait_until(lambda: self.are_revoked("carol", "dave"), seconds=120, what="the second pause", pause=0.05)
         assert self.are_untouched("service")
-        assert self.service.sql(self.sql, "DROP STREAM carol; DROP STREAM dave; DROP STREAM service;").json
+        assert self.dave.sql(self.sql, "DROP STREAM dave;").json
+        assert self.service.sql(self.sql, "DROP STREAM carol; DROP STREAM service;").json
 
 
 def test_jobs_are_paused_when_their_author_loses_a_permission(

@@ -40,7 +40,7 @@ async def visible_catalog(caller: Caller, catalog: Catalog, statement: nodes.Sta
         described |= await caller.visible_topics(unknown)
     view = view_of(catalog, described, caller.principal)
     if denied := _hidden_topics_named(statement, view, catalog):
-        caller.refusal(Operation.DESCRIBE, topic(min(denied)))  # For the audit log: the response must not have it.
+        caller.audit.denied(Operation.DESCRIBE, topic(min(denied)))
     return view
 
 

@@ -29,7 +29,7 @@ def schemas_for(caller: Caller, schemas: Schemas, *, refuse_values: bool = False
             return False
         if await caller.visible_topics(topics):
             return True
-        caller.refusal(Operation.DESCRIBE, topic(min(topics)))  # For the audit log: the response must not have it.
+        caller.audit.denied(Operation.DESCRIBE, topic(min(topics)))
         number, subject = key
         if refuse_values and subject is not None and subject.endswith("-value"):
             raise HttpError(403, f"not authorized: {caller.name} needs Describe on a topic that uses schema {number}")
