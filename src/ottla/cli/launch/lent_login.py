@@ -19,7 +19,7 @@ def warn_of_lent_login(services: Iterable[str], clients: Mapping[str, str]) -> d
 
 
 def with_console_login(config: Mapping[str, str], current_profile: Mapping[str, str]) -> dict[str, str]:
-    """Return the console's settings, with authentication if its login is from a profile that nobody has named.
+    """Return the settings of a console, with authentication if its login is from the current profile.
 
     That is usually the administrator's, which `ottla start --secure` has made current. Raises ``ValueError``.
     """

@@ -61,7 +61,7 @@ def names_user(settings: Mapping[str, Any]) -> bool:
 
 
 def login_of(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the settings that say who a client is: its SASL user or its certificate. Empty for an anonymous one."""
+    """Return the settings that identify a client: its SASL user or its certificate. Empty for an anonymous one."""
     protocol = str(settings.get("security.protocol", "")).strip().upper()
     if protocol.startswith("SASL"):
         return _given(_USER, settings) or {"security.protocol": protocol}  # A token may come from elsewhere.
