@@ -12,7 +12,7 @@ from ottla.masking.settings import masked_value
 
 _DESTINATION: Final = re.compile(
     r"(?<![a-z])(?:ur[il]|host(?:name|addr)?|port|endpoint|address(?:es)?|dsn|server(?:name)?|region|proxy)s?$"
-    r"|proxy.(?:enabled|type)$|account.name$|connection.?string$|warehouse$|catalog.(?:type|catalog-impl)$"
+    r"|proxy.(?:enabled|type)$|broker.list$|account.name$|connection.?string$|warehouse$|catalog.(?:type|catalog-impl)$"
     r"|^connector\.class$|converter$"
 )
 """The names of settings and URL parameters that decide where credentials are sent."""
@@ -31,11 +31,12 @@ def restored(config: Mapping[str, str], stored: Mapping[str, str]) -> dict[str, 
     """
     masked = [name for name in config if name in stored and _is_masked(name, config[name], stored[name])]
     complete = {**config, **{name: stored[name] for name in masked}}
-    redirected = {
-        _component(name)
-        for name in {*complete, *stored}
-        if _is_redirected(name, stored.get(name, ""), complete.get(name, ""))
-    }
+    changed = [
+        name for name in {*complete, *stored} if _is_redirected(name, stored.get(name, ""), complete.get(name, ""))
+    ]
+    redirected = set(map(_component, changed))
+    if any("proxy" in name.lower() for name in changed):
+        redirected.add("")  # A converter may send the connector's own login to the worker's registry.
     return complete | {name: config[name] for name in masked if _component(name) in redirected}
 
 
@@ -56,6 +57,7 @@ def _is_redirected(name: str, before: str, after: str) -> bool:
 
 
 def _is_destination(name: str) -> bool:
+    name = re.sub(r"\W+$", "", name)  # Clients ignore padding.
     words = re.sub(r"(?<=[a-z])(?=[A-Z])", ".", name).lower()
     return any(_DESTINATION.search(spelling) for spelling in (words, name.lower()))
 

@@ -52,3 +52,16 @@ def test_secrets_are_kept_unless_their_destination_changes(changes: dict[str, st
 
 def test_a_secret_cannot_be_moved_to_another_setting() -> None:
     assert restored({"topic": HIDDEN}, STORED) == {"topic": HIDDEN}
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "consumer.override.metadata.broker.list",
+        "consumer.override.bootstrap.servers ",
+        "value.converter.schema.registry.proxy",
+    ],
+)
+def test_the_login_of_a_connector_is_not_kept_for_another_broker_or_proxy(name: str) -> None:
+    written = {"ottla.client.sasl.password": "[hidden]", name: "other.test:9092"}
+    assert restored(written, {"ottla.client.sasl.password": "secret"}) == written
