@@ -106,6 +106,7 @@ def test_a_server_needs_the_grant_of_the_connectors_team(config: dict[str, str])
         (MIRROR, "source.cluster.config.providers", "env", "only the worker's settings"),
         (S3, "store.url", "", "names its server"),
         (S3, "store.url", "file:///bucket", "a.directories"),
+        (S3 | {"store.url": "file:///"}, "directory.delim", "-", "only / in a local folder"),
         (S3, "s3.proxy.url", "http://other.test:3128", "a.hosts"),
         (S3, "aws.access.key.id", "", "the worker's own credentials"),
         (BUCKET | {"gcs.bucket.name": "bucket"}, "connector.class", "GcsSink", "a.plugins"),

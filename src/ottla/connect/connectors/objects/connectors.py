@@ -56,7 +56,10 @@ class _ObjectConnector:
 
     def confine(self, config: Values) -> Iterable[Remote | ConfigError] | None:
         if self._folder(config) is not None:
-            return []
+            if given(config, "directory.delim", "/") == "/":
+                return []
+            # `topics.dir` would be a prefix of names, and a listing would search all of the folder.
+            return [ConfigError("directory.delim", "a team's connector can use only / in a local folder")]
         # The clients of the other clouds prefer some credentials in the environment to those of the configuration.
         return s3_needs(config) if self.provider is S3 else None
 
