@@ -188,18 +188,18 @@ async def test_a_result_inherits_the_replicas_of_its_source_and_internal_topics_
 
 
 def test_a_statement_finds_the_topic_that_the_one_before_it_has_created(engine: OfflineEngine) -> None:
-    list_topics, outdated_listings = engine.admin.list_topics, 2
+    find_topics, outdated_listings = engine.admin.find_topics, 2
 
-    async def lagging(**options: Any) -> list[Any]:
+    async def lagging(names: list[str]) -> dict[str, Any]:
         nonlocal outdated_listings
         is_outdated = "FRESH" in engine.admin.topics and outdated_listings > 0
         outdated_listings -= is_outdated
-        return [topic for topic in await list_topics(**options) if not (is_outdated and topic.name == "FRESH")]
+        return await find_topics([name for name in names if not (is_outdated and name == "FRESH")])
 
-    engine.admin.list_topics = lagging
+    engine.admin.find_topics = lagging
     source = "CREATE STREAM fresh (v INT) WITH (VALUE_FORMAT='JSON', PARTITIONS=1);"
     asyncio.run(engine.run(f"{source} CREATE STREAM c AS SELECT * FROM fresh;"))
-    assert "C" in engine.admin.topics
+    assert ("C" in engine.admin.topics, outdated_listings) == (True, 0)
 
 
 @pytest.mark.parametrize(("own", "backlog_ms"), [({}, 1000), ({"commit.interval.ms": "100"}, 0)])
