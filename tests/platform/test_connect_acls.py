@@ -84,6 +84,8 @@ def test_a_file_is_copied_through_a_topic_with_minimal_acls(secured_bootstrap: s
         assert worker.ask("PUT", "/connectors/out/config", sink)[0] == 201
         wait_until(lambda: written.exists() and written.read_text() == "one\ntwo\n", seconds=60, what="the copy")
         assert len(worker.ask("GET", "/connectors/out/offsets")[1]["offsets"]) == 1
-        assert "AUTHORIZATION" not in worker.log_text()
+        # A worker without authentication also tries to make itself known to `ottla doctor`, which is optional.
+        denials = [line for line in worker.log_text().splitlines() if "AUTHORIZATION" in line]
+        assert [line for line in denials if "_ottla-open-connect" not in line] == []
     finally:
         worker.kill()
