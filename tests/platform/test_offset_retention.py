@@ -209,9 +209,12 @@ def queries(scene: Scene) -> Iterator[None]:
             " FROM clicks c JOIN doomed d WITHIN 1 HOUR ON c.v = d.v;",
             earliest,
         )
-        names = [group.group_id for group in scene.admin.list_groups()]
-        (resting,) = (name for name in names if "RESTING" in name)
-        (failing,) = (name for name in names if "FAILING" in name)
+
+        def groups(query: str) -> list[str]:
+            return [group.group_id for group in scene.admin.list_groups() if query in group.group_id]
+
+        until(lambda: groups("RESTING") and groups("FAILING"), "the groups of the queries")
+        (resting,), (failing,) = groups("RESTING"), groups("FAILING")
         scene.wait_committed(resting, 3)
         until(lambda: len(scene.offsets(failing)) == 4, "the offsets of the join's inputs and repartition topics")
         server.run(f"PAUSE {server.query('resting')['id']};")

@@ -1,6 +1,7 @@
 """One table of failure counts, through everything that backs off. Each caller is made to fail again and again."""
 
 import asyncio
+import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from random import Random
@@ -37,8 +38,12 @@ class Enough(BaseException):
 def sleeps_of(loop: Callable[[], Awaitable[object]], target: str = "asyncio.sleep") -> list[float]:
     """Return the first delays for which a loop calls ``target``, whose last argument is the seconds."""
     delays: list[float] = []
+    thread, sleep = threading.current_thread(), asyncio.sleep
 
     async def record(*arguments: float) -> None:
+        if threading.current_thread() is not thread:  # The broker of a fixture may be running in this process.
+            await sleep(arguments[-1])
+            return
         delays.append(arguments[-1])
         if len(delays) == COUNT:
             raise Enough
