@@ -32,7 +32,7 @@ def restored(config: Mapping[str, str], stored: Mapping[str, str]) -> dict[str, 
     masked = [name for name in config if name in stored and _is_masked(name, config[name], stored[name])]
     complete = {**config, **{name: stored[name] for name in masked}}
     changed = [
-        name for name in {*complete, *stored} if _is_redirected(name, stored.get(name, ""), complete.get(name, ""))
+        name for name in {**stored, **complete} if _is_redirected(name, stored.get(name, ""), complete.get(name, ""))
     ]
     redirected = set(map(_component, changed))
     if any("proxy" in name.lower() for name in changed):
