@@ -7,8 +7,9 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ottla.config.authorization import OF_THE_AUTHORIZER
-from ottla.config.definitions import broker_key, broker_key_names, is_plugin_key
+from ottla.config.definitions import base_of_listener_key, broker_key, broker_key_names, is_plugin_key
 from ottla.config.key import Effect
+from ottla.config.listeners import parse_protocol_map
 
 _OLDER: Final = {
     "advertised.host.name": "use advertised.listeners",
@@ -28,6 +29,7 @@ _REASONS: Final = {
     Effect.INERT: "it does not apply to Ottla",
     Effect.PLANNED: "its feature is not implemented yet",
 }
+_MECHANISMS: Final = ("plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi")
 
 
 def explain_unknown(name: str) -> str | None:
@@ -50,3 +52,18 @@ def find_without_effect(settings: Mapping[str, str]) -> Iterator[tuple[str, str]
             yield name, _REASONS[key.effect]
         elif name in OF_THE_AUTHORIZER and text and not settings.get("authorizer.class.name"):
             yield name, "authorizer.class.name is not set, so every client may do everything"
+        elif (prefix := _unknown_prefix(name, settings)) is not None:
+            yield name, f"{prefix} is not a listener, nor a listener followed by one of {', '.join(_MECHANISMS)}"
+
+
+def _unknown_prefix(name: str, settings: Mapping[str, str]) -> str | None:
+    """Return the words between ``listener.name.`` and a key if they are neither LISTENER nor LISTENER.MECHANISM."""
+    base = base_of_listener_key(name)
+    if base is None:
+        return None
+    prefix = name.removeprefix("listener.name.").removesuffix(f".{base}")
+    before, _, last = prefix.rpartition(".")
+    listener = before if before and last in _MECHANISMS else prefix
+    # Only the protocol map can introduce a name with dots.
+    protocols = parse_protocol_map(settings.get("listener.security.protocol.map", ""))
+    return prefix if "." in listener and listener.upper() not in protocols else None

@@ -7,7 +7,7 @@ from ottla.cli.launch.image_variables import read_variables, setting_key
 from ottla.config.authentication import read_authentication
 from ottla.config.broker import BrokerConfig
 from ottla.config.listeners import parse_address
-from ottla.config.without_effect import explain_unknown
+from ottla.config.without_effect import explain_unknown, find_without_effect
 
 
 @pytest.mark.parametrize("name", ["REPLICATION-9091", "plain_9092", "eu.west.ssl", "9094", "TLS+SASL"])
@@ -18,6 +18,7 @@ def test_a_listener_has_the_settings_with_its_name(name: str) -> None:
     }
     assert not any(map(explain_unknown, own))
     listener = {"listeners": f"{name}://127.0.0.1:0", "listener.security.protocol.map": f"{name}:SASL_PLAINTEXT"}
+    assert not list(find_without_effect(listener | own))
     config = BrokerConfig.parse(listener | own | {"inter.broker.listener.name": name})
     assert read_authentication(config).listeners[name.upper()].mechanisms["PLAIN"].options == {"user_ann": "a"}
 
@@ -58,3 +59,11 @@ def test_a_controller_may_name_the_listener_between_brokers() -> None:
         "inter.broker.listener.name": "INTERNAL",
     }
     assert BrokerConfig.parse(controller).broker_listeners == ()
+
+
+@pytest.mark.parametrize("rest", ["scram.sha.256.sasl.jaas.config", "internal.ssl.client.auth"])
+def test_a_key_with_other_words_after_the_listener_is_reported(rest: str) -> None:
+    settings = {"listener.security.protocol.map": "EXT:SASL_SSL", f"listener.name.ext.{rest}": "none"}
+    ((key, reason),) = find_without_effect(settings)
+    assert key.endswith(rest)
+    assert "is not a listener" in reason
