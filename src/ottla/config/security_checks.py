@@ -6,7 +6,7 @@ from typing import Final
 from ottla.config.key import ConfigError
 from ottla.config.listeners import parse_protocol_map
 from ottla.config.roles import NodeRoles
-from ottla.settings.references import REFERENCE
+from ottla.settings.references import references_in
 
 _RESTRICTIONS: Final = (
     *("ssl.client.auth", "ssl.enabled.protocols", "ssl.cipher.suites", "ssl.principal.mapping.rules"),
@@ -56,7 +56,7 @@ def _check_references(config: NodeRoles) -> None:
     """
     for key, value in config.properties.items():
         is_used = config.is_secured or key.startswith("ottla.")
-        if is_used and "${" in value and re.match(_CREDENTIAL_KEY, key) and REFERENCE.search(value):
+        if is_used and references_in(value) and re.match(_CREDENTIAL_KEY, key):
             raise ConfigError(
                 key,
                 f"{key} has a reference of the form ${{PROVIDER:...}}, but config providers apply only to the static "

@@ -29,7 +29,7 @@ from ottla.config.key import ConfigError
 from ottla.config.sources import HOST_OR_PORT, Settings
 from ottla.runtime.logging import get_logger
 from ottla.settings.properties import decode_text
-from ottla.settings.references import REFERENCE
+from ottla.settings.references import references_in
 
 log = get_logger(__name__)
 
@@ -209,13 +209,13 @@ def _read_file(name: str, path: Path) -> str:
 
 
 def _referenced_names(values: Mapping[str, str]) -> set[str]:
-    return {reference["key"] for value in values.values() for reference in REFERENCE.finditer(value)}
+    return {reference["key"] for value in values.values() for reference in references_in(value)}
 
 
 def _metadata_directory(values: Mapping[str, str]) -> Path:
     given = next((values[key] for key in _DIRECTORY_KEYS if values.get(key)), None)
     directories = given or require_broker_key("log.dir").default or ""
-    if REFERENCE.search(directories):
+    if references_in(directories):
         from ottla.runtime.config_sources.providers import ConfigProviders
 
         # The error is reported when all settings are resolved.

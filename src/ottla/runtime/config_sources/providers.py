@@ -14,7 +14,7 @@ from typing import ClassVar, Final, Protocol
 from ottla.settings.definition import Definition, Values
 from ottla.settings.errors import SettingError
 from ottla.settings.properties import decode_text, parse_properties
-from ottla.settings.references import PROVIDERS, REFERENCE
+from ottla.settings.references import PROVIDERS, replace_references
 from ottla.settings.setting import Setting, Type
 from ottla.settings.values import check_pattern, parse_list
 
@@ -113,7 +113,7 @@ class ConfigProviders:
 
         for key, text in config.items():
             try:
-                resolved[key] = REFERENCE.sub(replace, text)
+                resolved[key] = replace_references(text, replace)
             except ValueError as error:
                 errors.append(SettingError(key, str(error)))
         return resolved, secrets, errors
