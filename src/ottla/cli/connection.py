@@ -109,10 +109,17 @@ def connect(
 
 def service_settings(name: str, path: str | None, assignments: Mapping[str, str]) -> dict[str, str]:
     """Return the settings of the running command, with a service's file and ``-c``. Raises ``ValueError``."""
-    given = click.get_current_context().params
-    own = ({} if path is None else _read_properties(path), assignments)
-    config = _combined(given["bootstrap"], given["profile"], given["settings"], given["command_config"], own)
+    config = _unresolved_service_settings(path, assignments)
     return resolved({key: value for key, value in config.items() if key != OWN_ADDRESSES_ONLY}, name)
+
+
+def uses_current_login(path: str | None, assignments: Mapping[str, str]) -> bool:
+    """Return True if a service takes its login from the current profile, which the running command has not named."""
+    from ottla.client._internal import login_of
+
+    current, _ = _profiles(click.get_current_context().params["profile"])
+    # The profile may only refer to its login, so the settings are compared before they are resolved.
+    return bool(current) and login_of(_unresolved_service_settings(path, assignments)) == login_of(current)
 
 
 def resolved(config: dict[str, str], service: str = "") -> dict[str, str]:
@@ -124,9 +131,10 @@ def resolved(config: dict[str, str], service: str = "") -> dict[str, str]:
     return resolve_client_settings(config, service)
 
 
-def implicit_profile() -> dict[str, str]:
-    """Return the settings of the current profile, unless the running command has named one."""
-    return _profiles(click.get_current_context().params["profile"])[0]
+def _unresolved_service_settings(path: str | None, assignments: Mapping[str, str]) -> dict[str, str]:
+    given = click.get_current_context().params
+    own = ({} if path is None else _read_properties(path), assignments)
+    return _combined(given["bootstrap"], given["profile"], given["settings"], given["command_config"], own)
 
 
 def _combined(

@@ -138,6 +138,20 @@ def test_a_console_that_takes_the_current_profiles_login_requires_one(
     assert started[0].get("ottla.services.authentication") == authentication
 
 
+@pytest.mark.parametrize("referred", ["sasl.username", "sasl.password", "security.protocol"])
+def test_a_console_requires_a_login_also_if_the_profile_refers_to_a_provider(
+    referred: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("REFERRED", PROFILE[referred])
+    provider = "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
+    references = {"config.providers": "env", "config.providers.env.class": provider, referred: "${env:REFERRED}"}
+    use({key: value for key, value in PROFILE.items() if not key.startswith("ssl.")} | references)
+    started: list[Any] = []
+    monkeypatch.setattr(standalone_service, "run_standalone", lambda _name, config, *_: started.append(config))
+    assert run(["console", "start"]) == 0
+    assert started[0].get("ottla.services.authentication") == "basic"
+
+
 def test_a_console_does_not_lend_the_current_profiles_certificate(capsys: pytest.CaptureFixture[str]) -> None:
     use({key: value for key, value in PROFILE.items() if not key.startswith("sasl.")} | {"security.protocol": "SSL"})
     assert run(["console", "start"]) == 2

@@ -18,13 +18,12 @@ def warn_of_lent_login(services: Iterable[str], clients: Mapping[str, str]) -> d
     return {key: value for key, value in clients.items() if key in CLIENT_SETTINGS}
 
 
-def with_console_login(config: Mapping[str, str], current_profile: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings of a console, with authentication if its login is from the current profile.
+def with_console_login(config: Mapping[str, str]) -> dict[str, str]:
+    """Return the settings of a console that has the current profile's login, with authentication.
 
     That is usually the administrator's, which `ottla start --secure` has made current. Raises ``ValueError``.
     """
-    login = login_of(config)
-    if config.get(AUTHENTICATION, "").strip() or not login or login != login_of(current_profile):
+    if config.get(AUTHENTICATION, "").strip() or not login_of(config):
         return dict(config)
     uses_sasl = config["security.protocol"].strip().upper().startswith("SASL")
     if not uses_sasl or not split_security(config)[0].password_mechanisms(config):

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from ottla.cli.connection import Connection, implicit_profile, key_values, service_settings
+from ottla.cli.connection import Connection, key_values, service_settings, uses_current_login
 from ottla.cli.launch.service_properties import check_security_spelling, listener_of, own_name, with_https_settings
 from ottla.cli.launch.services_process import (
     DEFAULT_HOST,
@@ -61,8 +61,8 @@ def start_command(
 
         try:
             config = with_https_settings(service_settings(name, properties, assignments))
-            if name == "console":
-                config = with_console_login(config, implicit_profile())
+            if name == "console" and uses_current_login(properties, assignments):
+                config = with_console_login(config)
             clients = _check_settings(name, config)
             listener_host, listener_port = listener_of(name, config.get("listeners", ""))
         except ValueError as error:
