@@ -12,6 +12,7 @@ from msgspec import Struct
 from ottla.client import Admin, ErrorCode, GroupListing, KafkaError, TopicPartition
 from ottla.monitoring.jobs import SQL_PROTOCOL_TYPE
 
+DISCOVERY_SECONDS: Final = 5.0
 CONNECT_PROTOCOL_TYPE: Final = "connect"
 CONNECT_CONFIGS: Final = "connect-configs"
 QUERY_GROUP: Final = re.compile(r"_confluent-ksql-.*query_.+")

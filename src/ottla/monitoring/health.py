@@ -14,7 +14,7 @@ from msgspec import Struct
 from ottla.client import Admin, GroupListing, KafkaError
 from ottla.formats.registry.config import registry_config
 from ottla.model.hosts import canonical_url, is_loopback
-from ottla.monitoring.discovery import Address, Presence, find_connect, find_sql
+from ottla.monitoring.discovery import DISCOVERY_SECONDS, Address, Presence, find_connect, find_sql
 from ottla.monitoring.job_rules import CONNECTORS, QUERIES, JobKind, judge_jobs
 from ottla.monitoring.jobs import STALL_SECONDS, ServiceReport
 from ottla.monitoring.open_services import judge_open_services
@@ -36,7 +36,6 @@ from ottla.settings.errors import ConfigError
 if TYPE_CHECKING:
     from ottla.operations.cluster import Addresses
 
-DISCOVERY_SECONDS: Final = 5.0
 ADDRESSES_MAX: Final = 3
 """Of one group. Each instance reports on all, so the others are asked only if the first does not respond."""
 REGISTRY: Final = "schema registry"

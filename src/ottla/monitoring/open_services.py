@@ -5,6 +5,7 @@ ACL for that, and other vendors' services have no such group, so the known addre
 """
 
 import asyncio
+import socket
 import ssl
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
@@ -12,7 +13,8 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from ottla.client import Admin, KafkaError
-from ottla.monitoring.discovery import instances
+from ottla.model.hosts import is_loopback
+from ottla.monitoring.discovery import DISCOVERY_SECONDS, Address, instances
 from ottla.monitoring.presence import announce
 from ottla.monitoring.reports import CONNECT_SECONDS
 from ottla.operations.findings import not_checked, warning
@@ -25,7 +27,6 @@ CHECK: Final = "open services"
 GROUP_PREFIX: Final = "_ottla-open-"
 """The name of the service follows."""
 PROTOCOL_TYPE: Final = "ottla-open"
-DISCOVERY_SECONDS: Final = 5.0
 _PROBED_PATHS: Final = {"registry": "/config", "connect": "/connectors", "sql": "/status", "console": "/api/v1/topics"}
 _FIX: Final = f"start it with {AUTHENTICATION}=basic, bearer or certificate."
 
@@ -46,20 +47,24 @@ async def judge_open_services(admin: Admin, urls: Mapping[str, Sequence[str]]) -
         reason = f"the cluster's groups cannot be read: {str(error) or 'a broker does not respond'}"
         rows.append(not_checked(CHECK, reason, "check the brokers and the user's permission to describe groups."))
         members = {}
-    reported: set[tuple[str, int | None]] = set()
     for group, addresses in sorted(members.items()):
-        service = group.removeprefix(GROUP_PREFIX)
-        for host, port in addresses:
-            reported.add((service, port))
-            rows.append(_finding(service, f"{host}, port {port}"))
+        rows += [_finding(group.removeprefix(GROUP_PREFIX), f"{host}, port {port}") for host, port in addresses]
     others = [
         (service, url)
         for service, known in urls.items()
         for url in dict.fromkeys(known)
-        if (service, urlsplit(url).port) not in reported
+        if not any(_is_at(url, address) for address in members.get(GROUP_PREFIX + service, ()))
     ]
     answers = await asyncio.gather(*(asyncio.to_thread(_serves_anyone, service, url) for service, url in others))
     return rows + [_finding(service, url) for (service, url), is_open in zip(others, answers, strict=True) if is_open]
+
+
+def _is_at(url: str, address: Address) -> bool:
+    """Return True if a URL certainly names a member. One that has another name for its host is reported twice."""
+    parts = urlsplit(url)
+    host = parts.hostname or ""
+    machine = socket.gethostname() if is_loopback(host) else host
+    return (machine.lower(), parts.port) == (address[0].lower(), address[1])
 
 
 def _finding(service: str, address: str) -> HealthRow:
