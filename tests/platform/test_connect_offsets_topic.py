@@ -78,18 +78,37 @@ def lines(worker: ConnectWorker, cluster: Cluster, tmp_path: Path) -> Iterator[L
 
 
 def test_a_source_continues_when_its_offsets_move_between_topics(lines: Lines) -> None:
-    for offsets_topic in (None, lines.offsets_topic, f"{lines.offsets_topic}-2", None):
+    first, second = f"{lines.offsets_topic}-1", lines.offsets_topic
+    for offsets_topic in (None, first, second, first, None, first):
         lines.configure(offsets_topic)
-        lines.stop()
         lines.append(10)
         lines.ask("PUT", "/resume")
         assert lines.delivered() == list(range(lines.count))
+        lines.stop()
     key, value = committed_records(lines.client, lines.offsets_topic)[-1]
     assert json.loads(key or b"") == [lines.name, {"filename": str(lines.file)}]
-    assert json.loads(value or b"")["position"] == len("".join(f"{number}\n" for number in range(20)))
+    assert json.loads(value or b"")["position"] == len("".join(f"{number}\n" for number in range(30)))
 
 
-def test_its_own_topic_outranks_a_copy_that_lags(lines: Lines) -> None:
+def test_a_running_source_changes_its_topic_only_if_no_offsets_have_to_move(lines: Lines) -> None:
+    def change(offsets_topic: str | None) -> tuple[int, Any]:
+        return lines.worker.ask("PATCH", f"/connectors/{lines.name}/config", {"offsets.storage.topic": offsets_topic})
+
+    for offsets_topic in (None, lines.offsets_topic):
+        lines.configure(offsets_topic)
+        lines.append(10)
+        assert lines.delivered() == list(range(lines.count))
+    status, refusal = change(None)
+    assert (status, "stop the connector" in refusal["message"]) == (400, True)
+    lines.stop()
+    lines.configure(None)
+    lines.append(10)
+    lines.ask("PUT", "/resume")
+    assert lines.delivered() == list(range(lines.count))
+
+
+@pytest.mark.parametrize("leaves_topic", [False, True])
+def test_its_own_topic_outranks_a_copy_that_lags(lines: Lines, leaves_topic: bool) -> None:
     lines.append(10)
     lines.configure(lines.offsets_topic)
     lines.delivered()
@@ -97,6 +116,8 @@ def test_its_own_topic_outranks_a_copy_that_lags(lines: Lines) -> None:
     with Producer.from_config(lines.client) as producer:
         key, value = committed_records(lines.client, lines.offsets_topic)[0]
         producer.send(lines.worker.settings["offset.storage.topic"], value, key=key)
+    if leaves_topic:
+        lines.configure(None)
     lines.append(1)
     lines.ask("PUT", "/resume")
     assert lines.delivered() == list(range(11))

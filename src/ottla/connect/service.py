@@ -128,11 +128,11 @@ class Connect:
         for runner in self._runners():
             self._supervisor.spawn(runner.send_log_levels(), "log levels")
 
-    def configured(self, connector: str) -> tuple[Values, ConnectorClients]:
-        """Return a stored connector's settings, and those of its clients. Raises ``ConfigError``."""
+    def configured(self, connector: str, properties: Mapping[str, str]) -> tuple[Values, ConnectorClients]:
+        """Return a stored connector's settings with these properties, and its clients'. Raises ``ConfigError``."""
         settings = self.settings.of_team(self.configs.teams.get(connector))
         restrictions = settings.restrictions
-        values = ConnectorConfig(self.configs.find(connector), restrictions, stored=True).values
+        values = ConnectorConfig(properties, restrictions, stored=True).values
         for refusal in override_errors(values, restrictions.override_policy, restrictions.directories):
             raise refusal
         return values, settings.connector_clients.overridden(values)
@@ -143,7 +143,7 @@ class Connect:
         clients = self.settings.connector_clients
         # Releases without these settings fenced with the worker's admin client, and ACLs may be made for that.
         if any(key.startswith((OFFSETS_TOPIC, LOGIN_PREFIX)) for key in self.configs.connectors.get(connector, ())):
-            _, clients = self.configured(connector)
+            _, clients = self.configured(connector, self.configs.find(connector))
         async with Admin.from_config(clients.admin) as admin:
             results = await admin.fence_producers(
                 [transactional_id(self.settings.group_id, connector, n) for n in tasks]

@@ -5,7 +5,7 @@ with Connect's form of an error.
 """
 
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
 from msgspec import Struct
@@ -15,6 +15,7 @@ from starlette.responses import Response
 from ottla import __version__
 from ottla.client import Admin
 from ottla.connect.config.connector_config import kind_of, masked
+from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.rest.access import Access
 from ottla.connect.rest.health import TaskHealthView
 from ottla.connect.rest.herder import Herder
@@ -24,12 +25,14 @@ from ottla.connect.rest.plugins_api import PluginsApi
 from ottla.connect.rest.verify_api import VerifyApi
 from ottla.connect.runtime.config_store import NO_AUTHOR, Author, Stored, TargetState
 from ottla.connect.runtime.stored_json import TaskId
+from ottla.model.machine import Decision
 from ottla.monitoring.jobs import ServiceReport
 from ottla.runtime.logging import get_logger
 from ottla.services.health_path import HEALTH_PATH
 from ottla.services.http import HttpError, flag, json_response, path_value, read_json
 from ottla.services.security.peers import TEAMS_HEADER
 from ottla.services.security.routes import HttpRoute, Rule, administrator, authenticated, caller_of
+from ottla.services.topic_machine import TopicRecord
 
 log = get_logger(__name__)
 
@@ -175,12 +178,21 @@ class ConnectApi:
     async def _put_config(self, request: Request) -> Response:
         name, config = path_value(request, "name"), await read_json(request)
         configs, author = self._connect.configs, await self._author(request, name)
-        return self._stored(name, await self._connect.submit(lambda: configs.put(name, config, author=author)))
+        return await self._configure(name, config, lambda: configs.put(name, config, author=author))
 
     async def _patch_config(self, request: Request) -> Response:
         name, changes = path_value(request, "name"), await read_json(request)
         configs, author = self._connect.configs, await self._author(request, name)
-        return self._stored(name, await self._connect.submit(lambda: configs.change(name, changes, author)))
+        return await self._configure(name, changes, lambda: configs.change(name, changes, author))
+
+    async def _configure(
+        self, name: str, given: Mapping[str, Any], command: Callable[[], Decision[TopicRecord, Stored]]
+    ) -> Response:
+        """Store a configuration. If it may name another offsets topic, the offsets move there first."""
+        if OFFSETS_TOPIC in given or OFFSETS_TOPIC in self._connect.configs.connectors.get(name, {}):
+            planned = await self._connect.submit(lambda: Decision(response=command().response))
+            await self._offsets.move(name, planned.properties)
+        return self._stored(name, await self._connect.submit(command))
 
     async def _author(self, request: Request, name: str) -> Author:
         return await self._access.author(caller_of(request), name)

@@ -1,6 +1,6 @@
 """The part of a Connect service that its REST API uses; Apache Kafka calls this interface the herder."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Protocol, TypeVar
 
 from ottla.connect.config.client_settings import ConnectorClients
@@ -46,8 +46,8 @@ class Herder(Protocol):
         """Run a command on the status topic."""
         ...
 
-    def configured(self, connector: str) -> tuple[Values, ConnectorClients]:
-        """Return a stored connector's settings, and those of its clients. Raises ``ConfigError``."""
+    def configured(self, connector: str, properties: Mapping[str, str]) -> tuple[Values, ConnectorClients]:
+        """Return a stored connector's settings with these properties, and its clients'. Raises ``ConfigError``."""
         ...
 
     async def fence_producers(self, connector: str) -> None: ...

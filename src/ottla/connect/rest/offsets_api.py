@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
@@ -15,7 +15,7 @@ from ottla.connect.api.errors import PermanentError
 from ottla.connect.config.connector_config import kind_of
 from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.rest.herder import Herder
-from ottla.connect.tasks.offsets import offset_record, sink_group
+from ottla.connect.tasks.offsets import offset_record, partition_key, sink_group
 from ottla.connect.tasks.offsets_topic import Entry, OffsetsTopic, own_offsets_topic, with_fallback
 from ottla.model.machine import Decision
 from ottla.services.errors import is_rejection
@@ -70,7 +70,7 @@ class OffsetsApi:
             raise HttpError(400, "Partitions / offsets need to be provided for an alter offsets request")
         if self._is_source(name):
             await self._fence(name)
-            await self._store(name, given.offsets)
+            await self._store(name, given.offsets, self._connect.configs.find(name))
         else:
             await self._commit(name, given.offsets)
         return json_response({"message": ALTERED})
@@ -80,7 +80,7 @@ class OffsetsApi:
         if self._is_source(name):
             await self._fence(name)
             known = await self._source_offsets(name, settled=True)
-            await self._store(name, [StoredOffset(entry["partition"], None) for entry in known])
+            await self._store(name, _deletions(known), self._connect.configs.find(name))
         else:
             async with self._sink_admin(name) as (admin, group), self._connect.sink_offsets.lock(name):
                 (error,) = (await admin.delete_groups([group])).values()
@@ -88,11 +88,39 @@ class OffsetsApi:
                 raise _refusal(error)
         return json_response({"message": RESET})
 
+    async def move(self, name: str, properties: Mapping[str, str]) -> None:
+        """Prepare a source for new properties, so that it resumes at its present offsets. Raises ``HttpError``.
+
+        The worker's copy can lag behind the topic that the source leaves, and the topic that it enters can have offsets
+        from an earlier time. So both are overwritten, which is safe only while no task runs.
+        """
+        configs = self._connect.configs
+        if name not in configs.connectors or not self._connect.offsets.every(name):
+            return
+        if configs.find(name).get(OFFSETS_TOPIC, "").strip() == properties.get(OFFSETS_TOPIC, "").strip():
+            return
+        async with _as_connector(name):
+            leaves_topic = self._own_topic(name, configs.find(name)) is not None
+            entered = self._own_topic(name, properties)
+            outdated = [] if entered is None else await entered.read(name, settled=True)
+        if not leaves_topic and not outdated:
+            return
+        if configs.target(name) != "STOPPED":
+            raise HttpError(
+                400, f"{OFFSETS_TOPIC}: stop the connector before this change, so that its offsets can move"
+            )
+        await self._wait_stopped(name)
+        await self._fence(name)
+        known = await self._source_offsets(name, settled=True)
+        present = {partition_key(entry["partition"]) for entry in known}
+        stale = [entry for entry in outdated if partition_key(entry["partition"]) not in present]
+        await self._store(name, [*_deletions(stale), *(StoredOffset(**entry) for entry in known)], properties)
+
     async def _source_offsets(self, name: str, *, settled: bool) -> list[Entry]:
         if settled:
             await self._connect.submit_offsets(lambda: Decision(response=True))
         async with _as_connector(name):
-            topic = self._own_topic(name)
+            topic = self._own_topic(name, self._connect.configs.find(name))
             own = [] if topic is None else await topic.read(name, settled=settled)
         return with_fallback(own, self._connect.offsets.every(name))
 
@@ -101,24 +129,24 @@ class OffsetsApi:
         async with _as_connector(name):
             await self._connect.fence_producers(name)
 
-    async def _store(self, name: str, offsets: list[StoredOffset]) -> None:
-        """Write the offsets of a source, to its own topic if it has one, and to the worker's."""
+    async def _store(self, name: str, offsets: list[StoredOffset], properties: Mapping[str, str]) -> None:
+        """Write the offsets of a source, to its own topic if its properties name one, and to the worker's."""
         settings = self._connect.settings
         records = tuple(offset_record(name, entry.partition, entry.offset) for entry in offsets)
         if not records:
             return
         async with _as_connector(name):
-            if (topic := self._own_topic(name)) is not None:
+            if (topic := self._own_topic(name, properties)) is not None:
                 await topic.create(settings.offsets_replicas_max or settings.replicas_max)
                 await topic.write(records)
         await self._connect.submit_offsets(lambda: Decision(records=records, response=True))
 
-    def _own_topic(self, name: str) -> OffsetsTopic | None:
+    def _own_topic(self, name: str, properties: Mapping[str, str]) -> OffsetsTopic | None:
         """Raises ``ConfigError``."""
         # Without the setting, the offsets of a connector whose plugin is missing are accessible too.
-        if OFFSETS_TOPIC not in self._connect.configs.find(name):
+        if OFFSETS_TOPIC not in properties:
             return None
-        values, clients = self._connect.configured(name)
+        values, clients = self._connect.configured(name, properties)
         topic = own_offsets_topic(values, self._connect.settings.offsets_topic)
         return None if topic is None else OffsetsTopic(topic, clients)
 
@@ -143,7 +171,7 @@ class OffsetsApi:
     async def _sink_admin(self, name: str) -> AsyncIterator[tuple[Admin, str]]:
         """Yield a client for the cluster that has a sink's offsets, and its consumer group."""
         async with _as_connector(name):
-            values, clients = self._connect.configured(name)
+            values, clients = self._connect.configured(name, self._connect.configs.find(name))
             elsewhere = "bootstrap.servers" in values["consumer.override.*"]
             async with Admin.from_config(clients.consumer_admin if elsewhere else clients.admin) as admin:
                 yield admin, sink_group(name, clients.consumer)
@@ -158,13 +186,16 @@ class OffsetsApi:
                 "Connectors must be in the STOPPED state before their offsets can be modified. This can be done for "
                 f"the specified connector by issuing a 'PUT' request to the '/connectors/{name}/stop' endpoint",
             )
+        await self._wait_stopped(name)
+        return name
+
+    async def _wait_stopped(self, name: str) -> None:
         deadline = time.monotonic() + STOP_SECONDS
         tasks = self._connect.configs.tasks(name)
         while any(self._connect.status_of(task).state not in ("UNASSIGNED", "STOPPED") for task in tasks):
             if time.monotonic() > deadline:
                 raise HttpError(409, f"Connector {name} is still stopping: try again in a moment")
             await asyncio.sleep(0.05)
-        return name
 
 
 @asynccontextmanager
@@ -181,6 +212,10 @@ async def _as_connector(name: str) -> AsyncIterator[None]:
         raise HttpError(500, f"Kafka has rejected the clients of {name}: {error}") from None
     except TimeoutError:
         raise HttpError(503, f"The offsets of {name} were not accessible within {CLIENT_SECONDS:g} s") from None
+
+
+def _deletions(entries: list[Entry]) -> list[StoredOffset]:
+    return [StoredOffset(entry["partition"], None) for entry in entries]
 
 
 def _topic_partition(partition: dict[str, Any]) -> TopicPartition:

@@ -56,6 +56,7 @@ class Stored(Struct, frozen=True):
     """The result of storing a configuration."""
 
     created: bool
+    properties: dict[str, str]
     warnings: list[str]
 
 
@@ -149,7 +150,7 @@ class Configs:
         if state is not None:
             # Before the configuration: no worker may start the connector in between.
             records.insert(0, _target_record(name, state))
-        return Decision(records=tuple(records), response=Stored(name not in self.connectors, warnings))
+        return Decision(records=tuple(records), response=Stored(name not in self.connectors, properties, warnings))
 
     def change(
         self, name: str, changes: Mapping[str, Any], author: Author = NO_AUTHOR

@@ -5,7 +5,6 @@ written after the commit, so it may lag. A deletion goes there first, or the del
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from typing import Any, Final
 
 from ottla.client import Admin, Consumer, ErrorCode, KafkaError, NewTopic, Producer, TopicPartition
@@ -13,10 +12,13 @@ from ottla.connect.api.errors import PermanentError
 from ottla.connect.config.client_settings import ConnectorClients
 from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.tasks.offsets import partition_key, read_offset_record
+from ottla.runtime.logging import get_logger
 from ottla.services.replication import replication_factor
 from ottla.services.topic_machine import TopicRecord
 from ottla.settings.definition import Values
 from ottla.settings.values import parse_list
+
+log = get_logger(__name__)
 
 POLL_SECONDS: Final = 0.1
 _READING: Final = {"isolation.level": "read_committed", "auto.offset.reset": "earliest", "enable.auto.commit": "false"}
@@ -67,7 +69,11 @@ class OffsetsTopic:
             while any(consumer.position(partition) < end for partition, end in ends.items()):
                 for batch in await consumer.poll(POLL_SECONDS):
                     for record in batch:
-                        _fold(entries, connector, TopicRecord(record.key or b"", record.value))
+                        try:
+                            _fold(entries, connector, TopicRecord(record.key or b"", record.value))
+                        except ValueError as error:
+                            # No task has written it, so the offset before it is still the right one.
+                            log.warning("record skipped", topic=self.name, offset=record.offset, reason=error)
         return list(entries.values())
 
     async def write(self, records: Sequence[TopicRecord]) -> None:
@@ -89,13 +95,8 @@ class OffsetsTopic:
 
     async def _partitions(self, admin: Admin) -> list[TopicPartition]:
         """Return none if the topic does not exist."""
-        try:
-            (topic,) = await admin.describe_topics([self.name])
-        except KafkaError as error:
-            if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                raise
-            return []
-        return [TopicPartition(self.name, number) for number in topic.partitions]
+        topic = (await admin.find_topics([self.name])).get(self.name)
+        return [] if topic is None else [TopicPartition(self.name, number) for number in topic.partitions]
 
     async def _require_compaction(self, admin: Admin) -> None:
         try:
@@ -114,12 +115,11 @@ class OffsetsTopic:
 
 
 def _fold(entries: dict[bytes, Entry], connector: str, record: TopicRecord) -> None:
-    # A worker skips a malformed record of its own topic too.
-    with suppress(ValueError):
-        owner, partition, offset = read_offset_record(record)
-        if owner != connector:
-            return
-        if offset is None:
-            entries.pop(partition_key(partition), None)
-        else:
-            entries[partition_key(partition)] = {"partition": partition, "offset": offset}
+    """Raises ``ValueError`` for a record that is no offset."""
+    owner, partition, offset = read_offset_record(record)
+    if owner != connector:
+        return
+    if offset is None:
+        entries.pop(partition_key(partition), None)
+    else:
+        entries[partition_key(partition)] = {"partition": partition, "offset": offset}
