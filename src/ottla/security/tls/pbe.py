@@ -6,6 +6,7 @@ the key derivation of RFC 7292, appendix B.
 
 import hashlib
 import hmac
+from functools import partial
 from typing import Final, NamedTuple, NoReturn
 
 from ottla.security.tls import der, rc2
@@ -29,15 +30,19 @@ _PBES2_CIPHERS: Final = {
 }
 _LEGACY_CIPHERS: Final = {
     "1.2.840.113549.1.12.1.3": _Cipher("3DES", 24),
+    "1.2.840.113549.1.12.1.4": _Cipher("3DES", 16),
     "1.2.840.113549.1.12.1.5": _Cipher("RC2", 16),
     "1.2.840.113549.1.12.1.6": _Cipher("RC2", 5),
 }
 _DIGESTS: Final = {
+    "1.2.840.113549.2.5": "md5",
     "1.3.14.3.2.26": "sha1",
     "2.16.840.1.101.3.4.2.4": "sha224",
     "2.16.840.1.101.3.4.2.1": "sha256",
     "2.16.840.1.101.3.4.2.2": "sha384",
     "2.16.840.1.101.3.4.2.3": "sha512",
+    "2.16.840.1.101.3.4.2.5": "sha512_224",
+    "2.16.840.1.101.3.4.2.6": "sha512_256",
 }
 _HMACS: Final = {
     "1.2.840.113549.2.7": "sha1",
@@ -45,9 +50,12 @@ _HMACS: Final = {
     "1.2.840.113549.2.9": "sha256",
     "1.2.840.113549.2.10": "sha384",
     "1.2.840.113549.2.11": "sha512",
+    "1.2.840.113549.2.12": "sha512_224",
+    "1.2.840.113549.2.13": "sha512_256",
 }
 _PURPOSE_KEY, _PURPOSE_IV, _PURPOSE_MAC = 1, 2, 3
 _LEGACY_IV_SIZE: Final = 8
+_TRIPLE_DES_KEY_SIZE: Final = 24
 _ITERATIONS_MAX: Final = 5_000_000
 """Java's limit."""
 _KEY_SIZE_MAX: Final = 1024
@@ -61,12 +69,12 @@ def is_authentic(mac_data: Element, content: bytes, password: str) -> bool:
     if identifier.oid() == _PBMAC1:  # RFC 9579
         derivation, scheme = parameters[0].children()
         digest = _HMACS.get(scheme.only_child().oid()) or _unsupported(scheme.only_child())
-        key = _pbkdf2(derivation, password, None)
+        keys = [_pbkdf2(derivation, password, None)]
     else:
         digest = _DIGESTS.get(identifier.oid()) or _unsupported(identifier)
-        derive = _LegacyDerivation(digest, password, salt.octets(), _iterations(optional[0]) if optional else 1)
-        key = derive(_PURPOSE_MAC, hashlib.new(digest).digest_size)
-    return hmac.compare_digest(hmac.digest(key, content, digest), expected.octets())
+        derivations = _legacy_derivations(digest, password, salt, _iterations(optional[0]) if optional else 1)
+        keys = [derive(_PURPOSE_MAC, hashlib.new(digest).digest_size) for derive in derivations]
+    return any(hmac.compare_digest(hmac.digest(key, content, digest), expected.octets()) for key in keys)
 
 
 def decrypt(algorithm: Element, encrypted: bytes, password: str) -> Element | None:
@@ -77,13 +85,15 @@ def decrypt(algorithm: Element, encrypted: bytes, password: str) -> Element | No
         cipher = _PBES2_CIPHERS.get(scheme.only_child().oid()) or _unsupported(scheme.only_child())
         key = _pbkdf2(derivation, password, cipher.key_size)
         iv = scheme.children()[-1].octets()
-    else:
-        cipher = _LEGACY_CIPHERS.get(identifier.oid()) or _unsupported(identifier)
-        salt, iterations = parameters.children()
-        derive = _LegacyDerivation("sha1", password, salt.octets(), _iterations(iterations))
+        return _unpadded_sequence(_decrypt_cbc(cipher.name, key, iv, encrypted))
+    cipher = _LEGACY_CIPHERS.get(identifier.oid()) or _unsupported(identifier)
+    salt, iterations = parameters.children()
+    for derive in _legacy_derivations("sha1", password, salt, _iterations(iterations)):
         key = derive(_PURPOSE_KEY, cipher.key_size)
         iv = derive(_PURPOSE_IV, _LEGACY_IV_SIZE)
-    return _unpadded_sequence(_decrypt_cbc(cipher.name, key, iv, encrypted))
+        if (sequence := _unpadded_sequence(_decrypt_cbc(cipher.name, key, iv, encrypted))) is not None:
+            return sequence
+    return None
 
 
 def _unpadded_sequence(padded: bytes) -> Element | None:
@@ -107,7 +117,9 @@ def _decrypt_cbc(cipher: str, key: bytes, iv: bytes, encrypted: bytes) -> bytes:
         from cryptography.hazmat.decrepit.ciphers.algorithms import TripleDES  # noqa: PLC0415
     except ImportError:  # Before version 43
         from cryptography.hazmat.primitives.ciphers.algorithms import TripleDES  # noqa: PLC0415
-    decryptor = Cipher(algorithms.AES(key) if cipher == "AES" else TripleDES(key), modes.CBC(iv)).decryptor()
+    # With two keys, the third round of 3DES uses the first one again.
+    algorithm = algorithms.AES(key) if cipher == "AES" else TripleDES((key + key)[:_TRIPLE_DES_KEY_SIZE])
+    decryptor = Cipher(algorithm, modes.CBC(iv)).decryptor()
     return decryptor.update(encrypted) + decryptor.finalize()
 
 
@@ -125,19 +137,25 @@ def _pbkdf2(derivation: Element, password: str, key_size: int | None) -> bytes:
     return hashlib.pbkdf2_hmac(digest, password.encode(), salt.octets(), _iterations(iterations), key_size)
 
 
+def _legacy_derivations(digest: str, password: str, salt: Element, iterations: int) -> list["_LegacyDerivation"]:
+    """Some tools encode an empty password without its terminator. Java and OpenSSL try both forms."""
+    terminated = (password + "\0").encode("utf-16-be")
+    forms = [terminated] if password else [terminated, b""]
+    return [_LegacyDerivation(digest, form, salt.octets(), iterations) for form in forms]
+
+
 class _LegacyDerivation(NamedTuple):
     """RFC 7292, appendix B.2."""
 
     digest: str
-    password: str
+    password: bytes
     salt: bytes
     iterations: int
 
     def __call__(self, purpose: int, size: int) -> bytes:
-        hash_of = getattr(hashlib, self.digest)
+        hash_of = partial(hashlib.new, self.digest)
         block_size = hash_of().block_size
-        terminated = (self.password + "\0").encode("utf-16-be")
-        blocks = [*_repeated_blocks(self.salt, block_size), *_repeated_blocks(terminated, block_size)]
+        blocks = [*_repeated_blocks(self.salt, block_size), *_repeated_blocks(self.password, block_size)]
         derived = b""
         while len(derived) < size:
             value = bytes([purpose]) * block_size + b"".join(blocks)

@@ -49,7 +49,7 @@ def read(content: bytes, password: str | None) -> Contents:
         raise StoreError(WRONG_STORE_PASSWORD)
     if not password:
         # A setting cannot tell an empty password from none.
-        password = "" if mac and pbe.is_authentic(mac[0], authenticated, "") else None
+        password = "" if not mac or pbe.is_authentic(mac[0], authenticated, "") else None
     parts = [_open(part, password) for part in der.first(authenticated).children()]
     bags = [_bag(bag) for part in parts if part is not None for bag in part.children()]
     unmarked = [bag.certificate() for bag in bags if bag.kind == _CERTIFICATE_BAG and not bag.is_trusted]
@@ -70,7 +70,7 @@ def _open(part: Element, password: str | None) -> Element | None:
     _version, info = wrapped.only_child().children()
     _kind, algorithm, encrypted = info.children()
     bags = pbe.decrypt(algorithm, encrypted.octets(), password)
-    if bags is None:
+    if bags is None and password:
         raise StoreError(WRONG_STORE_PASSWORD)
     return bags
 

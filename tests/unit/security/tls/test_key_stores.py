@@ -6,6 +6,7 @@ import pytest
 
 from harness.store_oracle import STORES
 from ottla.security.tls import key_stores
+from ottla.security.tls.certificates import first_certificate, subject_of
 from ottla.security.tls.entries import StoreError
 
 FILES = ["root.jks", "bob.jks", "root-unprotected.p12"]
@@ -38,3 +39,21 @@ def test_unused_keys_are_named() -> None:
     assert len(keys.chains) == 1
     assert "'alice'" in (keys.remark or "")
     assert "'bob'" in (keys.remark or "")
+
+
+@pytest.mark.parametrize("name", ["null-password", "null-password-3des", "no-mac", "md5-two-key-3des", "sha512-256"])
+def test_an_unusual_store_without_a_password_is_read(name: str) -> None:
+    """The first two are from OpenSSL's `PKCS12_create` with a null password, the others from `openssl pkcs12`."""
+    pytest.importorskip("cryptography", reason="cryptography is not installed (extra `pkcs12`)")
+    content = (STORES.parent / "pkcs12" / f"{name}.p12").read_bytes()
+    (chain,) = key_stores.keys(content, None, "").chains
+    assert subject_of(first_certificate(chain)) == "CN=bob"
+
+
+def test_a_store_without_a_mac_still_asks_for_its_password() -> None:
+    pytest.importorskip("cryptography", reason="cryptography is not installed (extra `pkcs12`)")
+    content = (STORES / "bob-no-mac.p12").read_bytes()
+    with pytest.raises(StoreError, match="its password is not set"):
+        key_stores.keys(content, None, "")
+    with pytest.raises(StoreError, match="password is wrong"):
+        key_stores.keys(content, "wrong", "wrong")
