@@ -6,6 +6,8 @@ from typing import Final
 
 LOGGER: Final = "ottla.audit"
 VALUE_LENGTH_MAX: Final = 1000
+INQUIRY_CLIENT_ID: Final = "ottla-service-user"
+"""That of a service which logs in as its user, to ask the broker what the user may do."""
 
 
 def quoted(keys: Mapping[str, object]) -> dict[str, str]:

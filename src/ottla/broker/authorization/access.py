@@ -71,8 +71,11 @@ class Access(Struct, frozen=True, kw_only=True):
         if verdict.allowed:
             audit.allowed(self.context, operation, resource, verdict)
             return None
-        self.denials[resource.type] += 1
-        audit.denied(self.context, operation, resource, verdict, self._hint(operation))
+        if audit.is_inquiry(self.context, operation):
+            audit.not_visible(self.context, resource, verdict)
+        else:
+            self.denials[resource.type] += 1
+            audit.denied(self.context, operation, resource, verdict, self._hint(operation))
         return Denial(int(_ERRORS[resource.type]), f"{self.context.principal} needs {operation.title} on {resource}")
 
     def check_topic(self, operation: Operation, name: str, topic_id: Uuid = Uuid.ZERO) -> Denial | None:

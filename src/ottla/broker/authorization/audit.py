@@ -7,7 +7,7 @@ from ottla.broker.server.request_context import RequestContext
 from ottla.runtime.logging import get_logger, log_info_events
 from ottla.security.acls.authorizer import Verdict
 from ottla.security.acls.model import AclBinding, Operation, Resource
-from ottla.security.audit import LOGGER, quoted
+from ottla.security.audit import INQUIRY_CLIENT_ID, LOGGER, quoted
 from ottla.wire.apis import ApiKey
 
 CHANGES: Final = frozenset(
@@ -33,6 +33,16 @@ def allowed(context: RequestContext, operation: Operation, resource: Resource, v
 def denied(context: RequestContext, operation: Operation, resource: Resource, verdict: Verdict, hint: str) -> None:
     keys = _keys(context, operation=operation.title, resource=resource, rule=verdict.rule, hint=hint)
     log.warning("access denied", **keys)
+
+
+def is_inquiry(context: RequestContext, operation: Operation) -> bool:
+    """Return True if a service asks what its user may see, mostly to filter a list. It logs its own refusals."""
+    return operation is Operation.DESCRIBE and context.client_id == INQUIRY_CLIENT_ID
+
+
+def not_visible(context: RequestContext, resource: Resource, verdict: Verdict) -> None:
+    # Any client can choose the services' id, so this event is logged by default too.
+    log.info("not visible", **_keys(context, resource=resource, rule=verdict.rule))
 
 
 def denied_before_loading(context: RequestContext, hint: str) -> None:

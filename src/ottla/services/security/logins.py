@@ -14,6 +14,7 @@ from ottla.client import AuthenticationError, KafkaError
 from ottla.client._internal import Cluster, Sasl, admin_options, applicable, group_operations
 from ottla.runtime.logging import get_logger
 from ottla.security.acls.model import CLUSTER, Operation, Resource, ResourceType
+from ottla.security.audit import INQUIRY_CLIENT_ID
 from ottla.services.http_errors import HttpError
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages.describe_cluster_request import DescribeClusterRequest
@@ -25,7 +26,6 @@ LOGIN_SECONDS: Final = 30.0
 DECISION_SECONDS: Final = 20.0
 CONCURRENT_LOGINS_MAX: Final = 64
 """Well below the number of unauthenticated connections that a broker accepts."""
-CLIENT_ID: Final = "ottla-service-user"
 
 
 class _Login:
@@ -86,7 +86,7 @@ class Logins:
         ordered = sorted(candidates, key=lambda sasl: type(sasl) is not type(login.sasl))
         async with self._connecting:
             for sasl in ordered:
-                cluster = Cluster(self._bootstrap, client_id=CLIENT_ID, tls=self._tls, sasl=sasl)
+                cluster = Cluster(self._bootstrap, client_id=INQUIRY_CLIENT_ID, tls=self._tls, sasl=sasl)
                 try:
                     await cluster.__aenter__()
                 except AuthenticationError:

@@ -15,6 +15,7 @@ import pytest
 from ottla.cli.errors.messages import explain
 from ottla.cli.main import run
 from ottla.client import ClusterUnreachable
+from ottla.security.audit import INQUIRY_CLIENT_ID
 from ottla.testing import KafkaBroker
 
 Command = Callable[..., str]
@@ -74,6 +75,23 @@ def test_the_permissions_that_come_with_a_name_are_mentioned(
         'credential set principal="User:admin"',
         'credential deleted principal="User:admin"',
     ]
+
+
+def test_a_services_inquiry_is_not_logged_as_a_denial(
+    ottla: Command, broker: KafkaBroker, caplog: pytest.LogCaptureFixture
+) -> None:
+    ottla("user create kim", stdin=b"secret\n")
+    broker.allow("kim", "describe", "topic:shown")
+    ottla("topic create shown")
+    caplog.set_level(logging.INFO, "ottla.audit")
+    for client_id, command, event in (
+        (INQUIRY_CLIENT_ID, "topic describe hidden", "not visible"),
+        ("other", "topic describe hidden", "access denied"),
+        (INQUIRY_CLIENT_ID, "topic delete shown --yes", "access denied"),
+    ):
+        caplog.clear()
+        ottla(command, 1, login=scram("kim", "secret") | {"client.id": client_id})
+        assert {line.partition(" principal")[0] for line in caplog.messages if "User:kim" in line} == {event}
 
 
 def test_a_quota_takes_a_principal(ottla: Command) -> None:
