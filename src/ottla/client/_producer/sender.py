@@ -375,6 +375,9 @@ class Sender:
             return self._too_large(batch, code, message)
         if in_time:
             text = message or f"not written to {batch.partition}: {code.description}"
+            if message and code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+                # A broker does not tell the name of a topic that the request has named by its id.
+                text = f"not written to {batch.partition}: {message}"
             if code in UNKNOWN_FATE:
                 reason = message or code.description
                 text = f"it is not known whether the record was written to {batch.partition}: {reason}"

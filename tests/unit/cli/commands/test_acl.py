@@ -148,7 +148,7 @@ def test_a_consumer_is_told_that_it_needs_read_on_its_group(
     ("grant", "message"),
     [
         ("alice write topic:orders", "Write to produce, Read to consume, and Create if the topic does not exist"),
-        ("ANONYMOUS describe,create topic:orders", "User:ANONYMOUS needs Write on the topic"),
+        ("ANONYMOUS describe,create topic:orders", "orders-0: User:ANONYMOUS needs Write on the topic"),
         ("ANONYMOUS describe,create topic:* cluster", "needs Write on some topic, or IdempotentWrite on the cluster"),
     ],
 )
