@@ -34,6 +34,7 @@ class JobKind(Struct, frozen=True, kw_only=True):
     show: str
     """With ``{name}``, the job's name for a shell, and ``{url}``, the option that selects the service."""
     after_failure: str
+    after_revocation: str
     after_stall: str
     after_drops: str
 
@@ -43,6 +44,7 @@ CONNECTORS: Final = JobKind(
     noun="connector",
     show="ottla connect status {name}{url}",
     after_failure="remove the cause, then run `ottla connect restart {name}{url}`.",
+    after_revocation="grant the permission again, then run `ottla connect resume {name}{url}`.",
     after_stall="remove the cause; the task then continues by itself. `{show}` shows its state.",
     after_drops=(
         "read the dead letter queue, or set errors.log.enable=true to log each record. Correct the producer or the "
@@ -54,6 +56,7 @@ QUERIES: Final = JobKind(
     noun="query",
     show="ottla sql{url} -e 'EXPLAIN {name}'",
     after_failure="remove the cause; the query then restarts by itself. `{show}` shows its state.",
+    after_revocation="grant the permission again, then run `ottla sql{url} -e 'RESUME {name}'`.",
     after_stall="`{show}` shows the lag of each task, and the server's log has the errors.",
     after_drops=(
         "the processing log lists them: `ottla consume default_ksql_processing_log -e`. Correct the producer, or the "
@@ -86,7 +89,8 @@ def _fault(kind: JobKind, parts: list[JobStatus], stall_seconds: float, url: str
     if failed := [part for part in parts if part.state == "failed"]:
         cause = _short(failed[0].failure or "no cause was reported")
         finding = f"{kind.noun} {name} has failed{_where(failed, parts)}: {cause}"
-        return problem(kind.check, finding, kind.after_failure.format(**terms))
+        next_step = kind.after_revocation if failed[0].is_revoked else kind.after_failure
+        return problem(kind.check, finding, next_step.format(**terms))
     stalled = [part for part in parts if _is_stalled(part, stall_seconds)]
     if stalled and (stall := stalled[0].stall) is not None:
         finding = f"{kind.noun} {name} is stalled{_where(stalled, parts)}, for {_duration(stall.seconds)}"

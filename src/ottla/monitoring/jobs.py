@@ -46,6 +46,8 @@ class JobStatus(Struct, frozen=True, kw_only=True):
     """The worker or server, as ``HOST:PORT``."""
     state: JobState
     failure: str | None = None
+    is_revoked: bool = False
+    """True if the failure is a pause for a permission that the job's author has lost."""
     stall: Stall | None = None
     """Only a job that is running or starting can have one."""
     warnings: tuple[str, ...] = ()

@@ -11,7 +11,7 @@ from harness.http_stub import Reply, Request, http_stub, self_signed
 from ottla.cli.main import run
 from ottla.client import Admin
 from ottla.monitoring.health import ServiceAccess, judge_platform
-from ottla.monitoring.job_rules import CONNECTORS, FINDINGS_MAX, judge_jobs
+from ottla.monitoring.job_rules import CONNECTORS, FINDINGS_MAX, QUERIES, judge_jobs
 from ottla.monitoring.jobs import JobStatus
 from ottla.runtime.http_client import Endpoint, HttpClient
 from ottla.testing import KafkaBroker
@@ -103,6 +103,13 @@ def test_a_registry_is_asked_with_its_own_certificates(
         for file, finding in (("registry.pem", f"{stub.url} responds"), ("missing.pem", "not checked")):
             assert run([*command, f"-Xschema.registry.ssl.ca.location={tmp_path / file}"]) == 0
             assert f"schema registry: {finding}" in capsys.readouterr().out
+
+
+def test_a_job_whose_author_has_lost_a_permission_has_to_be_resumed() -> None:
+    jobs = [JobStatus(name="copy", state="failed", failure="paused", is_revoked=True)]
+    (connector,), (query,) = (judge_jobs(kind, jobs, stall_seconds=60) for kind in (CONNECTORS, QUERIES))
+    assert "`ottla connect resume copy`" in str(connector.fix)
+    assert "RESUME copy" in str(query.fix)
 
 
 def test_many_failures_are_abridged() -> None:

@@ -39,7 +39,7 @@ class TaskHealthView:
         job = JobStatus(name=task.connector, task=task.task, instance=status.worker_id, state="running", drops=drops)
         # The worker stops a connector whose author has lost a permission. No user has asked for that pause.
         if (revocation := configs.revoked.get(task.connector)) is not None:
-            return replace(job, state="failed", failure=revocation)
+            return replace(job, state="failed", failure=revocation, is_revoked=True)
         if configs.target(task.connector) != "STARTED":
             return replace(job, state="paused")
         is_unsettled = health.failure is not None and now_ms - health.running_since_ms < SETTLED_MS

@@ -105,7 +105,7 @@ class QueryHealth:
             return replace(job, state="paused")
         if revocation is not None or status.state == "ERROR":
             self._watches.pop(query, None)
-            return replace(job, state="failed", failure=revocation or status.failure)
+            return replace(job, state="failed", failure=revocation or status.failure, is_revoked=revocation is not None)
         obstacle = None
         if not has_replied:
             obstacle = "its worker process does not respond"
