@@ -83,7 +83,7 @@ class ServiceTopics:
                     return
 
     def dismiss(self, role: Role, topics: Collection[str]) -> None:
-        """Take a role from topics whose records only resemble it, unless no other topic has it."""
+        """Remove a role from topics that were mistaken for it by their records. The last topic keeps the role."""
         for topic in self.named(role):
             if topic in topics and topic != role.value and len(self.named(role)) > 1:
                 del self._roles[topic]

@@ -107,11 +107,11 @@ def _queries(queries: Sequence[Entity], output: str) -> None:
             _line(f"{query['id']}: {cell_text(query.get('failure'))}")
         elif query.get("failure"):
             _line(f"{query['id']}: last error: {query['failure']}")
-        for line in _losses(query):
+        for line in _remarks(query):
             _line(f"{query['id']}: {line}")
 
 
-def _losses(query: Entity) -> list[str]:
+def _remarks(query: Entity) -> list[str]:
     """Return a line for the records that a query has skipped, for each warning, and for a quota."""
     lines = [f"warning: {warning['message']}" for warning in query.get("warnings") or ()]
     if by_reason := query.get("skippedByReason"):
@@ -170,7 +170,7 @@ def _query(query: Entity, output: str) -> None:
         )
         for error in query.get("queryErrors", []):
             _line(f"error: {error['errorMessage']}")
-        for line in _losses(query):
+        for line in _remarks(query):
             _line(line)
         put("\n")
     if query.get("tasksMetadata"):

@@ -62,7 +62,7 @@ class ConnectorClients(Struct, frozen=True, kw_only=True):
     admin: Mapping[str, Any] = {}
     """For creating the topics of sources, and for reading and changing offsets over the REST API."""
     password_mechanism: str | None = None
-    """That of the cluster's users, for a connector's own login. None keeps the worker's."""
+    """The SASL mechanism for a connector that has its own password. None keeps the worker's mechanism."""
 
     @property
     def consumer_admin(self) -> dict[str, Any]:

@@ -88,7 +88,9 @@ def _login_errors(team: Team, values: Values) -> Iterator[ConfigError]:
 
 def _source_errors(team: Team, values: Values) -> Iterator[ConfigError]:
     if values[OFFSETS_TOPIC].strip() in ("", team.shared.offsets_topic):
-        yield ConfigError(OFFSETS_TOPIC, f"a team's source needs its own: set {OFFSETS_TOPIC}={team.name}.offsets")
+        yield ConfigError(
+            OFFSETS_TOPIC, f"a team's source needs its own topic: set {OFFSETS_TOPIC}={team.name}.offsets"
+        )
     for kind in KINDS:
         for name in filter(values[f"{kind}.override.*"].get, _BROKERS):
             yield ConfigError(f"{kind}.override.{name}", "a team's source uses the worker's brokers: remove it")

@@ -57,13 +57,13 @@ class Shared(Struct, frozen=True, kw_only=True):
     """What every team gets of the worker's settings."""
 
     clients: ConnectorClients = ConnectorClients()
-    """Without credentials."""
+    """The settings of the connectors' clients, without the worker's credentials."""
     offsets_topic: str = ""
-    """Which no team may use."""
+    """The worker's own offsets topic, which no team may use."""
     registries: tuple[str, ...] = ()
     """The canonical URLs of the worker's schema registries."""
     trust_stores: tuple[str, ...] = ()
-    """Those of the registries."""
+    """The paths of the trust stores for those registries."""
 
 
 class Team(Struct, frozen=True, kw_only=True):

@@ -79,7 +79,7 @@ class SubjectAccess:
         return [context for context in state.contexts() if context == contexts.DEFAULT or context in used]
 
     async def id_scope(self, request: Request) -> str:
-        """Return the parameter ``subject``, which selects the context of an id; of a hidden one only the context."""
+        """Return the parameter ``subject``, which selects the context of an id. If hidden, return only its context."""
         subject = subject_param(request)
         context, name = contexts.split(subject)
         if not name or await self.visible(request, [subject], str):
@@ -87,9 +87,9 @@ class SubjectAccess:
         return contexts.inside(context, "")
 
     async def require_use(self, request: Request, places: Collection[tuple[str, int]]) -> set[tuple[str, int]]:
-        """Return the contexts and ids that a subject has which the caller may describe. Raises ``HttpError`` for none.
+        """Return those pairs of context and id that belong to a subject which the caller may describe.
 
-        That is a 403 and no 404, since consumers skip the records of a schema that does not exist.
+        Raises ``HttpError`` 403 if there is none. With a 404, consumers would skip the schema's records.
         """
         caller, wanted = caller_of(request), set(places)
         if not caller.is_restricted:

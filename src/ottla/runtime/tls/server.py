@@ -41,7 +41,7 @@ class _Loaded(NamedTuple):
     rejection: str | None = None
     """Why other nodes with these stores cannot connect to this one."""
     remarks: tuple[SettingError, ...] = ()
-    """What an operator may not expect of the stores."""
+    """Warnings about the stores, such as a certificate that is not trusted."""
 
 
 class ServerTls:
@@ -59,7 +59,7 @@ class ServerTls:
     def warnings(self) -> list[str]:
         """Return the problems of the stores that do not stop a start, such as an expired certificate."""
         keystore, reason = self._settings.keystore, _not_valid(self._loaded) or self._loaded.rejection
-        rejections = [] if keystore is None or reason is None else [_unusable(keystore, reason)]
+        rejections = [] if keystore is None or reason is None else [_store_problem(keystore, reason)]
         return [str(problem) for problem in (*rejections, *self._loaded.remarks)]
 
     def server_context(self) -> ssl.SSLContext:
@@ -127,10 +127,10 @@ class ServerTls:
             return loaded
         key, new = settings.keystore.key, loaded.certificate
         if new != old and (reason := _not_valid(loaded)) is not None:
-            raise _unusable(settings.keystore, reason)
+            raise _store_problem(settings.keystore, reason)
         # The trust store of a node may have only the certificates of the others. Then nothing can be concluded.
         if loaded.rejection is not None and self._loaded.rejection is None:
-            raise _unusable(settings.keystore, loaded.rejection)
+            raise _store_problem(settings.keystore, loaded.rejection)
         if subject_of(new) != subject_of(old) and not settings.allow_dn_changes:
             raise SettingError(
                 key,
@@ -173,7 +173,7 @@ def _load(settings: ServerTlsSettings, *, needs_trust: bool = False) -> _Loaded:
         return _Loaded(server, client, None, remarks=tuple(remarks))
     keys = _present(settings.keystore, settings.key_password, server, client)
     if keys.remark is not None:
-        remarks.append(_unusable(settings.keystore, keys.remark))
+        remarks.append(_store_problem(settings.keystore, keys.remark))
     rejection = _rejection(server, client) if settings.is_between_nodes else None
     return _Loaded(server, client, first_certificate(keys.chains[0]), rejection, tuple(remarks))
 
@@ -214,16 +214,18 @@ def _trust(
         trusted = _trusted_certificates(store)
         for context in (server, client):
             context.load_verify_locations(cadata=b"".join(trusted.certificates))
-        return [_unusable(store, remark) for remark in (*trusted.remarks, *_outside_validity(trusted.certificates))]
+        return [
+            _store_problem(store, remark) for remark in (*trusted.remarks, *_outside_validity(trusted.certificates))
+        ]
     except key_stores.NothingTrusted as error:
         if is_needed:
-            raise _unusable(store, str(error)) from None
+            raise _store_problem(store, str(error)) from None
         # Apache Kafka starts too, and serves the clients that present no certificate.
-        return [_unusable(store, f"no certificate is trusted: {error}")]
+        return [_store_problem(store, f"no certificate is trusted: {error}")]
     except ssl.SSLError:
-        raise _unusable(store, "it contains a certificate that is not valid") from None
+        raise _store_problem(store, "it contains a certificate that is not valid") from None
     except ValueError as error:
-        raise _unusable(store, str(error)) from None
+        raise _store_problem(store, str(error)) from None
 
 
 def _trusted_certificates(store: Store) -> key_stores.Trusted:
@@ -237,7 +239,7 @@ def _trusted_certificates(store: Store) -> key_stores.Trusted:
 
 
 def _outside_validity(trusted: list[bytes]) -> list[str]:
-    """Name the certificates that Java would trust whatever their dates, unless the store also has a renewed one."""
+    """Return a warning for each certificate that is not valid now and has no renewed one. Java ignores their dates."""
     now = datetime.now(UTC)
     reasons = {}
     valid = set()
@@ -266,12 +268,12 @@ def _present(store: Store, key_password: str | None, *contexts: ssl.SSLContext) 
             subject_of(certificate), alternative_names_of(certificate), why_not_valid(certificate, datetime.now(UTC))
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            raise _unusable(store, "the private key does not belong to the first certificate") from None
+            raise _store_problem(store, "the private key does not belong to the first certificate") from None
         is_encrypted = "ENCRYPTED" in chain
         hint = "ssl.key.password is missing or wrong" if is_encrypted else error.reason or "it is not valid PEM"
-        raise _unusable(store, f"the private key or a certificate cannot be loaded: {hint}") from None
+        raise _store_problem(store, f"the private key or a certificate cannot be loaded: {hint}") from None
     except (OSError, ValueError) as error:
-        raise _unusable(store, str(error)) from None
+        raise _store_problem(store, str(error)) from None
     return keys
 
 
@@ -302,5 +304,5 @@ def _pem_text(content: bytes) -> str:
     return pem.with_line_breaks(content.decode("ascii", errors="ignore"))
 
 
-def _unusable(store: Store, reason: str) -> SettingError:
+def _store_problem(store: Store, reason: str) -> SettingError:
     return SettingError(store.key, reason if store.path is None else f"{store.path}: {reason}")
