@@ -147,6 +147,7 @@ def tls_settings(config: Mapping[str, Any]) -> Tls:
         keystore_password=config.get("ssl.keystore.password"),
         truststore_password=config.get("ssl.truststore.password"),
         cipher_suites=_cipher_suites(config.get("ssl.cipher.suites")),
+        allow_tls_1_2="tlsv1.2" in map(normalized, parse_list(config.get("ssl.enabled.protocols") or "TLSv1.2")),
         cert_chain_and_key="\n".join(parts) or None,
         check_hostname=normalized(config.get("ssl.endpoint.identification.algorithm", "https")) == "https",
         verify=parse_boolean(config.get("enable.ssl.certificate.verification", True)),

@@ -36,6 +36,8 @@ class Tls(Struct, frozen=True, kw_only=True):
     keystore_password: str | None = None
     cipher_suites: tuple[str, ...] = ()
     """The only suites to offer, under Java's names; empty for Python's defaults."""
+    allow_tls_1_2: bool = True
+    """If False, a server must support TLS 1.3."""
 
     def __repr__(self) -> str:
         """Return the settings without keys and passwords."""
@@ -51,6 +53,8 @@ class Tls(Struct, frozen=True, kw_only=True):
         context.check_hostname = self.check_hostname and self.verify
         if not self.verify:
             context.verify_mode = ssl.CERT_NONE
+        if not self.allow_tls_1_2:
+            context.minimum_version = ssl.TLSVersion.TLSv1_3
         self._restrict(context)
         self._load_certificate(context)
         return context
