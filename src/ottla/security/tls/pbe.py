@@ -6,7 +6,6 @@ the key derivation of RFC 7292, appendix B.
 
 import hashlib
 import hmac
-from functools import partial
 from typing import Final, NamedTuple, NoReturn
 
 from ottla.security.tls import der, rc2
@@ -153,14 +152,13 @@ class _LegacyDerivation(NamedTuple):
     iterations: int
 
     def __call__(self, purpose: int, size: int) -> bytes:
-        hash_of = partial(hashlib.new, self.digest)
-        block_size = hash_of().block_size
+        block_size = hashlib.new(self.digest).block_size
         blocks = [*_repeated_blocks(self.salt, block_size), *_repeated_blocks(self.password, block_size)]
         derived = b""
         while len(derived) < size:
             value = bytes([purpose]) * block_size + b"".join(blocks)
             for _ in range(self.iterations):
-                value = hash_of(value).digest()
+                value = hashlib.new(self.digest, value).digest()
             derived += value
             increment = int.from_bytes(_repeated_blocks(value, block_size)[0]) + 1
             blocks = [((int.from_bytes(block) + increment) % 256**block_size).to_bytes(block_size) for block in blocks]
