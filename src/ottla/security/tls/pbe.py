@@ -13,6 +13,10 @@ from ottla.security.tls.der import Element
 from ottla.security.tls.entries import StoreError
 
 
+class UnknownAlgorithm(StoreError):
+    """A store uses a cipher or a digest that this module lacks."""
+
+
 class _Cipher(NamedTuple):
     name: str
     key_size: int
@@ -76,16 +80,24 @@ def is_authentic(mac_data: Element, content: bytes, password: str) -> bool:
     return any(hmac.compare_digest(hmac.digest(key, content, digest), expected.octets()) for key in keys)
 
 
+def cipher_of(algorithm: Element) -> _Cipher:
+    """Raises ``UnknownAlgorithm`` and ``ValueError``."""
+    identifier, parameters = algorithm.children()
+    if identifier.oid() != _PBES2:
+        return _LEGACY_CIPHERS.get(identifier.oid()) or _unsupported(identifier)
+    _derivation, scheme = parameters.children()
+    return _PBES2_CIPHERS.get(scheme.only_child().oid()) or _unsupported(scheme.only_child())
+
+
 def decrypt(algorithm: Element, encrypted: bytes, password: str) -> Element | None:
     """Return the encrypted sequence, or None if the password is wrong. Raises ``ValueError``."""
+    cipher = cipher_of(algorithm)
     identifier, parameters = algorithm.children()
     if identifier.oid() == _PBES2:
         derivation, scheme = parameters.children()
-        cipher = _PBES2_CIPHERS.get(scheme.only_child().oid()) or _unsupported(scheme.only_child())
         key = _pbkdf2(derivation, password, cipher.key_size)
         iv = scheme.children()[-1].octets()
         return _unpadded_sequence(_decrypt_cbc(cipher.name, key, iv, encrypted))
-    cipher = _LEGACY_CIPHERS.get(identifier.oid()) or _unsupported(identifier)
     salt, iterations = parameters.children()
     for derive in _legacy_derivations("sha1", password, salt, _iterations(iterations)):
         key = derive(_PURPOSE_KEY, cipher.key_size)
@@ -178,7 +190,7 @@ def _iterations(element: Element) -> int:
 
 
 def _unsupported(identifier: Element) -> NoReturn:
-    raise StoreError(
+    raise UnknownAlgorithm(
         f"the store uses the algorithm {identifier.oid()}, which is not supported; "
         "export it again with the defaults of `keytool` or `openssl pkcs12`"
     )

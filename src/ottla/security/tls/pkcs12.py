@@ -40,6 +40,33 @@ class _Bag(Struct, frozen=True, kw_only=True):
 
 def read(content: bytes, password: str | None) -> Contents:
     """Return the entries. Without a password, the encrypted parts are left out, as in Java. Raises ``ValueError``."""
+    try:
+        return _read(content, password)
+    except pbe.UnknownAlgorithm as unknown:
+        try:
+            return _read_with_cryptography(content, password)
+        except (ImportError, ValueError):
+            raise StoreError(f"the store's password is wrong, or {unknown}") from None
+
+
+def _read_with_cryptography(content: bytes, password: str | None) -> Contents:
+    """Read a store with one of OpenSSL's other ciphers. Only its first key is found, and no certificate is marked."""
+    from cryptography.hazmat.primitives.serialization import (  # noqa: PLC0415 - optional
+        Encoding,
+        NoEncryption,
+        PrivateFormat,
+        pkcs12,
+    )
+
+    key, own, others = pkcs12.load_key_and_certificates(content, password.encode() if password else None)
+    certificates = [certificate.public_bytes(Encoding.DER) for certificate in (own, *others) if certificate is not None]
+    if key is None or own is None:
+        return Contents(entries=[], unmarked=certificates)
+    plain = key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
+    return Contents(entries=[Entry(alias="1", certificates=certificates, decrypt_key=lambda _password: plain)])
+
+
+def _read(content: bytes, password: str | None) -> Contents:
     _version, safe, *mac = der.first(content).children()
     kind, wrapped = safe.children()
     if kind.oid() != _DATA:
@@ -100,6 +127,8 @@ def _entries(bags: list[_Bag], store_password: str | None) -> Iterator[Entry]:
         if bag.kind == _CERTIFICATE_BAG and bag.is_trusted:
             yield Entry(alias=bag.alias or next(numbers), certificates=[bag.certificate()])
         elif bag.kind in (_ENCRYPTED_KEY_BAG, _PLAIN_KEY_BAG):
+            if bag.kind == _ENCRYPTED_KEY_BAG:
+                pbe.cipher_of(bag.value.children()[0])  # An unknown one needs the other reader.
             yield Entry(
                 alias=bag.alias or next(numbers),
                 certificates=_chain(bag, certificates),

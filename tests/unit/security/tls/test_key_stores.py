@@ -41,7 +41,10 @@ def test_unused_keys_are_named() -> None:
     assert "'bob'" in (keys.remark or "")
 
 
-@pytest.mark.parametrize("name", ["null-password", "null-password-3des", "no-mac", "md5-two-key-3des", "sha512-256"])
+@pytest.mark.parametrize(
+    "name",
+    ["null-password", "null-password-3des", "no-mac", "md5-two-key-3des", "sha512-256", "camellia", "camellia-key"],
+)
 def test_an_unusual_store_without_a_password_is_read(name: str) -> None:
     """The first two are from OpenSSL's `PKCS12_create` with a null password, the others from `openssl pkcs12`."""
     pytest.importorskip("cryptography", reason="cryptography is not installed (extra `pkcs12`)")
