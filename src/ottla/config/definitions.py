@@ -85,6 +85,8 @@ CONNECT_PREFIX: Final = "connect."
 """Of the settings that `ottla start` passes to its Connect worker, without this prefix."""
 SERVICES_CLIENT_PREFIX: Final = "ottla.services.client."
 """Of the settings that `ottla start` passes to the Kafka clients of its services, without this prefix."""
+SERVICES_USER: Final = f"{SERVICES_CLIENT_PREFIX}sasl.username"
+"""DescribeConfigs reports the services' user under this key, also if it follows from other settings."""
 _PLUGIN_PREFIXES: Final = (
     "config.providers.",
     "rsm.config.",

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from ottla.config.definitions import (
     NOT_IN_KAFKAS_TABLE,
+    SERVICES_USER,
     TOPIC_SYNONYMS,
     broker_key,
     broker_keys,
@@ -151,7 +152,7 @@ def plugin_key(name: str) -> ConfigKey:
     """Return a definition for a key that only a plugin knows."""
     return ConfigKey(
         name=name,
-        type=ConfigType.UNKNOWN,
+        type=ConfigType.STRING if name == SERVICES_USER else ConfigType.UNKNOWN,
         default=None,
         kafka_default=None,
         importance="LOW",

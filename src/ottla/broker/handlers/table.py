@@ -338,10 +338,13 @@ def _describe_cluster(parts: Parts) -> Handler:
 
 def _describe_configs(parts: Parts) -> Handler:
     from ottla.broker.handlers.describe_configs import DescribeConfigsHandler
+    from ottla.config.definitions import SERVICES_USER
+    from ottla.config.quotas import service_user
 
-    return DescribeConfigsHandler(
-        node_id=parts.config.node_id, static_config=parts.config.properties, image=parts.image
-    )
+    static_config = parts.config.properties
+    if (user := service_user(parts.config)) is not None:
+        static_config = {**static_config, SERVICES_USER: user}
+    return DescribeConfigsHandler(node_id=parts.config.node_id, static_config=static_config, image=parts.image)
 
 
 def _describe_client_quotas(parts: Parts) -> Handler:

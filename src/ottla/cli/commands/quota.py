@@ -81,10 +81,14 @@ def explain(user: str, client_id: str, *, connection: Connection, output: str) -
     described = run_client(_describe(connection, {}))
     quotas = {QuotaEntity.of(dict(entity)): values for entity, values in described.items()}
     rows: dict[str, QuotaRow] = {}
-    for entity in matching_entities(user=parse_user(user), client_id=client_id):
+    user = parse_user(user)
+    is_exempt = bool(quotas) and user == run_client(_services_user(connection))
+    for entity in matching_entities(user=user, client_id=client_id, with_defaults=not is_exempt):
         for key, value in quotas.get(entity, {}).items():
             rows.setdefault(key, QuotaRow(entity=dict(entity.parts), key=key, value=value))
     show_all(output, [rows[key] for key in sorted(rows)], COLUMNS)
+    if is_exempt:
+        say(f"note: no default quota applies to {user}, the user of the services")
     if rows:
         say("note: each broker allows the full byte rates and request percentage")
 
@@ -136,6 +140,19 @@ def _entity(options: Mapping[str, Any]) -> Entity:
 async def _describe(connection: Connection, entity: Entity) -> Mapping[Any, Mapping[str, float]]:
     async with connection.admin() as admin:
         return await admin.describe_quotas({entity_type: name or "" for entity_type, name in entity.items()})
+
+
+async def _services_user(connection: Connection) -> str | None:
+    """Return the user that the brokers exempt from default quotas. Apache Kafka has none."""
+    from ottla.client import ConfigResource, KafkaError
+    from ottla.config.definitions import SERVICES_USER
+
+    async with connection.admin() as admin:
+        broker = ConfigResource("broker", str((await admin.describe_cluster()).brokers[0].node_id))
+        entries = (await admin.describe_configs([broker], names=[SERVICES_USER]))[broker]
+    if isinstance(entries, KafkaError):
+        raise entries
+    return next((entry.value for entry in entries if entry.name == SERVICES_USER), None)
 
 
 async def _alter(connection: Connection, entity: Entity, values: Mapping[str, float | None], *, dry_run: bool) -> None:
