@@ -1,50 +1,64 @@
 """The clients of each user of a console with authentication. Kafka and the services decide what a user may do."""
 
 import asyncio
-from collections import OrderedDict
+from collections import Counter
 from collections.abc import Mapping
 from time import monotonic
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.console.backends import Backends
 from ottla.console.settings import ConsoleSettings
 from ottla.formats.registry.config import configured_url
 from ottla.runtime.http_client import Endpoint, parse_endpoint
+from ottla.runtime.supervisor import Supervisor
 from ottla.services.security.authenticator import Authenticator
 from ottla.services.security.callers import Caller
 from ottla.settings.values import parse_list
 
-USERS_MAX: Final = 64
-"""Each has a thread and its own samples of the cluster. Beyond this, those of the least recent user are dropped."""
+SESSIONS_MAX: Final = 64
+"""Each has a thread and its own samples of the cluster. One that was dropped starts again with its next request."""
 IDLE_SECONDS: Final = 900.0
 _OWN_CREDENTIALS: Final = ("sasl.", "oauth_cb", "basic.auth.", "bearer.auth.", "url")
 
 
+class _Session(Struct):
+    """The clients for one password or token."""
+
+    user: str | None
+    backends: Backends
+    used_at: float
+
+
 class UserBackends:
-    """Nothing is shared between users, so no cache can show one user the data of another."""
+    """Nothing is shared between users, so no cache can show one user the data of another, and no user waits for one."""
 
     def __init__(self, settings: ConsoleSettings, authenticator: Authenticator) -> None:
         self._settings = settings
         self._authenticator = authenticator
-        self._by_key: OrderedDict[str, tuple[Backends, float]] = OrderedDict()
-        """With the time of the last request, in its order."""
-        self._changing = asyncio.Lock()
+        self._by_key: dict[str, _Session] = {}
+        self._starting: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._stopping: set[asyncio.Task[None]] = set()
 
     async def of(self, caller: Caller) -> Backends:
         """Return the started clients of a user with a password or a token."""
-        if caller.key not in self._by_key:
-            async with self._changing:
-                if caller.key not in self._by_key:
-                    await self._stop_beyond(USERS_MAX - 1)
-                    self._by_key[caller.key] = await self._start(caller), 0.0
-        backends, _ = self._by_key.pop(caller.key)
-        self._by_key[caller.key] = backends, monotonic()
-        return backends
+        async with self._starting.setdefault(caller.key, asyncio.Lock()):
+            if caller.key not in self._by_key:
+                backends = await self._start(caller)
+                self._make_room(caller.user_key)
+                self._by_key[caller.key] = _Session(caller.user_key, backends, 0.0)
+            session = self._by_key[caller.key]
+            session.used_at = monotonic()
+            return session.backends
 
     async def stop(self) -> None:
-        await self._stop_beyond(0)
+        for key in list(self._by_key):
+            self._drop(key)
+        if self._stopping:
+            await asyncio.wait(self._stopping)
 
     async def _start(self, caller: Caller) -> Backends:
         assert caller.authorization is not None
@@ -57,14 +71,19 @@ class UserBackends:
             raise
         return backends
 
-    async def _stop_beyond(self, count: int) -> None:
-        """Stop the clients of idle users, and of the least recent ones until ``count`` are left."""
-        while self._by_key:
-            key, (backends, used_at) = next(iter(self._by_key.items()))
-            if len(self._by_key) <= count and monotonic() - used_at < IDLE_SECONDS:
-                return
-            del self._by_key[key]
-            await backends.stop()
+    def _make_room(self, user: str | None) -> None:
+        """Drop the idle sessions. At the limit, drop the least recent one of the users that would have the most."""
+        sessions = self._by_key
+        for key in [key for key, session in sessions.items() if monotonic() - session.used_at >= IDLE_SECONDS]:
+            self._drop(key)
+        if len(sessions) >= SESSIONS_MAX:
+            counts = Counter([user, *(session.user for session in sessions.values())])
+            self._drop(min(sessions, key=lambda key: (-counts[sessions[key].user], sessions[key].used_at)))
+
+    def _drop(self, key: str) -> None:
+        task = Supervisor().spawn(self._by_key.pop(key).backends.stop(), "end of a session")
+        self._stopping.add(task)
+        task.add_done_callback(self._stopping.discard)
 
 
 def as_user(settings: ConsoleSettings, login: Mapping[str, str], authorization: str) -> ConsoleSettings:
