@@ -7,7 +7,7 @@ for the earliest offset.
 import asyncio
 import time
 from bisect import bisect_left
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import AsyncExitStack
 from typing import Final, Literal
 
@@ -21,10 +21,13 @@ from ottla.sql.execution.transient_run import Change, TransientRun
 from ottla.sql.operators.environment import Environment
 from ottla.sql.plan.steps import Plan
 from ottla.streams.runtime.intake import CONFIRMATION_SECONDS, input_of
+from ottla.streams.runtime.limits.steps import StepPlanner
 
 POLL_SECONDS: Final = 1.0
 STEP_RECORDS: Final = 1024
-"""Records that are processed without a pause for other jobs."""
+"""Records that are processed before their results are sent."""
+SLICE_SECONDS: Final = 0.01
+"""How long a query should compute without a pause for the other jobs of its process."""
 OUTAGE_SECONDS: Final = 30.0
 """How long a query waits for an unavailable schema registry before it reports the cause to its client."""
 PREFETCH_BYTES: Final = 4 * 1024 * 1024
@@ -50,6 +53,7 @@ class PushQuery:
             timestamp_ahead_ms=timestamp_ahead_ms,
         )
         self._log = log
+        self._slices = StepPlanner(concurrency=1, deadline_seconds=None)
         self._stack = AsyncExitStack()
         self._stack.callback(self._run.close)
         self._consumer: Consumer
@@ -113,11 +117,26 @@ class PushQuery:
                 partition, records.part(0, bisect_left(records.offsets, bounds[partition])) if bounds else records
             )
         lagging = self._behind() | {partition for partition in self._ends if not bounds and consumer.lag(partition) > 0}
-        while self._run.process(STEP_RECORDS, lagging):
+        while await self._process(lagging):
             yield self._take()
         if not bounds and self._run.observes_idleness:
             self._run.advance(is_fetched=not lagging and await self._is_fetched())
         yield self._take()
+
+    async def _process(self, lagging: Collection[TopicPartition]) -> bool:
+        """Process up to ``STEP_RECORDS``, in slices that follow the query's speed. Return True if more are ready."""
+        run = self._run
+        end = run.processed + STEP_RECORDS
+        while (before := run.processed) < end:
+            began = time.monotonic()
+            has_more = run.process(min(end - before, self._slices.plan(began).records_max), lagging)
+            seconds = time.monotonic() - began
+            self._slices.observe(run.processed - before, seconds, SLICE_SECONDS)
+            if not has_more:
+                return False
+            # One record can exceed a slice. Other jobs need hundreds of turns to start, so they then get more than one.
+            await asyncio.sleep(max(0.0, seconds - SLICE_SECONDS) / 4)
+        return True
 
     async def _is_fetched(self) -> bool:
         """Ask the brokers whether all records are read: during an outage, the consumer's lag stays 0."""

@@ -51,6 +51,8 @@ class TransientRun:
         timestamp_ahead_ms: int = TIMESTAMP_MAX,
         clock: Callable[[], int] = wall_clock_ms,
     ) -> None:
+        self.processed = 0
+        """The number of input records so far."""
         self._plan = plan
         self._changes: list[Change] = []
         topology = Topology("push")
@@ -104,6 +106,7 @@ class TransientRun:
             )
             self._run.run(step, [self._tasks[queue.topic]], in_batches=True)
             records_max -= before - queue.size
+            self.processed += before - queue.size
             if partition in awaited and not queue.has_final_head:
                 heads.clear()
             elif queue.size:
