@@ -22,7 +22,8 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from ottla.runtime.logging import get_logger
 from ottla.services.http_errors import HttpError as HttpError  # noqa: PLC0414 - handlers import it from here
 from ottla.services.metrics import ServiceMetrics
-from ottla.services.security.routes import AUTHENTICATOR, HttpRoute, monitor, public, require_rules
+from ottla.services.quotas.fairness import RequestShares
+from ottla.services.security.routes import AUTHENTICATOR, SHARES, HttpRoute, monitor, public, require_rules
 
 if TYPE_CHECKING:
     from ottla.services.security.authenticator import Authenticator
@@ -154,13 +155,15 @@ class _Front:
         authenticator: "Authenticator | None",
     ) -> None:
         self._authenticator = authenticator
+        self._own_shares = RequestShares()
+        """For a server that provides none."""
         self._app = app
         self._streaming_paths = streaming_paths
         self._write_error = write_error
         self._limit = limits.body_bytes_max
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        scope = {**scope, AUTHENTICATOR: self._authenticator}
+        scope = {SHARES: self._own_shares, **scope, AUTHENTICATOR: self._authenticator}
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return

@@ -56,7 +56,8 @@ class Http2Connection(asyncio.Protocol):
         self._state = server_state
         self._connections = cast("set[object]", server_state.connections)
         self._streams: dict[int, _Stream] = {}
-        self._idle: asyncio.TimerHandle | None = None
+        self.timeout_keep_alive_task: asyncio.TimerHandle | None = None
+        """Set while the connection is idle. It has this name in uvicorn's HTTP/1.1 too."""
         self._supervisor = Supervisor()
         self._stopping = False
 
@@ -182,11 +183,12 @@ class Http2Connection(asyncio.Protocol):
             stream.may_send.set()
 
     def _restart_idle_timer(self) -> None:
-        if self._idle is not None:
-            self._idle.cancel()
+        if self.timeout_keep_alive_task is not None:
+            self.timeout_keep_alive_task.cancel()
+            self.timeout_keep_alive_task = None
         if not self._streams and not self.transport.is_closing():
             seconds = 0 if self._stopping else self._config.timeout_keep_alive
-            self._idle = asyncio.get_running_loop().call_later(seconds, self._say_goodbye)
+            self.timeout_keep_alive_task = asyncio.get_running_loop().call_later(seconds, self._say_goodbye)
 
     def _say_goodbye(self) -> None:
         self.h2.close_connection()

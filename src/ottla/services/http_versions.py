@@ -1,6 +1,9 @@
 """Chooses HTTP/1.1 or HTTP/2 for a connection by its first bytes, with TLS too.
 
 ``Upgrade: h2c`` is ignored: RFC 9113 deprecates it, and clients that offer it go on with HTTP/1.1.
+
+Near the limit on connections, a new one replaces the one that has been idle longest. So the connection pools of one
+user keep no other out.
 """
 
 import asyncio
@@ -13,6 +16,8 @@ from uvicorn.server import ServerState
 from ottla.services.security.tls import connection_state
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n"
+CROWDED: Final = 0.9
+"""The part of the limit from which idle connections are closed. The rest is for handshakes and new requests."""
 
 
 class VersionDetector(asyncio.Protocol):
@@ -30,6 +35,7 @@ class VersionDetector(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
+        self._make_room()
         self._connections.add(self)
         self._idle = asyncio.get_running_loop().call_later(self._config.timeout_keep_alive, transport.close)
 
@@ -58,6 +64,21 @@ class VersionDetector(asyncio.Protocol):
         self._transport.set_protocol(protocol)
         protocol.connection_made(self._transport)
         protocol.data_received(self._received)
+
+    def _make_room(self) -> None:
+        limit = self._config.limit_concurrency
+        if limit is None or len(self._connections) < CROWDED * limit:
+            return
+        # Only HTTP/1.1 and HTTP/2 connections between two requests have an idle timer.
+        timers = {
+            connection: timer
+            for connection in self._state.connections
+            if (timer := getattr(connection, "timeout_keep_alive_task", None)) is not None
+        }
+        if timers:
+            oldest = min(timers, key=lambda connection: timers[connection].when())
+            self._connections.discard(oldest)  # With TLS, closing waits for the client.
+            oldest.shutdown()
 
     def _retire(self) -> None:
         self._connections.discard(self)

@@ -25,6 +25,8 @@ from ottla.services.health_path import HEALTH_PATH
 from ottla.services.http import HttpLimits, WriteError
 from ottla.services.http_versions import VersionDetector, websocket_protocol
 from ottla.services.metrics import ServiceMetrics
+from ottla.services.quotas.fairness import RequestShares
+from ottla.services.security.routes import SHARES
 from ottla.services.security.tls import TlsAcceptor
 
 log = get_logger(__name__)
@@ -108,6 +110,7 @@ class ServiceServer:
         """With ``tls`` all sockets speak HTTPS. Raises ``SettingError``."""
         limits, access = limits or HttpLimits(), access or AccessRules()
         self._services = services
+        self._shares = RequestShares()
         self._guards: Mapping[int, Guard] = {
             service.socket.getsockname()[1]: Guard(
                 partial(self._serve, service), access, service.write_error, address=service.socket.getsockname()[0]
@@ -170,7 +173,7 @@ class ServiceServer:
         return None
 
     async def _dispatch(self, scope: Scope, receive: Receive, send: Send) -> None:
-        await self._guards[scope["server"][1]](scope, receive, send)
+        await self._guards[scope["server"][1]]({**scope, SHARES: self._shares}, receive, send)
 
     async def _serve(self, service: ServiceSocket, scope: Scope, receive: Receive, send: Send) -> None:
         if service.is_dormant and scope["type"] == "http" and scope["path"] == HEALTH_PATH:

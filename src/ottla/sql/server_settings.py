@@ -20,6 +20,7 @@ from ottla.streams.topology import TOPIC_NAME
 SERVICE_ID: Final = "default_"
 CONNECT_URL: Final = "ksql.connect.url"
 STATE_DIR: Final = "ksql.streams.state.dir"
+PERSISTENT_QUERIES_MAX: Final = "ksql.query.persistent.active.limit"
 
 
 def _check_listener(url: str) -> None:
@@ -62,6 +63,14 @@ SETTINGS: Final = Definition(
         Type.STRING,
         "The URL at which other servers reach this one, for pull queries; by default its own address.",
         validator=_check_listener,
+    ),
+    Setting(
+        PERSISTENT_QUERIES_MAX,
+        Type.INT,
+        "The most persistent queries, including paused ones and those of source tables. With authentication, a user "
+        "gets half of what the other users leave.",
+        default=2**31 - 1,
+        minimum=0,
     ),
     Setting("ksql.extension.dir", Type.STRING, "A directory with user-defined functions in Python."),
     Setting(
@@ -108,6 +117,7 @@ class ServerSettings(Struct, frozen=True, kw_only=True):
     extension_dir: str | None
     address: str | None
     """The host and port at which other servers reach this one."""
+    persistent_queries_max: int
     processing_log: ProcessingLogSettings
     connect: Endpoint | None
     security: SecuritySettings
@@ -134,6 +144,7 @@ def server_settings(config: Mapping[str, Any]) -> ServerSettings:
         state_dir=Path(state_dir) if state_dir else None,
         extension_dir=values["ksql.extension.dir"] or None,
         address=urlsplit(values["ksql.advertised.listener"] or "").netloc or None,
+        persistent_queries_max=values[PERSISTENT_QUERIES_MAX],
         processing_log=ProcessingLogSettings(
             values[f"{log}.topic.name"] if values[f"{log}.topic.auto.create"] else None,
             "KSQL_PROCESSING_LOG" if values[f"{log}.stream.auto.create"] else None,

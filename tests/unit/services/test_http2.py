@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 
 import pytest
 from h2 import events
@@ -221,6 +221,26 @@ def test_a_body_over_the_limit_is_answered_and_the_rest_discarded() -> None:
         assert (await client.response(stream))[0] == 413
 
     run(test, body_bytes_max=1_000)
+
+
+@pytest.mark.parametrize("version", ["1.1", "2"])
+def test_idle_connections_make_room_and_busy_ones_stay(version: str) -> None:
+    async def test(service: Service, client: Client) -> None:
+        held = client.begin("/held")
+        await client.settle()
+        with ExitStack() as pooled:
+            for _ in range(30):
+                other = Client(*await asyncio.open_connection(*service.socket.getsockname()))
+                pooled.callback(other.writer.close)
+                if version == "2":
+                    assert (await other.response(other.begin("/echo")))[0] == 200
+                else:
+                    other.writer.write(b"GET /echo HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                    assert await other.reader.readline() == b"HTTP/1.1 200 OK\r\n"
+        service.released.set()
+        assert (await client.response(held))[0] == 200
+
+    run(test, connections_max=20)
 
 
 def test_streams_count_against_the_limit_on_concurrency() -> None:

@@ -187,6 +187,7 @@ async def serve(
     from ottla.services.pool.pool import WorkerPool
     from ottla.services.pool.settings import pool_settings
     from ottla.services.quotas.cluster_quotas import ProcessQuotas
+    from ottla.services.quotas.threads import UserThreads
     from ottla.services.security.settings import split_security
     from ottla.services.server import ServiceServer, ServiceSocket
 
@@ -204,6 +205,7 @@ async def serve(
     security, _ = split_security(config)
     server = ServiceServer(services, access=access, tls=security.tls)
     running = asyncio.get_running_loop()
+    running.set_default_executor(UserThreads())
     for number in (signal.SIGINT, signal.SIGTERM):
         running.add_signal_handler(number, server.stop)
     if not announce:

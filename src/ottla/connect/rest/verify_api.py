@@ -28,6 +28,8 @@ from ottla.services.http import HttpError, path_value, read_json
 from ottla.services.pool.errors import JobUnavailableError, RemoteError
 from ottla.services.pool.job import Job
 from ottla.services.pool.pool import WorkerPool
+from ottla.services.quotas.fairness import is_within_share
+from ottla.services.security.routes import caller_of
 
 VERIFICATIONS_MAX: Final = 4
 """At one worker at a time."""
@@ -39,16 +41,23 @@ class VerifyApi:
 
     def __init__(self, connect: Herder) -> None:
         self._connect = connect
-        self._running: set[asyncio.Task[None]] = set()
+        self._running: dict[asyncio.Task[None], str | None] = {}
+        """With the user of each."""
 
     async def verify(self, request: Request) -> Response:
         name = path_value(request, "name")
         config = self._connect.configs.find(name)
         wanted = await read_json(request, VerifyRequest) if await request.body() else VerifyRequest()
+        caller = caller_of(request)
+        is_administrator = await caller.is_administrator()
         if len(self._running) >= VERIFICATIONS_MAX:
             raise HttpError(409, f"This worker is running {VERIFICATIONS_MAX} verifications: try again later")
+        held = sum(user == caller.user_key for user in self._running.values())
+        if not is_administrator and not is_within_share(held, len(self._running), VERIFICATIONS_MAX):
+            rest = f"the rest of this worker's {VERIFICATIONS_MAX} is kept for other users"
+            raise HttpError(409, f"{caller.name} is running {held} verifications, and {rest}: try again later")
         verification = _Verification(self._connect, name, config, wanted)
-        return StreamingResponse(self._lines(verification), media_type="application/x-ndjson")
+        return StreamingResponse(self._lines(verification, caller.user_key), media_type="application/x-ndjson")
 
     async def stop(self) -> None:
         """End all verifications with their processes."""
@@ -57,10 +66,10 @@ class VerifyApi:
         if self._running:
             await asyncio.wait(self._running)
 
-    async def _lines(self, verification: "_Verification") -> AsyncIterator[bytes]:
+    async def _lines(self, verification: "_Verification", user: str | None) -> AsyncIterator[bytes]:
         task = Supervisor().spawn(verification.run(), "verification")
-        self._running.add(task)
-        task.add_done_callback(self._running.discard)
+        self._running[task] = user
+        task.add_done_callback(self._running.pop)
         try:
             while (line := await verification.lines.get()) is not None:
                 yield line + b"\n"

@@ -17,12 +17,12 @@ from typing import Any, Final, Protocol, TypeVar
 from ottla.registry import errors
 from ottla.registry.schemas.schema import InvalidSchema, Reference, Resolve, Schema
 from ottla.services.quotas.fairness import CURRENT_USER, FairSlots
+from ottla.services.quotas.threads import UserThreads
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 THREADS_MAX: Final = 3
-"""Fewer than the loop's default executor has on any machine, so that its other users always find a free thread."""
 BATCH_SECONDS_MAX: Final = 60.0
 
 
@@ -98,6 +98,8 @@ class SchemaThreads:
 
     def __init__(self) -> None:
         self._slots = FairSlots(THREADS_MAX, user_max=THREADS_MAX - 1)
+        # Not the default executor: the other services of the process may fill that with their calls to this registry.
+        self._threads = UserThreads()
 
     async def complete(self, resolve: Resolve, attempt: Callable[[SchemaWork], Awaitable[T]]) -> T:
         """Repeat ``attempt`` until all the work that it needs is done. Return its result."""
@@ -117,7 +119,9 @@ class SchemaThreads:
         abandoned = threading.Event()
         try:
             async with asyncio.timeout(BATCH_SECONDS_MAX), self._slots.slot(CURRENT_USER.get()):
-                return await asyncio.to_thread(lambda: [job() for job in jobs if not abandoned.is_set()])
+                return await asyncio.get_running_loop().run_in_executor(
+                    self._threads, lambda: [job() for job in jobs if not abandoned.is_set()]
+                )
         except TimeoutError:
             raise errors.timed_out(f"processing the schemas took more than {BATCH_SECONDS_MAX:g} s") from None
         finally:

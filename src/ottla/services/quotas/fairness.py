@@ -12,7 +12,7 @@ from ottla.services.http_errors import HttpError
 CURRENT_USER: Final[ContextVar[str | None]] = ContextVar("user", default=None)
 """The user of the request that is being served."""
 REQUESTS_MAX: Final = 1000
-"""The users of one service share so many concurrent requests: as many as its server has connections."""
+"""The users of one process share so many concurrent requests: as many as its server has connections."""
 
 
 def is_within_share(held: int, total: int, limit: int) -> bool:
@@ -24,7 +24,7 @@ def is_within_share(held: int, total: int, limit: int) -> bool:
 
 
 class RequestShares:
-    """The requests that the users of one service have in progress. A streamed response counts until its end."""
+    """The requests that the users of one process have in progress. A streamed response counts until its end."""
 
     def __init__(self) -> None:
         self._held: Counter[str | None] = Counter()
@@ -35,7 +35,8 @@ class RequestShares:
         """Serve a request as ``CURRENT_USER``. Raises ``HttpError`` 429 beyond the user's share."""
         held = self._held[user]
         if not is_within_share(held, self._total, REQUESTS_MAX):
-            raise HttpError(429, f"this user has {held} requests in progress, and the rest is kept for other users")
+            rest = f"the rest of the server's {REQUESTS_MAX} is kept for other users"
+            raise HttpError(429, f"this user has {held} requests in progress, and {rest}")
         self._held[user] += 1
         self._total += 1
         token = CURRENT_USER.set(user)
@@ -52,27 +53,41 @@ class RequestShares:
 class FairSlots:
     """A semaphore at which users take turns, so a request waits for at most one request of each other user.
 
-    A user holds at most ``user_max`` slots. This does not apply to None, which has no other users.
+    A user holds at most ``user_max`` slots. After ``turn_seconds`` a slot counts only towards that limit: its holder
+    continues, and other users no longer wait for it. Neither applies to None, which has no other users.
     """
 
-    def __init__(self, count: int = 1, *, user_max: int | None = None) -> None:
+    def __init__(self, count: int = 1, *, user_max: int | None = None, turn_seconds: float | None = None) -> None:
         self._count = count
         self._user_max = user_max or count
+        self._turn_seconds = turn_seconds
         self._held: Counter[str | None] = Counter()
+        self._overdue: set[asyncio.Future[None]] = set()
         self._waiting: dict[str | None, deque[asyncio.Future[None]]] = {}
         """In the order of their turns."""
 
     @asynccontextmanager
     async def slot(self, user: str | None) -> AsyncIterator[None]:
-        granted = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        granted = loop.create_future()
         self._waiting.setdefault(user, deque()).append(granted)
         self._grant()
+        turn: asyncio.TimerHandle | None = None
         try:
             await granted
+            if user is not None and self._turn_seconds is not None:
+                turn = loop.call_later(self._turn_seconds, self._end_turn, granted)
             yield
         finally:
+            if turn is not None:
+                turn.cancel()
+            self._overdue.discard(granted)
             if not granted.cancelled():
                 self._release(user)
+
+    def _end_turn(self, granted: asyncio.Future[None]) -> None:
+        self._overdue.add(granted)
+        self._grant()
 
     def _release(self, user: str | None) -> None:
         self._held -= Counter([user])
@@ -81,7 +96,7 @@ class FairSlots:
         self._grant()
 
     def _grant(self) -> None:
-        while self._held.total() < self._count:
+        while self._held.total() - len(self._overdue) < self._count:
             users = [user for user in self._waiting if user is None or self._held[user] < self._user_max]
             if not users:
                 return

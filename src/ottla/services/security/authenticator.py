@@ -21,7 +21,6 @@ from ottla.security.identity import AuthenticationFailed, user_principal
 from ottla.security.tls.certificates import subject_of
 from ottla.security.tls.principal_mapping import PrincipalMapping
 from ottla.services.http_errors import HttpError
-from ottla.services.quotas.fairness import RequestShares
 from ottla.services.security.audit import AuditTrail
 from ottla.services.security.callers import Caller
 from ottla.services.security.certificates import AclCopy, CertificatePermissions
@@ -51,7 +50,6 @@ class Authenticator:
         self._mechanisms = settings.password_mechanisms(clients)
         self._mapping = PrincipalMapping("DEFAULT" if settings.tls is None else settings.tls.mapping_rules)
         self._logins, self._acls = Logins(clients), AclCopy(clients)
-        self.shares = RequestShares()
         self._digest_key = os.urandom(32)
 
     @property

@@ -34,6 +34,8 @@ Rule = Callable[[Caller, Any], Awaitable[None]]
 """Takes the caller and the ``Request`` or ``WebSocket``, and raises ``HttpError`` 403 to refuse it."""
 
 AUTHENTICATOR: Final = "ottla.authenticator"
+SHARES: Final = "ottla.shares"
+"""The ``RequestShares``. The services of one server have the same, because they share its connections."""
 _CALLER: Final = "ottla.caller"
 _UNTIL_RESPONDED: Final = "ottla.until_responded"
 CONFIRM_SECONDS: Final = 15.0
@@ -114,7 +116,7 @@ def _checked(
         if authenticator is None or rule is public:
             return await handler(request)
         request.scope[_CALLER] = caller = await authenticator.authenticate(request)
-        request.scope[_UNTIL_RESPONDED].enter_context(authenticator.shares.request(caller.user_key))
+        request.scope[_UNTIL_RESPONDED].enter_context(request.scope[SHARES].request(caller.user_key))
         with auditing_refusals(caller):
             await rule(caller, request)
             return await handler(request)

@@ -48,7 +48,7 @@ from ottla.sql.formats.schema_access import schemas_for
 from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.inference import infer_columns
 from ottla.sql.metastore.machine import Accepted, Metastore, with_author
-from ottla.sql.metastore.options import topic_options
+from ottla.sql.metastore.options import Inferred, topic_options
 from ottla.sql.metastore.rare_fields import with_rare_fields
 from ottla.sql.metastore.resolution import Request, resolve
 from ottla.sql.metastore.topic_inference import infer_topics
@@ -72,6 +72,7 @@ from ottla.sql.properties import (
     timestamp_ahead_ms,
 )
 from ottla.sql.query_cleanup import Cleanup
+from ottla.sql.query_limit import check_query_limit
 from ottla.sql.server_settings import SERVICE_ID, STATE_DIR, server_settings
 from ottla.sql.state_directory import default_state_directory
 from ottla.streams.durations import TIMESTAMP_MAX
@@ -82,7 +83,10 @@ QUERY_PREFIX: Final = f"{PREFIX}query_"
 INSERT_MS: Final = 30_000
 """How long a row may take to be written. Clients wait for the answer, `ottla sql` for a minute."""
 ATTEMPTS: Final = 10
-"""How often a statement is decided, while the commands of other servers overtake it."""
+"""How often a statement is decided, while other commands overtake it."""
+TURN_SECONDS: Final = 1.0
+"""How long a command keeps those of other users waiting. Then it continues as if it were on another server: it is void
+and decided again if another command is written between its decision and its record."""
 
 
 class Engine:
@@ -112,7 +116,7 @@ class Engine:
         )
         self._changed = asyncio.Event()
         self._driver = TopicDriver(_Followed(self.metastore, self._changed), commands, clients)
-        self._executing = FairSlots()
+        self._executing = FairSlots(turn_seconds=TURN_SECONDS)
         self._lookups = LookupPlans()
         self._authors = Authors(clients)
         self.quotas = ClusterQuotas("sql", clients, quotas, applies_quotas=bool(self.cluster.settings.security.methods))
@@ -181,16 +185,23 @@ class Engine:
         return accepted
 
     async def _submit(self, parsed: nodes.Parsed, properties: Properties, caller: Caller) -> Accepted:
+        inferred = None
+        if isinstance(parsed.statement, nodes.CreateSource):
+            # Before the command's turn, because a topic or the registry may be slow.
+            await self._driver.catch_up()
+            inferred = await self._infer(parsed.statement, properties, caller)
         async with self._executing.slot(caller.user_key):
             for _ in range(ATTEMPTS):
                 await self._driver.catch_up()
+                if inferred is None:
+                    inferred = await self._infer(parsed.statement, properties, caller)
                 try:
-                    accepted = await self._attempt(parsed, properties, caller)
+                    accepted = await self._attempt(Request(parsed, properties, inferred, user=caller.principal), caller)
                 except ReadOnly as error:
                     raise await read_only_error(caller, error) from None
                 if accepted is not None:
                     return accepted
-        raise SqlError(f"the commands of other servers have overtaken this one {ATTEMPTS} times: retry it")
+        raise SqlError(f"the commands of other users or servers have overtaken this one {ATTEMPTS} times: retry it")
 
     async def plan(self, parsed: nodes.Parsed, properties: Properties, caller: Caller = UNRESTRICTED) -> Query:
         """Return the persistent query that a statement would start. Raises ``SqlError``."""
@@ -202,21 +213,27 @@ class Engine:
         assert query is not None
         return query
 
-    async def _attempt(self, parsed: nodes.Parsed, properties: Properties, caller: Caller) -> Accepted | None:
-        """Return None if the command is void, because another server has written one meanwhile."""
-        statement, token, inferred = parsed.statement, uuid4().hex, None
+    async def _infer(self, statement: nodes.Statement, properties: Properties, caller: Caller) -> Inferred | None:
+        """Return the undeclared columns of a stream or table over a topic; None if the statement defines none now."""
+        if not isinstance(statement, nodes.CreateSource):
+            return None
+        if statement.name in self.catalog.definitions and not statement.or_replace:
+            return None
         await authorize_statement(caller, statement, self.catalog)
-        if isinstance(statement, nodes.CreateSource) and (
-            statement.name not in self.catalog.definitions or statement.or_replace
-        ):
-            inferred = await infer_columns(statement, self.cluster.schemas, properties, partial(self._sample, caller))
+        return await infer_columns(statement, self.cluster.schemas, properties, partial(self._sample, caller))
+
+    async def _attempt(self, request: Request, caller: Caller) -> Accepted | None:
+        """Return None if the command is void, because another one was written meanwhile."""
+        statement, token = request.parsed.statement, uuid4().hex
+        await authorize_statement(caller, statement, self.catalog)
         view = await visible_catalog(caller, self.catalog, statement)
-        decision = self.metastore.decide(Request(parsed, properties, inferred, user=caller.principal), token, view)
+        decision = self.metastore.decide(request, token, view)
         assert decision.response is not None
         change, queries = decision.response.change, dict(self.catalog.queries)
         dropped = change.dropped and self.catalog.find(change.dropped)
         authored = self.catalog.authored_by(change)
         await authorize_change(caller, statement, change, self.catalog, self.cluster)
+        check_query_limit(change, caller.principal, self.catalog, self.cluster.settings.persistent_queries_max)
         # A query without a sink delivers nothing: pull queries are checked for their own users.
         if authored is not None and authored.sink is not None:
             decision = with_author(decision, await self._authors.author_of(caller, permissions_of(authored)))

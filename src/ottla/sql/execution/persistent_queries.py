@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from shutil import rmtree
 from typing import Any
@@ -48,6 +49,8 @@ class PersistentQueries:
         self._reconciling = asyncio.Condition()
         self._renewing = asyncio.Lock()
         self._supervisor = Supervisor()
+        self._pruning = ThreadPoolExecutor(1, "prune")
+        """In the default executor, pruning would wait for the other calls of a statement's user."""
         self._has_pruned = False
         self._has_background_tasks = False
         if own := sorted(cluster.settings.clients.keys() & OWN_SETTINGS):
@@ -86,7 +89,8 @@ class PersistentQueries:
             await self._stop(outdated)
             self._cleanup.note_stopped(terminated_count)
             if outdated or not self._has_pruned:
-                await asyncio.to_thread(self._prune_state, {given.application_id for given in wanted.values()})
+                applications = {given.application_id for given in wanted.values()}
+                await asyncio.get_running_loop().run_in_executor(self._pruning, self._prune_state, applications)
             self.running = {query_id: job for query_id, job in self.running.items() if query_id not in outdated}
             for query_id, specification in wanted.items():
                 if query_id not in self.running:

@@ -42,7 +42,8 @@ class TransientQueries:
         user = query.quota.user
         held = sum(other.quota.user == user for other in self._by_id.values())
         if user is not None and not is_within_share(held, len(self._by_id), PUSH_QUERIES_MAX):
-            reason = f"user {user} runs {held} push queries, and the rest is kept for other users: close one first"
+            rest = f"the rest of the server's {PUSH_QUERIES_MAX} is kept for other users"
+            reason = f"user {user} runs {held} push queries, and {rest}: close one first"
             raise StatementError(reason, query.text, TOO_MANY_QUERIES)
         self._by_id[query.id.upper()] = query
 

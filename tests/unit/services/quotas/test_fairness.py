@@ -1,6 +1,7 @@
 """One user cannot take what a service has for all."""
 
 import asyncio
+import threading
 from contextlib import ExitStack
 from unittest.mock import AsyncMock
 
@@ -8,6 +9,7 @@ import pytest
 
 from ottla.services.http_errors import HttpError
 from ottla.services.quotas.fairness import CURRENT_USER, REQUESTS_MAX, FairSlots, RequestShares
+from ottla.services.quotas.threads import USER_THREADS_MAX, UserThreads
 from ottla.services.quotas.user_quota import READS, UserQuota
 from ottla.sql.rest.protocol import StatementError
 from ottla.sql.rest.transient import PUSH_QUERIES_MAX, TransientQueries, TransientQuery
@@ -39,6 +41,37 @@ async def test_a_user_leaves_a_slot_to_the_others() -> None:
         assert inside == ["a", "a", "b"]
         for task in tasks:
             task.cancel()
+
+
+async def test_after_its_turn_a_holder_keeps_only_its_own_user_waiting() -> None:
+    slots, served = FairSlots(turn_seconds=0), []
+
+    async def serve(user: str) -> None:
+        async with slots.slot(user):
+            served.append(user)
+
+    async with slots.slot("a"):
+        own = asyncio.create_task(serve("a"))
+        await asyncio.wait_for(serve("b"), 60)
+        assert served == ["b"]
+    await own
+    assert served == ["b", "a"]
+
+
+async def test_blocked_calls_occupy_only_the_threads_of_their_user() -> None:
+    asyncio.get_running_loop().set_default_executor(UserThreads())
+    shares, released = RequestShares(), threading.Event()
+    with shares.request("ann"):
+        blocked = [asyncio.create_task(asyncio.to_thread(released.wait)) for _ in range(40)]
+    try:
+        await asyncio.sleep(0)
+        assert sum(thread.name.startswith("user_") for thread in threading.enumerate()) == USER_THREADS_MAX
+        await asyncio.wait_for(asyncio.to_thread(int), 60)
+        with shares.request("bob"):
+            await asyncio.wait_for(asyncio.to_thread(int), 60)
+    finally:
+        released.set()
+    await asyncio.gather(*blocked)
 
 
 @pytest.mark.parametrize("is_granted", [False, True])

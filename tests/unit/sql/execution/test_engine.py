@@ -120,6 +120,16 @@ async def test_a_statement_that_another_server_has_overtaken_is_decided_again(en
         await engine.run("CREATE STREAM other AS SELECT * FROM timed;")
 
 
+async def test_the_limit_on_persistent_queries_allows_replacements() -> None:
+    engine = OfflineEngine(config={"ksql.query.persistent.active.limit": "2"})
+    await engine.run(f"{STREAM} CREATE STREAM a AS SELECT * FROM s; CREATE STREAM b AS SELECT * FROM s;")
+    with pytest.raises(SqlError, match=r"ksql\.query\.persistent\.active\.limit allows no more than 2"):
+        await engine.run("CREATE STREAM c AS SELECT * FROM s;")
+    assert "C" not in engine.admin.topics
+    await engine.run("CREATE OR REPLACE STREAM b AS SELECT * FROM s WHERE n > 0;")
+    await engine.run("DROP STREAM a; CREATE STREAM c AS SELECT * FROM s;")
+
+
 async def test_a_pull_query_waits_for_the_replacement_of_its_query(engine: OfflineEngine) -> None:
     pool: Any = Mock(**{"choose.side_effect": OSError("no worker")})
     engine.queries = PersistentQueries("", engine.cluster, pool, {}, Mock(run=AsyncMock()), quotas=engine.quotas)
