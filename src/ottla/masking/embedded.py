@@ -15,25 +15,29 @@ _HOSTS: Final = r"[\w.,:\[\]-]{1,1000}+"
 _HOSTS_AND_PARAMETER: Final = rf"{_HOSTS}(?:/[\w./%-]{{0,1000}}+)?[?;]{_NAME}="
 
 _NEXT_URL: Final = re.compile(rf",\s?(?={_SCHEME})")
-_ADDRESS_NAME: Final = re.compile(r"(?:url|uri|endpoint|listener|dsn)s?$", re.IGNORECASE)
+_ADDRESS_NAME: Final = re.compile(r"(?:url|uri|endpoint|listener|server|dsn)s?$", re.IGNORECASE)
 _USER: Final = re.compile(r"[^/?#:]*+:")
+_TOKEN_AS_USER: Final = re.compile(r"https?://([^/?#:@]++)@")
 _ORACLE_USER: Final = re.compile(r"jdbc:oracle:\w+:[^/@]++/")
 _STARTS_WITH_HOST: Final = re.compile(rf"(?:[\w.-]++(?::\d{{1,5}})?,?)++(?:/[\w./%-]*+)?[?;]{_NAME}=")
 _AT_BEFORE_PARAMETERS: Final = re.compile(rf"@{_HOSTS_AND_PARAMETER}")
 
 _HAS_PARAMETERS: Final = re.compile(rf"://|^\s*(?:jdbc:|\??{_NAME}\s?=)|LoginModule\s")
-_PARAMETER: Final = re.compile(rf"(?:^|(?P<separator>[?&;,(\[\s]))(?P<name>{_NAME})\s?=\s?")
+_PARAMETER: Final = re.compile(rf"(?:^|(?P<separator>[?#&;,(\[\s]))(?P<name>{_NAME})\s?=\s?")
+_JDBC_PARAMETER: Final = re.compile(rf"(?P<separator>[?&;,(\[\s:/])(?P<name>{_NAME})\s?=\s?")
+"""The first one follows a colon for Db2, and a slash for Teradata."""
 _SECRET_PARAMETER: Final = re.compile(r"key|sig|(?:x-\w+-)?signature", re.IGNORECASE)
 _QUOTED: Final = re.compile(
-    r"""(?:"((?:[^"\\]|\\.)*+)"|'((?:[^'\\]|\\.|'')*+)'|\{((?:[^}]|\}\})*+)\})(?=;?\s*$|[;\s]\s*[\w.-]+\s?=)""",
+    r"""(?:"((?:[^"\\]|\\.)*+)"|'((?:[^'\\]|\\.|'')*+)'|\{((?:[^}]|\}\}){0,256}+)\})(?=;?\s*$|[;\s]\s*[\w.-]+\s?=)""",
     re.DOTALL,
 )
+"""A scan for a closing quote ends at the next opening one. That for a brace needs a limit to stay linear."""
 _END_IN_QUERY: Final = re.compile(rf"&{_NAME}=")
 _END_IN_LIST: Final = re.compile(rf";\s?{_NAME}(?: {_NAME})?=")
 _END_IN_WORDS: Final = re.compile(rf"\s{_NAME}\s?=")
 
 _HEADER: Final = re.compile(rf"(?:^|[|,;\n])\s?(?P<name>{_NAME}):(?!//)\s*")
-_JSON_MEMBER: Final = re.compile(rf'"(?P<name>{_NAME})"\s*:\s*"(?P<value>(?:[^"\\]|\\.)*+)', re.DOTALL)
+_JSON_MEMBER: Final = re.compile(rf'"(?P<name>{_NAME})"\s*:\s*(?:"((?:[^"\\]|\\.)*+)|(-?\d[\w.+-]*+))', re.DOTALL)
 
 
 class Span(NamedTuple):
@@ -75,6 +79,8 @@ def _user_info(name: str, url: str) -> Iterator[Span]:
     """Yield the password of ``SCHEME://USER:PASSWORD@HOST``, which may contain ``@``, ``/`` and ``?`` itself."""
     if "@" not in url:
         return
+    if token := _TOKEN_AS_USER.match(url):
+        yield Span(*token.span(1))
     scheme = re.search(_SCHEME, url.partition("@")[0])
     if scheme is not None and url.count(":", 0, scheme.start()):
         scheme = None  # It is within the password of an address without a scheme.
@@ -94,8 +100,9 @@ def _parameters(text: str) -> Iterator[Span]:
     if not _HAS_PARAMETERS.search(text):
         return
     is_jaas = "LoginModule" in text
+    pattern = _JDBC_PARAMETER if text.startswith("jdbc:") else _PARAMETER
     position = 0
-    while parameter := _PARAMETER.search(text, position):
+    while parameter := pattern.search(text, position):
         position = parameter.end()
         name = parameter["name"]
         if not (is_secret_parameter(name) or (is_jaas and name.startswith("user_"))):
@@ -112,7 +119,7 @@ def _parameters(text: str) -> Iterator[Span]:
 
 
 def _end_of_value(separator: str | None, text: str) -> re.Pattern[str]:
-    if separator in ("?", "&"):
+    if separator in ("?", "#", "&"):
         return _END_IN_QUERY
     return _END_IN_LIST if separator == ";" or _END_IN_LIST.search(text, 0, 1000) else _END_IN_WORDS
 
@@ -130,4 +137,5 @@ def _headers(text: str) -> Iterator[Span]:
 
 def _json_members(text: str) -> Iterator[Span]:
     if text.lstrip().startswith(("{", "[")):
-        yield from (Span(*member.span("value")) for member in _JSON_MEMBER.finditer(text) if is_secret(member["name"]))
+        members = (member for member in _JSON_MEMBER.finditer(text) if is_secret(member["name"]))
+        yield from (Span(*member.span(member.lastindex or 0)) for member in members)

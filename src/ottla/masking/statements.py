@@ -12,11 +12,13 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from ottla.masking.embedded import Span, replaced
-from ottla.masking.names import HIDDEN, SENSITIVE_WORDS
+from ottla.masking.names import HIDDEN, SENSITIVE_WORDS, is_secret
 from ottla.masking.settings import masked_value
 
 LENGTH_MAX: Final = 100_000
 """A longer text that may need masking is cut, to bound the work."""
+_MALFORMED_MAX: Final = 10
+"""After so many malformed assignments the rest is masked: for each, all the rest is searched for a secret."""
 _MASK: Final = f"'{HIDDEN}'"
 _MAY_HAVE_SECRET: Final = re.compile(rf"\b(?:CONNECTOR|SET|DEFINE)\b|://|{SENSITIVE_WORDS}", re.IGNORECASE)
 
@@ -31,11 +33,10 @@ _FLAGS: Final = re.DOTALL | re.IGNORECASE
 
 _TOKEN: Final = re.compile(rf"{_COMMENT}|(?P<token>{_NAME}|[;(])", _FLAGS)
 _KEY: Final = re.compile(rf"{_GAP}(?P<name>{_NAME}(?:\.{_NAME})*+){_GAP}(?P<equals>=)?{_GAP}", _FLAGS)
-_VALUE: Final = re.compile(
-    rf"(?P<value>{_STRING}|{_CONSTANT}){_GAP}"
-    rf"(?:(?P<comma>,)|(?P<close>\)){_GAP}(?=;|\Z|AS\b|SELECT\b)|(?=;|\Z))",
-    _FLAGS,
-)
+_AFTER_VALUE: Final = rf"{_GAP}(?:(?P<comma>,)|(?P<close>\)){_GAP}(?=;|\Z|AS\b|SELECT\b)|(?=;|\Z))"
+_VALUE: Final = re.compile(rf"(?P<value>{_STRING}|{_CONSTANT}){_AFTER_VALUE}", _FLAGS)
+_UNQUOTED_VALUE: Final = re.compile(rf"(?P<value>\w++){_AFTER_VALUE}", _FLAGS)
+_SETTERS: Final = (["set"], ["define"], ["alter", "system"])
 _PLACE: Final = re.compile(r"line (\d+):(\d+): ")
 _QUOTATION: Final = re.compile(r"""(?<!\w)(?:'(?:[^'\\]|\\.)*+'|"(?:[^"\\]|\\.)*+")""")
 
@@ -70,23 +71,32 @@ def _secrets(text: str) -> list[Span]:
     spans: list[Span] = []
     variables: list[_Assignment] = []
     words: list[str] = []  # Of the current statement so far.
-    position = 0
+    position = malformed = 0
+    has_searched_comments = False  # Of the current statement.
     while match := _TOKEN.search(text, position):
         position = match.end()
-        if match["token"] is None:
+        if match["token"] is None or (not words and match[0].lower() == "explain"):
             continue
-        words = [] if match[0] == ";" else [*words[:3], *words[3:][-1:], match[0].lower()]
+        if match[0] == ";":
+            words, has_searched_comments = [], False
+            continue
+        words = [*words[:3], *words[3:][-1:], match[0].lower()]
         is_list = words[-2:] == ["with", "("] or (match[0] == "(" and _is_connector(words))
-        if not is_list and words not in (["set"], ["define"]):
+        if not is_list and words not in _SETTERS:
             continue
         assignments, is_well_formed = _assignments(text, position, is_list=is_list)
         secret = [given.value for given in assignments if _is_secret(given, text, in_connector=_is_connector(words))]
         if words == ["define"] and not is_well_formed and "${" in text:
             secret = [assignments[0].value]  # Where the variable is used cannot be told.
-        if secret and not is_well_formed:
-            spans.append(Span(secret[0].start, len(text)))
-            break
-        spans += [*secret, *_comments_with_quotes(text, position)] if secret else []
+        if not is_well_formed:
+            malformed += 1
+            if secret or malformed > _MALFORMED_MAX:
+                spans.append(Span(secret[0].start if secret else position, len(text)))
+                break
+        spans += secret
+        if secret and not has_searched_comments:
+            spans += _comments_with_quotes(text, position)
+            has_searched_comments = True
         variables += assignments if words == ["define"] else []
     return [*spans, *_secret_variables(variables, spans, text)]
 
@@ -101,6 +111,8 @@ def _assignments(text: str, position: int, *, is_list: bool) -> tuple[list[_Assi
     while key := _KEY.match(text, position):
         name = re.sub("['\"`]", "", key["name"])
         value = _VALUE.match(text, key.end())
+        if value is None and is_list and name == key["name"] and not is_secret(name):
+            value = _UNQUOTED_VALUE.match(text, key.end())  # As in VALUE_FORMAT=JSON.
         if value is None:
             return [*assignments, _Assignment(name, Span(key.end(), len(text)))], False
         assignments.append(_Assignment(name, Span(*value.span("value"))))
@@ -137,6 +149,13 @@ def _comments_with_quotes(text: str, position: int) -> Iterator[Span]:
 
 
 def _secret_variables(variables: list[_Assignment], secrets: list[Span], text: str) -> Iterator[Span]:
-    """Yield the values of the variables that are substituted into a secret."""
-    used = {name.lower() for span in secrets for name in re.findall(r"\$\{(\w+)\}", text[span.start : span.end])}
-    return (variable.value for variable in variables if variable.name.lower() in used)
+    """Yield the values of the variables that are substituted into a secret, also through later variables."""
+    used = {name for span in secrets for name in _variables_in(text, span)}
+    for variable in reversed(variables):
+        if variable.name.lower() in used:
+            used |= _variables_in(text, variable.value)
+            yield variable.value
+
+
+def _variables_in(text: str, span: Span) -> set[str]:
+    return {name.lower() for name in re.findall(r"\$\{(\w+)\}", text[span.start : span.end])}

@@ -72,6 +72,10 @@ def test_a_value_without_a_secret_is_shown(name: str, value: str) -> None:
         "postgresql://app@server:*@db/shop?application_name=a@b",
         "https://store/a?sv=2024&sig=*&sp=r",
         "jdbc:sqlserver://db;password=*;user=app",
+        "jdbc:db2://db:50000/shop:password=*;user=app",
+        "jdbc:teradata://db/PASSWORD=*",
+        "https://*@git/shop",
+        "https://login/#access_token=*&state=1",
         "Server=db;Pwd=*;User Id=app",
         "host=db password=* user=app",
         'PlainLoginModule required username="app" user_app="*";',
@@ -79,6 +83,10 @@ def test_a_value_without_a_secret_is_shown(name: str, value: str) -> None:
 )
 def test_the_rest_of_a_value_with_a_secret_is_shown(shown: str) -> None:
     assert masked_value("any", shown.replace("*", "s3 cret")) == shown.replace("*", HIDDEN)
+
+
+def test_a_number_in_json_can_be_a_secret() -> None:
+    assert masked_value("any", '{"password": 123456, "port": 1}') == f'{{"password": {HIDDEN}, "port": 1}}'
 
 
 def test_a_setting_is_secret_by_its_type() -> None:

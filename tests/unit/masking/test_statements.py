@@ -12,6 +12,8 @@ from ottla.masking.statements import LENGTH_MAX, masked_statements
         "-- it's a comment\ncreate /* ; ' */ source connector `it's` with (a ?); SELECT 'kept' FROM s;",
         "SET 'auto.offset.reset'='earliest'; SET 'sasl.password'=?; DEFINE db_password = ?; DEFINE topic = 'kept';",
         "CREATE STREAM connector WITH (KAFKA_TOPIC='kept') AS SELECT * FROM s WHERE password = 'kept';",
+        "CREATE STREAM s (token STRING) WITH (VALUE_FORMAT=JSON); SELECT a FROM s WHERE u = 'http://x:80/a@b';",
+        "EXPLAIN CREATE SINK CONNECTOR c WITH ('x'=?); ALTER SYSTEM 'a.password'=?;",
     ],
 )
 def test_only_the_values_of_connectors_and_secret_settings_are_masked(shown: str) -> None:
@@ -22,3 +24,14 @@ def test_a_string_that_is_not_closed_or_is_cut_is_masked() -> None:
     beginning = "CREATE SINK CONNECTOR c WITH ('a'="
     for rest in ("'secret);", f"'{'secret' * LENGTH_MAX}');"):
         assert masked_statements(beginning + rest) == f"{beginning}'[hidden]'"
+
+
+def test_a_variable_is_masked_if_another_one_passes_it_to_a_secret() -> None:
+    shown = masked_statements("DEFINE a='s3cret'; DEFINE b='${a}'; DEFINE c='kept'; SET 'sasl.password'='${b}';")
+    assert ("s3cret" in shown, "kept" in shown) == (False, True)
+
+
+@pytest.mark.timeout(20)
+@pytest.mark.parametrize("part", ["with (pw='x') as ", "with (a ", "; set a b"])
+def test_a_long_text_is_not_searched_once_for_each_list(part: str) -> None:
+    assert "s3cret" not in masked_statements("set " + part * 5000 + "; set 'password'='s3cret';")
