@@ -7,6 +7,7 @@ ACL for that, and other vendors' services have no such group, so the known addre
 import asyncio
 import socket
 import ssl
+import warnings
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from typing import Any, Final
@@ -86,6 +87,8 @@ def _serves_anyone(service: str, url: str) -> bool:
 
 def _any_server() -> ssl.SSLContext:
     """Return a context without a client certificate and without verification: the request has nothing to protect."""
+    # urllib3 would warn on stderr. A filter cannot be limited to one thread's request.
+    warnings.filterwarnings("ignore", "Unverified HTTPS request")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
