@@ -7,6 +7,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 from ottla.client import Admin, Consumer, Producer, parse_bootstrap
+from ottla.console.masked_connect import MaskedConnect
 from ottla.console.monitor.monitor import Monitor
 from ottla.console.records.proto_uploads import ProtoUploads
 from ottla.console.rest_client import RestClient
@@ -93,6 +94,10 @@ class Backends:
     @property
     def connect(self) -> RestClient:
         return _configured(self._connect, CONNECT_URL)
+
+    @cached_property
+    def masked_connect(self) -> MaskedConnect:
+        return MaskedConnect(self.connect, read_only=self.read_only)
 
     @property
     def sql(self) -> RestClient:

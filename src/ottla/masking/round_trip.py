@@ -10,6 +10,11 @@ from typing import Final
 from ottla.masking.names import HIDDEN
 from ottla.masking.settings import masked_value
 
+PLACEHOLDER_GIVEN: Final = (
+    f"{HIDDEN} is the placeholder for a masked value: provide the actual value. "
+    "A stored value is kept only if the hosts, ports, URLs and class that it is used with stay the same"
+)
+"""The error for a setting that still has a placeholder after ``restored``."""
 _DESTINATION: Final = re.compile(
     r"(?<![a-z])(?:ur[il]|host(?:name|addr)?|port|endpoint|address(?:es)?|dsn|server(?:name)?|region|proxy)s?$"
     r"|proxy.(?:enabled|type)$|broker.list$|account.name$|connection.?string$|warehouse$|catalog.(?:type|catalog-impl)$"

@@ -6,6 +6,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from ottla.masking.connect_responses import masked_response
 from ottla.monitoring.jobs import JobState, JobStatus, ServiceReport
 from ottla.runtime.http_client import HttpClient, Response, TransportError
 from ottla.services.health_path import HEALTH_PATH
@@ -66,8 +67,10 @@ def connect_states(client: HttpClient) -> ServiceReport:
     """Return the states of the connectors, through the REST API of Kafka Connect."""
     cluster_id = _decode(_request(client, "GET", "/"), dict[str, Any])["kafka_cluster_id"]
     jobs = []
-    for name, parts in _decode(_request(client, "GET", "/connectors?expand=status"), dict[str, Any]).items():
-        connector, tasks = parts["status"]["connector"], parts["status"]["tasks"]
+    listed = _decode(_request(client, "GET", "/connectors?expand=status&expand=info"), dict[str, Any])
+    for name, parts in listed.items():
+        status = masked_response(parts["status"], parts.get("info", {}).get("config", {}))
+        connector, tasks = status["connector"], status["tasks"]
         # In Kafka Connect, a connector can fail apart from its tasks.
         for part in [connector] if connector["state"] == "FAILED" or not tasks else tasks:
             state: JobState = _STATES.get(part["state"], "starting")

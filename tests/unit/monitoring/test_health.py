@@ -53,12 +53,15 @@ async def findings(broker: KafkaBroker, service: str, replies: dict[str, Reply])
 
 async def test_kafka_connect_tells_its_failures(broker: KafkaBroker) -> None:
     statuses = b"""{
-        "a": {"status": {"connector": {"state": "RUNNING"},
-              "tasks": [{"id": 0, "state": "RUNNING"}, {"id": 1, "state": "FAILED", "trace": "Boom\\n\\tat x"}]}},
+        "a": {"info": {"config": {"db.password": "hunt-2"}}, "status": {"connector": {"state": "RUNNING"},
+              "tasks": [{"id": 0, "state": "RUNNING"}, {"id": 1, "state": "FAILED", "trace": "No hunt-2\\n\\tat x"}]}},
         "b": {"status": {"connector": {"state": "STOPPED"}, "tasks": []}}}"""
-    replies = {"/": Reply(200, b'{"kafka_cluster_id": "CLUSTER"}'), "/connectors?expand=status": Reply(200, statuses)}
+    replies = {
+        "/": Reply(200, b'{"kafka_cluster_id": "CLUSTER"}'),
+        "/connectors?expand=status&expand=info": Reply(200, statuses),
+    }
     failure, omission = await findings(broker, "connect", replies)
-    assert failure == "error: connector a has failed (task 1): Boom"
+    assert failure == "error: connector a has failed (task 1): No [hidden]"
     assert omission.startswith("warning: not checked: stalls and dropped records")
 
 

@@ -24,6 +24,7 @@ from ottla.connect.connectors import CONNECTORS
 from ottla.connect.plugins import Plugin
 from ottla.masking.messages import Secrets
 from ottla.masking.names import HIDDEN
+from ottla.masking.round_trip import PLACEHOLDER_GIVEN
 from ottla.masking.settings import masked_settings
 from ottla.settings.definition import Definition
 from ottla.settings.errors import InvalidSettingsError
@@ -33,10 +34,6 @@ _MATCHED_BY_SIMPLE_NAME: Final = tuple(
     f".{name}{suffix}" for name in ("FileStreamSource", "FileStreamSink", "JdbcSource") for suffix in ("", "Connector")
 )
 """Release 0.2.0 accepted these in any package, so stored configurations may have any."""
-_PLACEHOLDER_GIVEN: Final = (
-    f"{HIDDEN} is the placeholder for a masked value: provide the actual value. "
-    "A stored value is kept only if the hosts, ports, URLs and class that it is used with stay the same"
-)
 
 
 class Restrictions(Struct, frozen=True, kw_only=True):
@@ -150,7 +147,7 @@ class ConnectorConfig:
         values, directories = self.values, self.restrictions.directories
         yield from self._unresolved
         for key in (key for key, value in self.text.items() if HIDDEN in value):
-            yield ConfigError(key, _PLACEHOLDER_GIVEN)
+            yield ConfigError(key, PLACEHOLDER_GIVEN)
         yield from values.errors
         for converter in self.converters.values():
             yield from converter.errors

@@ -13,7 +13,6 @@ from starlette.requests import Request
 from ottla.console.backends import Backends
 from ottla.console.records.sql_search import DELIMITED
 from ottla.console.routes.endpoint import Endpoint, Input, StreamEndpoint, body, decode
-from ottla.masking.settings import masked_settings
 from ottla.services.guard import SQL_SCRIPT_PATH
 from ottla.services.http import HttpError
 
@@ -40,11 +39,9 @@ async def registry(request: Request, backends: Backends) -> Any:
 
 
 async def connect(request: Request, backends: Backends) -> Any:
-    """Kafka Connect returns passwords in plain text. They are masked for users of a read-only console."""
     content = await request.body()
-    value = decode(content, msgspec.Raw) if content else None
-    result = await backends.connect.json(request.method, _target(request, CONNECT_ROOTS), value)
-    return _without_secrets(result) if backends.read_only else result
+    target, value = _target(request, CONNECT_ROOTS), decode(content, msgspec.Raw) if content else None
+    return await backends.masked_connect.forward(request.method, target, value)
 
 
 async def statement(request: Request, backends: Backends) -> Any:
@@ -88,15 +85,6 @@ def _target(request: Request, roots: tuple[str, ...]) -> str:
         raise HttpError(404, f"not found: {path}")
     arguments = request.scope["query_string"].decode("ascii", "replace")
     return f"/{path}?{arguments}" if arguments else f"/{path}"
-
-
-def _without_secrets(value: Any) -> Any:
-    if isinstance(value, list):
-        return [_without_secrets(item) for item in value]
-    if not isinstance(value, dict):
-        return value
-    texts = masked_settings({key: item for key, item in value.items() if isinstance(item, str)})
-    return {key: texts[key] if key in texts else _without_secrets(item) for key, item in value.items()}
 
 
 ENDPOINTS: Final[tuple[Endpoint | StreamEndpoint, ...]] = (

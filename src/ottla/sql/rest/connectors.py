@@ -12,6 +12,8 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
+from ottla.masking.connect_responses import masked_response, password_settings
+from ottla.masking.messages import Secrets
 from ottla.runtime.http_client import Endpoint, HttpClient, Response, TransportError
 from ottla.services.http_errors import HttpError
 from ottla.services.security.callers import Caller
@@ -86,7 +88,12 @@ class Connectors:
         config = {key: _setting_text(key, value) for key, value in statement.options.items()}
         if statement.if_not_exists and (await self._request("GET", _path(name))).ok:
             return warning(f"connector {name} exists already")
-        info = await self._read(Entity, "POST", "/connectors", {"name": name, "config": config})
+        passwords = await self._passwords(config)
+        try:
+            created = await self._read(Entity, "POST", "/connectors", {"name": name, "config": config})
+        except SqlError as error:
+            raise SqlError(Secrets(config, passwords).mask(str(error))) from None
+        info = masked_response(created, config, passwords)
         actual = info.get("type")
         is_other = actual in ("source", "sink") and actual != kind
         warnings = [{"message": f"{name} is a {actual} connector, not a {kind} connector"}] if is_other else []
@@ -120,12 +127,20 @@ class Connectors:
         """Return a connector's status and the topics that it has used."""
         info = await self._read(_Info, "GET", _path(name))
         status = await self._read(Entity, "GET", f"{_path(name)}/status")
+        status = masked_response(status, info.config, await self._passwords(info.config))
         description = {"@type": "connector_description", "connectorClass": _class_of(info), "status": status}
         try:
             used = await self._read(dict[str, _Topics], "GET", f"{_path(name)}/topics")
         except SqlError as error:  # Topic tracking can be disabled.
             return description | {"topics": [], "warnings": [{"message": f"the topics are not known: {error}"}]}
         return description | {"topics": sorted(topic for listed in used.values() for topic in listed.topics)}
+
+    async def _passwords(self, config: dict[str, Any]) -> list[str]:
+        """Return the settings of a configuration's class that have the type PASSWORD."""
+        with suppress(SqlError):  # The worker may not know the class, and Kafka Connect before 3.2 lacks the route.
+            path = f"/connector-plugins/{quote(str(config.get('connector.class')), safe='')}/config"
+            return password_settings(await self._read(list[Entity], "GET", path))
+        return []
 
     async def _read(self, shape: type[T], method: str, path: str, body: Any = None) -> T:
         response = await self._request(method, path, body)
