@@ -20,6 +20,8 @@ _VOLATILE = frozenset(
         # They depend on the time, and on the progress of the team's own queries.
         *("ts", "timestamp", "rate", "lag", "size", "records", "topicOffsetCount", "queryOffsetSummaries"),
         *("state", "statusCount", "ksqlHostQueryStatus", "tasksMetadata"),
+        # With several brokers, the first replica of a topic is chosen at random.
+        *("leader", "leaders", "replicas", "isr"),
     }
 )
 

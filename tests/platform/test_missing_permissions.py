@@ -15,11 +15,10 @@ from typing import Any
 
 import pytest
 
-from harness.clusters import make_node
 from harness.connect_workers import ConnectWorker, connect_cluster
 from harness.credentials import jaas
-from harness.processes import free_port, wait_until
-from harness.secured import SecuredNode
+from harness.processes import wait_until
+from harness.secured import BROKER_COUNTS, SecuredCluster
 from harness.sql_server import Refused, Server
 from harness.streams import run, until
 from ottla.cli.main import run as run_command
@@ -50,10 +49,11 @@ ACLS = [
 class Teams:
     """The cluster, as its administrator sees it."""
 
-    def __init__(self, admin: Admin, node: SecuredNode) -> None:
+    def __init__(self, admin: Admin, cluster: SecuredCluster) -> None:
         self.admin = admin
-        self.bootstrap = node.node.bootstrap
-        self.for_users = f"127.0.0.1:{node.ports['USERS']}"
+        self.cluster = cluster
+        self.bootstrap = cluster.bootstrap
+        self.for_users = cluster.for_users
         self.ann = {"bootstrap.servers": self.for_users, **LOGIN}
 
     def create(self, *topics: str) -> None:
@@ -66,6 +66,7 @@ class Teams:
     def grant(self, *acls: Acl) -> None:
         assert set(self.admin.create_acls(acls).values()) == {None}
         wait_until(lambda: set(acls) <= set(self.admin.describe_acls()), seconds=60, what="the new ACLs")
+        self.cluster.wait_for_acls()
 
     @contextmanager
     def lending(self, topic: str) -> Iterator[None]:
@@ -76,19 +77,16 @@ class Teams:
         self.admin.delete_acls([AclFilter("topic", topic)])
 
 
-@pytest.fixture(scope="module")
-def teams(cluster_kind: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Teams]:
-    node = make_node(cluster_kind, tmp_path_factory.mktemp("teams") / "data", port=free_port())
-    secured = SecuredNode(node, ["ann"], controller_port=free_port())
-    node.start()
-    try:
-        with Admin(node.bootstrap) as admin:
-            teams = Teams(admin, secured)
-            teams.grant(*ACLS)
-            teams.create("a.own", HIDDEN, "b.described")
-            yield teams
-    finally:
-        node.kill()
+@pytest.fixture(scope="module", params=BROKER_COUNTS)
+def teams(
+    request: pytest.FixtureRequest, cluster_kind: str, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Teams]:
+    cluster = SecuredCluster(cluster_kind, tmp_path_factory.mktemp("teams"), ["ann"], request.param)
+    with cluster.running(), Admin(cluster.bootstrap) as admin:
+        teams = Teams(admin, cluster)
+        teams.grant(*ACLS)
+        teams.create("a.own", HIDDEN, "b.described")
+        yield teams
 
 
 def assert_denial(message: str, topic: str = HIDDEN) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import re
 import socket
@@ -17,9 +16,8 @@ import pytest
 from wsproto import ConnectionType, WSConnection, events
 
 from harness import seeds
-from harness.clusters import make_node
-from harness.processes import free_port, wait_until
-from harness.secured import SecuredNode
+from harness.processes import wait_until
+from harness.secured import BROKER_COUNTS, SecuredCluster
 from harness.secured_services import Reply, User, on_topics
 from harness.services import serving
 from harness.team_scripts import (
@@ -36,13 +34,15 @@ from harness.team_scripts import (
     sql,
     stream,
 )
-from ottla.client import Producer
+from ottla.client import AclFilter
+from ottla.client.sync import Admin, Producer
 from ottla.security.acls.model import Operation
 from ottla.services.health_path import HEALTH_PATH
 
 TEAMS = ("own1", "own2", "blue", "green", "grey")
 """Each user has all permissions on the topics that begin with its name."""
-SINGLE_NODE = {
+BROKER_SETTINGS = {
+    "super.users": "User:ANONYMOUS;User:service",
     "group.initial.rebalance.delay.ms": "0",
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
@@ -57,6 +57,7 @@ def user(name: str) -> User:
 class Platform(NamedTuple):
     urls: dict[str, str]
     client: dict[str, str]
+    cluster: SecuredCluster
 
     def ask(self, name: str, request: Ask) -> Reply:
         return user(name).ask(self.urls[request.service], request.path, request.body, method=request.method)
@@ -64,6 +65,10 @@ class Platform(NamedTuple):
     def run(self, name: str, *requests: Ask) -> Any:
         """Send requests that succeed. Return the last response."""
         return [self.ask(name, request).json for request in requests][-1]
+
+    def produce(self, topic: str, value: bytes) -> None:
+        with Producer.from_config(self.client) as producer:
+            producer.send(topic, value)
 
     def search(self, name: str, topic: str) -> str:
         """Return the first message of the console's SQL search."""
@@ -81,22 +86,20 @@ class Platform(NamedTuple):
                     connection.sendall(client.send(events.TextMessage(wanted)))
 
 
-@pytest.fixture(scope="module")
-def platform(cluster_kind: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Platform]:
+@pytest.fixture(scope="module", params=BROKER_COUNTS)
+def platform(
+    request: pytest.FixtureRequest, cluster_kind: str, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Platform]:
     directory = tmp_path_factory.mktemp("teams")
-    node = make_node(cluster_kind, directory / "data", config=SINGLE_NODE)
-    secured = SecuredNode(node, ("service", *TEAMS), controller_port=free_port())
-    node.config["super.users"] += ";User:service"
-    bootstrap, urls = f"127.0.0.1:{secured.ports['USERS']}", dict[str, str]()
+    secured = SecuredCluster(cluster_kind, directory, ("service", *TEAMS), request.param, BROKER_SETTINGS)
+    bootstrap, urls = secured.for_users, dict[str, str]()
     login = {
         "security.protocol": "SASL_PLAINTEXT",
         "sasl.mechanism": "PLAIN",
         "sasl.username": "service",
         "sasl.password": "service",
     }
-    with ExitStack() as stack:
-        node.start()
-        stack.callback(node.stop)
+    with secured.running(), ExitStack() as stack:
         secured.grant(
             *(acl for team in TEAMS for acl in on_topics(team, team, Operation.ALL)),
             *on_topics("blue", "own", Operation.READ),
@@ -112,7 +115,7 @@ def platform(cluster_kind: str, tmp_path_factory: pytest.TempPathFactory) -> Ite
             file = home / "service.properties"
             file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
             urls[name] = stack.enter_context(serving(name, bootstrap, home, "--config", str(file))).url
-        yield Platform(urls, login | {"bootstrap.servers": bootstrap})
+        yield Platform(urls, login | {"bootstrap.servers": bootstrap}, secured)
 
 
 class Observation:
@@ -218,29 +221,65 @@ def test_a_clash_tells_only_that_the_name_or_the_schema_is_in_use(platform: Plat
 
 def test_a_foreign_schema_id_in_a_record_shows_no_field_names(platform: Platform) -> None:
     number = platform.run("grey", Ask("registry", "/subjects/grey_pay-value/versions", schema(SECRET_COLUMN)))["id"]
-    platform.run("green", stream("green_ids", "amount"))
-
-    async def produce() -> None:
-        async with Producer.from_config(platform.client) as producer:
-            await producer.send("green_ids", b"\0" + number.to_bytes(4) + b"\2")
-
-    asyncio.run(produce())
+    # A value that is read as a string has all its field names.
+    as_text = "(v STRING) WITH (KAFKA_TOPIC='green_ids', VALUE_FORMAT='AVRO', WRAP_SINGLE_VALUE=false)"
+    platform.run("green", stream("green_ids", "amount"), sql(f"CREATE SOURCE STREAM green_texts {as_text};"))
+    platform.produce("green_ids", b"\0" + number.to_bytes(4) + b"\2")
     showing = (
         sql("PRINT 'green_ids' FROM BEGINNING LIMIT 1;"),
         sql("SELECT * FROM TOPIC 'green_ids';"),
         sql("SELECT missing FROM TOPIC 'green_ids';"),
+        sql("SELECT * FROM green_texts;"),
+        sql("SELECT * FROM green_texts EMIT CHANGES LIMIT 1;"),
         Ask("registry", f"/schemas/ids/{number}"),
         Ask("console", "/api/v1/topics/green_ids/records"),
     )
     for request in showing:
         shown = [SECRET_COLUMN in platform.ask(name, request).text.lower() for name in ("green", "service")]
         assert shown == [False, True], request
+    refusal = f"needs Describe on a topic that uses schema {number}"
+    assert refusal in platform.ask("green", sql("SELECT * FROM green_ids;")).text
     for statement in (
-        "SELECT * FROM green_ids;",
         "CREATE STREAM green_detected WITH (KAFKA_TOPIC='green_ids', VALUE_FORMAT='JSON'); DESCRIBE green_detected;",
         "CREATE STREAM green_avro WITH (KAFKA_TOPIC='green_ids', VALUE_FORMAT='AVRO'); DESCRIBE green_avro;",
     ):
         assert SECRET_COLUMN not in platform.ask("green", sql(statement)).text.lower(), statement
+
+
+def test_a_persistent_query_stops_at_a_foreign_schema_until_its_creator_may_read_it(platform: Platform) -> None:
+    number = platform.run("grey", Ask("registry", "/subjects/grey_part-value/versions", schema("granted_later")))["id"]
+    options = "KAFKA_TOPIC='green_parts', VALUE_FORMAT='AVRO', WRAP_SINGLE_VALUE=false, PARTITIONS=1"
+    platform.run("green", sql(f"CREATE STREAM parts (v STRING) WITH ({options});"))
+    platform.produce("green_parts", b"\0" + number.to_bytes(4) + b"\2")
+    copy = "CREATE STREAM copied WITH (KAFKA_TOPIC='green_copied', VALUE_FORMAT='JSON') AS SELECT * FROM parts;"
+    query_id = platform.run("green", sql(copy))[0]["commandStatus"]["queryId"]
+
+    def shown(statement: str) -> str:
+        return platform.ask("green", sql(statement)).text
+
+    refusal = f"needs Describe on a topic that uses schema {number}"
+    wait_until(lambda: refusal in shown(f"EXPLAIN {query_id};"), seconds=60, what="the refusal", pause=0.1)
+    assert "granted_later" not in shown("SELECT * FROM copied;")
+    platform.cluster.grant(*on_topics("green", "grey_part", Operation.DESCRIBE))
+    wait_until(lambda: "granted_later" in shown("SELECT * FROM copied;"), seconds=90, what="the row", pause=0.2)
+    platform.run("green", sql("DROP STREAM copied; DROP STREAM parts;"))
+
+
+def test_a_creator_who_has_lost_the_topic_does_not_see_later_columns(platform: Platform) -> None:
+    options = "KAFKA_TOPIC='grey_lent', VALUE_FORMAT='JSON', PARTITIONS=1"
+    platform.cluster.grant(*on_topics("green", "grey_lent", Operation.ALL))
+    platform.run("green", sql(f"CREATE STREAM lent (amount INT) WITH ({options});"))
+    with Admin(platform.cluster.bootstrap) as admin:
+        admin.delete_acls([AclFilter("topic", "grey_lent", pattern_type="prefixed")])
+    wait_until(lambda: platform.ask("green", sql("SELECT * FROM lent;")).status == 403, seconds=60, what="the refusal")
+    platform.cluster.wait_for_acls()
+    platform.run("grey", sql(f"ALTER STREAM lent ADD COLUMN {SECRET_COLUMN} INT;"))
+    for statement in ("DESCRIBE lent;", "DESCRIBE STREAMS EXTENDED;", "SHOW STREAMS EXTENDED;"):
+        shown = [SECRET_COLUMN in json.dumps(platform.run(name, sql(statement))).lower() for name in ("green", "grey")]
+        assert shown == [False, True], statement
+    guess = platform.ask("green", sql(f"ALTER STREAM lent ADD COLUMN {SECRET_COLUMN} INT;"))
+    assert (guess.status, "needs Describe on Topic:grey_lent" in guess.text) == (403, True)
+    platform.run("green", sql("DROP STREAM lent;"))
 
 
 def test_a_shared_result_does_not_show_its_sources(platform: Platform) -> None:

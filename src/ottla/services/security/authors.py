@@ -5,7 +5,7 @@ these ACLs explain the author's permissions, and pauses the job when they no lon
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from ottla.client import KafkaError
@@ -13,7 +13,7 @@ from ottla.runtime.logging import get_logger
 from ottla.security.acls.authorizer import Authorizer
 from ottla.security.acls.model import Operation, Resource
 from ottla.services.security.audit import AuditTrail
-from ottla.services.security.callers import Caller
+from ottla.services.security.callers import Caller, topic
 from ottla.services.security.certificates import read_acls
 from ottla.services.security.logins import DECISION_SECONDS
 
@@ -50,6 +50,16 @@ class Authors:
             return caller.principal
         await caller.confirm()  # An ACL may have been deleted since the caller's check.
         return None
+
+    async def may_describe_any(self, job: str, principal: str | None, topics: Collection[str]) -> bool:
+        """Return True if the ACLs let the user of a job describe one of the topics; False if they cannot be read."""
+        authorizer = await self._authorizer()
+        if authorizer is None or principal is None:
+            return False
+        if any(_missing(authorizer, principal, [(Operation.DESCRIBE, topic(name))]) is None for name in topics):
+            return True
+        AuditTrail(principal=principal, job=job).denied(Operation.DESCRIBE, topic(min(topics)))
+        return False
 
     async def watch(
         self, jobs: Callable[[], Iterable[AuthoredJob]], pause: Callable[[AuthoredJob, str], Awaitable[object]]

@@ -120,7 +120,9 @@ async def authorize_statement(caller: Caller, statement: nodes.Statement, catalo
         case nodes.InsertSelect():
             await authorize_select(caller, statement.query, catalog)
             await authorize_relations(caller, Operation.WRITE, [statement.name], catalog)
-        case nodes.Drop() | nodes.AddColumns() | nodes.ControlQuery():
+        case nodes.AddColumns():
+            await authorize_relations(caller, Operation.DESCRIBE, [statement.name], catalog)
+        case nodes.Drop() | nodes.ControlQuery():
             pass  # They are resolved against the caller's view, and ``authorize_change`` checks the result.
         case _:
             await caller.require_administrator()

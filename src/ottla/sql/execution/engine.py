@@ -185,6 +185,7 @@ class Engine:
         return accepted
 
     async def _submit(self, parsed: nodes.Parsed, properties: Properties, caller: Caller) -> Accepted:
+        restricted = not await caller.is_administrator()
         inferred = None
         if isinstance(parsed.statement, nodes.CreateSource):
             # Before the command's turn, because a topic or the registry may be slow.
@@ -195,8 +196,9 @@ class Engine:
                 await self._driver.catch_up()
                 if inferred is None:
                     inferred = await self._infer(parsed.statement, properties, caller)
+                request = Request(parsed, properties, inferred, user=caller.principal, restricted=restricted)
                 try:
-                    accepted = await self._attempt(Request(parsed, properties, inferred, user=caller.principal), caller)
+                    accepted = await self._attempt(request, caller)
                 except ReadOnly as error:
                     raise await read_only_error(caller, error) from None
                 if accepted is not None:
@@ -356,10 +358,11 @@ class Engine:
             plan=plan,
             start=start,
             user=caller.principal,
+            restricted=not await caller.is_administrator(),
             # A query that ends writes no topic, and closes no window before its end.
             timestamp_ahead_ms=TIMESTAMP_MAX if options.bounded else timestamp_ahead_ms(properties),
         )
-        return RemotePushQuery(self._pool, specification, self.quotas.of(caller.principal, READS))
+        return RemotePushQuery(self._pool, specification, self.quotas.of(caller.principal, READS), caller)
 
     async def _plan(self, select: Select, sources: Catalog, options: Options, caller: Caller) -> Plan:
         """Plan a client's query. If that fails, it may name fields that the samples of its topics lack."""

@@ -78,6 +78,7 @@ class PersistentQueries:
                     application_id=self.application_id(query),
                     paused=query.id in catalog.paused,
                     user=catalog.query_creators.get(query.id),
+                    restricted=query.id in catalog.restricted_queries,
                 )
                 for query in catalog.queries.values()
             }

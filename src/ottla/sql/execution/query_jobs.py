@@ -8,21 +8,25 @@ import asyncio
 import pickle
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from typing import Any, Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.client._internal import metered
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.pool.context import JobContext
 from ottla.services.quotas.meter import job_meter
+from ottla.services.security.authors import Authors
 from ottla.sql.errors import StateMissing
-from ottla.sql.execution.cluster import cluster_of
+from ottla.sql.execution.cluster import Cluster, cluster_of
 from ottla.sql.execution.persistent_query import RunningQuery
 from ottla.sql.execution.processing_log import Losses, ProcessingLog
 from ottla.sql.execution.pull_query import pull
 from ottla.sql.execution.push_query import PushQuery, Start
 from ottla.sql.execution.query_listener import QueryListener
+from ottla.sql.formats.schema_access import MayDescribe, schemas_for_job
 from ottla.sql.plan.commands import Query
 from ottla.sql.plan.steps import Plan
 from ottla.sql.planner.pull_queries import PullPlan
@@ -43,6 +47,8 @@ class PersistentSpecification(Struct, frozen=True, kw_only=True):
     paused: bool
     user: str | None = None
     """The principal whose quotas apply."""
+    restricted: bool = False
+    """Whether it may use only the schemas that the ACLs let ``user`` read."""
 
 
 class PushSpecification(Struct, frozen=True, kw_only=True):
@@ -53,6 +59,8 @@ class PushSpecification(Struct, frozen=True, kw_only=True):
     timestamp_ahead_ms: int
     user: str | None = None
     """The principal whose quota applies."""
+    restricted: bool = False
+    """Whether it may use only the schemas that its user may read, for which it sends a ``SchemaQuestion``."""
 
 
 class StatusRequest(Struct, frozen=True, tag=True):
@@ -88,6 +96,12 @@ class ScanRequest(Struct, frozen=True, tag=True):
 QueryRequest = StatusRequest | TasksRequest | PullRequest | ScanRequest
 
 
+class SchemaQuestion(Struct, frozen=True, tag=True):
+    """A push query asks the server whether its user may describe one of the topics that use a schema."""
+
+    topics: set[str]
+
+
 class QueryStatus(Struct, frozen=True, kw_only=True):
     """What SHOW QUERIES reports about a persistent query."""
 
@@ -110,6 +124,9 @@ async def run_persistent_query(context: JobContext) -> None:
     """Run a persistent query, and serve its status and pull queries."""
     given = context.specification(PersistentSpecification)
     cluster = cluster_of(given.config)
+    if given.restricted:
+        authors = Authors(cluster.settings.clients)
+        cluster = _restricted(cluster, given.query.plan, partial(authors.may_describe_any, given.query.id, given.user))
     running = RunningQuery(given.query, given.application_id, cluster, paused=given.paused)
 
     async def answer(request: QueryRequest) -> QueryStatus | list[TaskStatus] | PullReply | bytes:
@@ -151,6 +168,8 @@ async def run_push_query(context: JobContext) -> None:
     """Run a push query. An event is its ``Losses`` or a pickled list of changes; the first says that it is open."""
     given = context.specification(PushSpecification)
     cluster = cluster_of(given.config)
+    if given.restricted:
+        cluster = _restricted(cluster, given.plan, lambda topics: context.call(SchemaQuestion(topics), bool))
     log = ProcessingLog(given.query_id, cluster)
     with context.cancel_on_stop():
         async with cluster.admin, _writing(log):
@@ -173,6 +192,11 @@ async def run_push_query(context: JobContext) -> None:
 def unpickled(rows: bytes) -> list[Any]:
     """Return the rows or changes that a job has sent."""
     return list(pickle.loads(rows))  # noqa: S301 - from a child of this process
+
+
+def _restricted(cluster: Cluster, plan: Plan, may_describe: MayDescribe) -> Cluster:
+    sources = {source.topic for source in plan.sources}
+    return replace(cluster, schemas=schemas_for_job(sources, may_describe, cluster.schemas))
 
 
 @asynccontextmanager

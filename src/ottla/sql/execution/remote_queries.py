@@ -12,11 +12,13 @@ from ottla.client import KafkaError
 from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
+from ottla.services.http_errors import HttpError
 from ottla.services.pool.errors import JobUnavailableError, RemoteError
 from ottla.services.pool.job import Job
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.quotas.meter import Allowance, Usage
 from ottla.services.quotas.user_quota import UserQuota
+from ottla.services.security.callers import Caller
 from ottla.sql.errors import SqlError, StateMissing
 from ottla.sql.execution.key_lookups import KeyLookups
 from ottla.sql.execution.persistent_query import SETTLED_SECONDS
@@ -31,11 +33,13 @@ from ottla.sql.execution.query_jobs import (
     PushSpecification,
     QueryStatus,
     ScanRequest,
+    SchemaQuestion,
     StatusRequest,
     TasksRequest,
     unpickled,
 )
 from ottla.sql.execution.transient_run import Change
+from ottla.sql.formats.schema_access import may_read_schema
 from ottla.sql.planner.pull_queries import PullPlan
 from ottla.streams.queries.router import READ_SECONDS
 from ottla.streams.queries.scans import Forwarded
@@ -165,7 +169,8 @@ class RemotePullQuery:
 class RemotePushQuery:
     """A push query: ``open`` it, read ``changes``, ``close`` it. It has no commits, so it ends with its worker."""
 
-    def __init__(self, pool: WorkerPool, specification: PushSpecification, quota: UserQuota) -> None:
+    def __init__(self, pool: WorkerPool, specification: PushSpecification, quota: UserQuota, caller: Caller) -> None:
+        self._caller = caller
         self.quota = quota
         self.plan = specification.plan
         self.columns = specification.plan.columns
@@ -174,7 +179,7 @@ class RemotePushQuery:
         self._events: asyncio.Queue[bytes | Losses | Exception | None] = asyncio.Queue(1)
         """The job waits while this is full, and so reads no faster than the client."""
         self._job = Job(pool, "a push query", PUSH_QUERY, specification)
-        self._job.serve(bytes | Losses | Usage, self._answer)
+        self._job.serve(bytes | Losses | Usage | SchemaQuestion, self._answer)
         self._supervisor = Supervisor()
 
     async def open(self) -> None:
@@ -197,11 +202,20 @@ class RemotePushQuery:
         """Cancel the job."""
         await self._supervisor.stop()
 
-    async def _answer(self, message: bytes | Losses | Usage) -> Allowance | None:
+    async def _answer(self, message: bytes | Losses | Usage | SchemaQuestion) -> Allowance | bool | None:
+        if isinstance(message, SchemaQuestion):
+            return await self._may_read_schema(message)
         if isinstance(message, Usage):
             return await self.quota.settle(message)
         await self._events.put(message)
         return None
+
+    async def _may_read_schema(self, question: SchemaQuestion) -> bool:
+        try:
+            return await may_read_schema(self._caller, question.topics)
+        except HttpError as error:  # Kafka has not decided. The client gets this error before that of the job.
+            await self._events.put(error)
+            return False
 
     async def _run(self) -> None:
         try:

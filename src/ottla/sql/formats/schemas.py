@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, TypeVar
 from uuid import UUID
 
 from ottla.formats.framing import Headers, Part
-from ottla.formats.registry.cache import Admits, SchemaCache
+from ottla.formats.registry.cache import Admits, SchemaCache, UnknownSchemaError
 from ottla.formats.registry.readers import Message, SchemaReaders
 from ottla.formats.registry_client import (
     RegisteredSchema,
@@ -72,6 +72,14 @@ class Schemas:
     def limited(self, admits: Admits) -> "Schemas":
         """Return schemas of the same registry, with which a record can be read only if ``admits`` accepts its id."""
         return Schemas(self._client, admits)
+
+    async def has(self, key: SchemaKey) -> bool:
+        """Return True if the registry has a record's schema. Raises ``RegistryClientError``."""
+        try:
+            await asyncio.to_thread(self._cache.load, *key)
+        except UnknownSchemaError:
+            return False
+        return True
 
     async def subjects_of(self, key: SchemaKey) -> list[str]:
         """Return the subjects of a record's schema; none if it is unknown. Raises ``RegistryClientError``."""

@@ -36,8 +36,12 @@ class Catalog:
         self.types: dict[str, DataType] = {}
         self.creators: dict[str, str] = {}
         """By the name of a stream or table, the principal that has created or last replaced it."""
+        self.as_created: dict[str, Definition] = {}
+        """By the same names, the definition after its creator's last statement, without later changes by others."""
         self.query_creators: dict[str, str] = {}
-        """The same by query id. Unlike in ``authors``, super users are recorded, and a revocation changes nothing."""
+        """The creators by query id. Unlike ``authors``, it has super users, and a revocation changes nothing."""
+        self.restricted_queries: set[str] = set()
+        """The ids of the queries whose creator was not an administrator. Earlier releases have not recorded that."""
         self.statement_topics: dict[str, set[str]] = {}
         """By the name of a stream or table, the topics of its statement: its own, and those of its query."""
         self.hidden = Hidden()
@@ -99,10 +103,11 @@ class Catalog:
         revoked = (self.queries.get(query_id) for query_id in change.resumed if query_id in self.revoked)
         return change.query or next(revoked, None)
 
-    def apply(self, change: Change, user: str | None = None) -> None:
+    def apply(self, change: Change, user: str | None = None, *, restricted: bool = False) -> None:
         """Apply the change of a principal. What it names may be missing, after a command that could not be replayed."""
         # Earlier releases stored only the authors of queries.
         self._set_creators(change, user or change.author)
+        self._set_restricted(change, restricted=restricted)
         self._set_authors(change)
         if change.definition is not None:
             self.definitions[change.definition.relation.name] = change.definition
@@ -134,13 +139,25 @@ class Catalog:
             if not is_altered:
                 _set(self.creators, relation.name, user)
                 self.statement_topics[relation.name] = {relation.topic} if change.query is None else change.query.topics
+            if not is_altered or user == self.creators.get(relation.name):
+                self.as_created[relation.name] = definition
         if change.dropped is not None:
+            self.as_created.pop(change.dropped, None)
             self.creators.pop(change.dropped, None)
             self.statement_topics.pop(change.dropped, None)
         if (authored := self.authored_by(change)) is not None:
             _set(self.query_creators, authored.id, user)
         for query_id in change.terminated:
             self.query_creators.pop(query_id, None)
+
+    def _set_restricted(self, change: Change, *, restricted: bool) -> None:
+        self.restricted_queries.difference_update(change.terminated)
+        if (authored := self.authored_by(change)) is None:
+            return
+        if restricted:
+            self.restricted_queries.add(authored.id)
+        else:
+            self.restricted_queries.discard(authored.id)
 
     def _set_authors(self, change: Change) -> None:
         authored = self.authored_by(change)

@@ -75,7 +75,9 @@ class Metastore:
             self._check_writable()
         if change.query is not None:
             build_query(change.query, Topology("check"), Environment())
-        value = encode_command(request.parsed.text, change, self._last_command, token, request.user)
+        value = encode_command(
+            request.parsed.text, change, self._last_command, token, request.user, restricted=request.restricted
+        )
         record = TopicRecord(msgspec.json.encode(command_id(statement)), value)
         return Decision(records=(record,), response=Accepted(command_id(statement), change))
 
@@ -104,7 +106,12 @@ class Metastore:
             if command.version <= TEXT_VERSION:
                 self._replay_text(command.statement, offset)
             else:
-                self._change(msgspec.json.decode(record.key, type=str), command.resolved(), command.user)
+                self._change(
+                    msgspec.json.decode(record.key, type=str),
+                    command.resolved(),
+                    command.user,
+                    restricted=command.restricted,
+                )
         except Exception as error:
             reason = f"command {offset} ({command.statement[:200]}) cannot be replayed: {error}"
             self._unreadable = self._unreadable or f"{reason}. Run the release that has written it, or a later one"
@@ -150,8 +157,8 @@ class Metastore:
             return any(source.name not in self.catalog.definitions for source in statement.query.sources)
         return isinstance(statement, nodes.Drop | nodes.ControlQuery)
 
-    def _change(self, command_id: str, change: Change, user: str | None = None) -> None:
-        self.catalog.apply(change, user)
+    def _change(self, command_id: str, change: Change, user: str | None = None, *, restricted: bool = False) -> None:
+        self.catalog.apply(change, user, restricted=restricted)
         started = None if change.query is None else change.query.id
         for query_id in filter(None, (started, *change.terminated)):
             self._faults.pop(query_id, None)
@@ -169,5 +176,7 @@ def with_author(decision: Decision[TopicRecord, Accepted], author: str | None) -
     command = msgspec.json.decode(record.value or b"", type=Command)
     assert command.follows is not None
     change = msgspec.structs.replace(command.resolved(), author=author)
-    value = encode_command(command.statement, change, command.follows, command.token, command.user)
+    value = encode_command(
+        command.statement, change, command.follows, command.token, command.user, restricted=command.restricted
+    )
     return Decision(records=(TopicRecord(record.key, value),), response=decision.response)

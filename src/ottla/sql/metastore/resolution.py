@@ -58,6 +58,8 @@ class Request(Struct, frozen=True):
     dialect: Dialect = Dialect.KSQL
     user: str | None = None
     """The principal that has sent it, and becomes the creator of what it creates."""
+    restricted: bool = False
+    """True if that user is not an administrator."""
 
 
 def resolve(request: Request, catalog: Catalog, number: int) -> Change:
@@ -180,7 +182,14 @@ def _replaced(statement: nodes.CreateSource | nodes.CreateAs, request: Request, 
         raise Needless(f"{statement.name} exists already")
     if not statement.or_replace:
         raise SqlError(f"{statement.name} exists already")
-    return catalog.find(statement.name)
+    return _changeable(catalog.find(statement.name), catalog)
+
+
+def _changeable(relation: Relation, catalog: Catalog) -> Relation:
+    """Return a relation unless its user sees it only as its creator: a change would undo those of other users."""
+    if relation.topic in catalog.hidden.topics:
+        raise SqlError(f"not authorized: a change of {relation.name} needs Describe on Topic:{relation.topic}")
+    return relation
 
 
 def _plan(
@@ -240,7 +249,7 @@ def _drop(statement: nodes.Drop, catalog: Catalog) -> Change:
 
 
 def _add_columns(statement: nodes.AddColumns, catalog: Catalog) -> Change:
-    relation = _find(catalog, statement.name, statement.kind, "ALTER")
+    relation = _changeable(_find(catalog, statement.name, statement.kind, "ALTER"), catalog)
     definition = catalog.definitions[statement.name]
     if definition.query_id is not None and not relation.read_only:
         raise SqlError(f"{relation.name} is the result of a query: use CREATE OR REPLACE {relation.kind} ... AS")

@@ -16,7 +16,9 @@ def view_of(catalog: Catalog, described: AbstractSet[str], user: str | None) -> 
     view.creators = {name: creator for name, creator in catalog.creators.items() if creator == user}
     view.query_creators = {name: creator for name, creator in catalog.query_creators.items() if creator == user}
     for name, definition in catalog.definitions.items():
-        if name in view.creators or catalog.statement_topics[name] <= described:
+        if name in view.creators and definition.relation.topic not in described:
+            view.definitions[name] = catalog.as_created[name]
+        elif name in view.creators or catalog.statement_topics[name] <= described:
             view.definitions[name] = definition
         elif definition.relation.topic in described:
             # The statement of a query's result names the query's sources and their columns.

@@ -92,6 +92,8 @@ class Command(Struct, frozen=True, kw_only=True):
     change: Raw = Raw(b"null")
     user: str | None = None
     """The principal that has sent the statement. Earlier releases ignore it here, and would reject it in ``change``."""
+    restricted: bool = False
+    """True if that user is not an administrator, so that its query may use only the schemas that it may read."""
 
     def resolved(self) -> Change:
         """Return the change. Raises ``ValueError`` if this release cannot read it."""
@@ -103,8 +105,18 @@ class Command(Struct, frozen=True, kw_only=True):
         return change
 
 
-def encode_command(text: str, change: Change, follows: int, token: str, user: str | None = None) -> bytes:
+def encode_command(
+    text: str, change: Change, follows: int, token: str, user: str | None = None, *, restricted: bool = False
+) -> bytes:
     resolved = Raw(msgspec.json.encode(change))
     return msgspec.json.encode(
-        Command(statement=text, version=COMMAND_VERSION, follows=follows, token=token, change=resolved, user=user)
+        Command(
+            statement=text,
+            version=COMMAND_VERSION,
+            follows=follows,
+            token=token,
+            change=resolved,
+            user=user,
+            restricted=restricted,
+        )
     )

@@ -102,3 +102,25 @@ def test_a_creator_keeps_seeing_a_query_without_any_permission(log: CommandLog) 
     seen = view_of(log.catalog, set(), BOB)
     assert (list(seen.definitions), list(seen.queries)) == (["COPY"], ["CSAS_COPY_1"])
     assert seen.hides_progress(seen.queries["CSAS_COPY_1"])
+
+
+def test_a_creator_without_permission_does_not_see_or_undo_what_others_have_added(log: CommandLog) -> None:
+    run(log, ANN, "ALTER STREAM orders ADD COLUMN own STRING;")
+    run(log, BOB, "ALTER STREAM orders ADD COLUMN later STRING;")
+    without = view_of(log.catalog, set(), ANN)
+    assert [column.name for column in without.find("ORDERS").columns] == ["ID", "AMOUNT", "OWN"]
+    assert view(log, ANN).find("ORDERS").columns[-1].name == "LATER"
+    for text in ("ALTER STREAM orders ADD COLUMN later STRING;", ORDERS.replace("CREATE", "CREATE OR REPLACE")):
+        with pytest.raises(SqlError, match="needs Describe on Topic:orders"):
+            log.metastore.decide(Request(parse(text)[0], user=ANN), view=without)
+
+
+def test_a_query_is_restricted_while_its_creator_is_not_an_administrator(log: CommandLog) -> None:
+    (parsed,) = parse(COPY.replace("CREATE", "CREATE OR REPLACE"))
+    for restricted in (True, False, True):
+        (record,) = with_author(log.metastore.decide(Request(parsed, user=BOB, restricted=restricted)), BOB).records
+        log.append(record)
+        run(log, BOB, "PAUSE CSAS_COPY_1; RESUME CSAS_COPY_1;")
+        assert log.catalog.restricted_queries == ({"CSAS_COPY_1"} if restricted else set())
+    run(log, BOB, "DROP STREAM copy;")
+    assert not log.catalog.restricted_queries
