@@ -62,6 +62,11 @@ HOLDERS: Mapping[str, Callable[[str], str]] = {
 """For the name of a setting, how its value holds a secret. After `&` or `;`, a `=` would start the next parameter."""
 
 
+def properties_text(settings: Mapping[str, str]) -> str:
+    """Return a properties file. JSON's escapes are those of Java's properties."""
+    return "".join(f"{name}={json.dumps(value)[1:-1]}\n" for name, value in settings.items())
+
+
 def leaks(texts: Mapping[str, str]) -> dict[str, str]:
     """Return the surroundings of the first marker in each text that has one, also in Base64."""
     found = {}

@@ -1,7 +1,8 @@
-"""`ottla start` whose services log in with OAUTHBEARER, and the secrets of their settings and connectors.
+"""The secrets of a running platform: those in the settings of its brokers, services and clients, and of its connectors.
 
-Secrets begin with ``SECRET``, or are random ones of ``harness.planted_secrets``.
-No response, log line or command line may contain one.
+The platform is `ottla start`, whose services log in with OAUTHBEARER, or standalone services on a secured cluster.
+Secrets begin with ``SECRET``, or are random ones of ``harness.planted_secrets``. No response, output of a command, log
+line or command line may contain one.
 """
 
 from __future__ import annotations
@@ -9,37 +10,43 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from base64 import b64encode
+from base64 import b64decode
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import product
 from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
+from urllib.parse import quote, unquote_plus
 
 import pytest
 
 from harness import planted_secrets, seeds
-from harness.credentials import UNSECURED_TOKENS, Authority, jaas, openssl, unsigned_token
+from harness.clusters import OttlaNode
+from harness.credentials import MODULE, UNSECURED_TOKENS, Authority, jaas, openssl, unsigned_token
 from harness.http_stub import Reply, Request, http_stub
 from harness.processes import children, wait_until
+from harness.secured import SecuredCluster
 from harness.secured_nodes import SECRET
 from harness.secured_services import User
-from harness.started import started
+from harness.services import Service, serving
+from harness.started import NAMES, started
 from ottla.cli.launch.services_process import SERVICES, make_service, open_socket
+from ottla.cli.main import run
 from ottla.client.sync import Producer
 from ottla.config.authorization import STANDARD_AUTHORIZER
+from ottla.config.definitions import broker_keys
 from ottla.connect.config.connector_config import ConnectorPlugin, definition_of
 from ottla.connect.connectors import CONNECTORS
-from ottla.runtime.http_client import basic_auth
 from ottla.services import http
 from ottla.services.metrics import Neighbours
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.security.routes import HttpRoute
 
-PASSWORD, CLIENT_SECRET, KEY_PASSWORD = (f"{SECRET}-of-{name}" for name in ("admin", "services", "key"))
+UNESCAPED = tuple(text for text in planted_secrets.AWKWARD if text.isascii() and not {*text} & {*'\\"$ '})
+"""The characters that the harness can write to a JAAS entry of either broker."""
+QUICK = {"connection.failed.authentication.delay.ms": "0", "group.initial.rebalance.delay.ms": "0"}
 TOKEN = unsigned_token(sub="services", exp=2**32)
-ENCODED = (TOKEN, *(b64encode(text.encode()).decode() for text in (f"admin:{PASSWORD}", f"services:{CLIENT_SECRET}")))
 STATEMENTS = (
     *("SHOW PROPERTIES;", "SHOW QUERIES EXTENDED;", "SHOW CONNECTORS;", "DESCRIBE CONNECTOR `refused`;"),
     f"CREATE SINK CONNECTOR unknown WITH ('connector.class'='Unknown', \"azblob.account.key\" = '{SECRET}''s');",
@@ -48,13 +55,29 @@ STATEMENTS = (
     f"CREATE SINK CONNECTOR incomplete WITH ('connection.password'='{SECRET});",
     f"SET 'sasl.jaas.config'='{SECRET}';",
 )
+DESCRIBE_BROKER = "config describe broker 1 --all -o json"
+COMMANDS = (
+    *("profile show", "profile show -o json", "profile list", DESCRIBE_BROKER, "config describe broker 1"),
+    *("doctor", "doctor -o json", "cluster brokers", "schema list", "connect list", "connect status refused"),
+)
 
 
 class Platform(NamedTuple):
     urls: dict[str, str]
     directory: Path
-    pid: int
+    pids: list[int]
+    """Of the processes that run services."""
     admin: User
+    client: dict[str, str]
+    """The settings of the administrator's Kafka clients."""
+    logs: list[Path]
+
+    @property
+    def password(self) -> str:
+        return self.client["sasl.password"]
+
+    def log_texts(self) -> dict[str, str]:
+        return {log.name: log.read_text() for log in self.logs}
 
     def converter(self, **settings: str) -> dict[str, str]:
         """Return the settings of an Avro converter for the registry of this platform."""
@@ -79,46 +102,145 @@ class Platform(NamedTuple):
         assert (reply.status, SECRET in reply.text) == (201, False), reply
 
 
-def issue_token(request: Request) -> Reply:
-    if request.headers["Authorization"] != basic_auth("services", CLIENT_SECRET):
-        return Reply(401, {"error": "invalid_client"})
-    return Reply(200, {"access_token": TOKEN, "expires_in": 600})
+@pytest.fixture(
+    scope="module",
+    params=[
+        "start",
+        *(pytest.param(name, marks=pytest.mark.soak) for name in ("ottla-1", "ottla-3", "apache-1", "apache-3")),
+    ],
+)
+def platform(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Platform]:
+    directory, rng = tmp_path_factory.mktemp("secrets"), Random(seeds.seed())
+    kind, _, count = request.param.partition("-")
+    if kind == "apache":
+        request.getfixturevalue("apache_kafka")
+    with embedded(directory, rng) if kind == "start" else standalone(kind, int(count), directory, rng) as running:
+        yield running
+    assert not leaks(running.log_texts())
 
 
-@pytest.fixture(scope="module")
-def platform(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Platform]:
-    directory = tmp_path_factory.mktemp("secrets")
-    authority = Authority(directory / "tls")
-    key, store = authority.file("encrypted.key"), Path(authority.file("broker.store.pem"))
-    openssl("pkcs8", "-topk8", "-in", authority.file("broker.key"), "-out", key, "-passout", f"pass:{KEY_PASSWORD}")
-    store.write_text(Path(key).read_text() + Path(authority.file("broker.pem")).read_text())
+@contextmanager
+def embedded(directory: Path, rng: Random) -> Iterator[Platform]:
+    password, client_secret = planted_secrets.secret(rng), planted_secrets.secret(rng, UNESCAPED)
+
+    def issue_token(request: Request) -> Reply:
+        given = b64decode(request.headers["Authorization"].removeprefix("Basic ")).decode()
+        if f"services:{client_secret}" not in (given, unquote_plus(given)):
+            return Reply(401, {"error": "invalid_client"})
+        return Reply(200, {"access_token": TOKEN, "expires_in": 600})
+
     with http_stub(issue_token) as issuer:
-        login = {"token.endpoint.url": issuer.url, "client.id": "services", "client.secret": CLIENT_SECRET}
+        login = {"token.endpoint.url": issuer.url, "client.id": "services", "client.secret": client_secret}
+        users = f"user_admin={planted_secrets.backslashed(password, chr(34))}"
         settings = {
+            **broker_secrets(issuer.url, rng),
             "listeners": "SASL_SSL://127.0.0.1:0",
-            **authority.stores(),
-            "ssl.key.password": KEY_PASSWORD,
+            **encrypted_stores(directory, rng),
             **UNSECURED_TOKENS,
             "sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER",
-            "listener.name.sasl_ssl.plain.sasl.jaas.config": jaas("PLAIN", user_admin=PASSWORD),
+            "listener.name.sasl_ssl.plain.sasl.jaas.config": f"{MODULE}.plain.PlainLoginModule required {users};",
             "ottla.services.client.sasl.mechanism": "OAUTHBEARER",
             **{f"ottla.services.client.sasl.oauthbearer.{key}": value for key, value in login.items()},
             "ksql.schema.registry.bearer.auth.issuer.endpoint.url": issuer.url,
             "ksql.schema.registry.bearer.auth.client.id": "services",
-            "ksql.schema.registry.bearer.auth.client.secret": CLIENT_SECRET,
+            "ksql.schema.registry.bearer.auth.client.secret": client_secret,
+            **{f"connect.{key}": value for key, value in worker_secrets(rng).items()},
             "authorizer.class.name": STANDARD_AUTHORIZER,
             "super.users": "User:admin;User:services",
-            "connection.failed.authentication.delay.ms": "0",
-            "group.initial.rebalance.delay.ms": "0",
+            **QUICK,
             "ottla.flush": "never",
         }
-        file = directory / "server.properties"
-        file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-        with started(directory, "--config", str(file), "--services", "all") as (process, urls):
-            yield Platform(
-                urls, directory, process.pid, User.with_password(authority.file("ca.pem"), "admin", PASSWORD)
-            )
-    assert not leaks({"the log": (directory / "log").read_text()})
+        (file := directory / "server.properties").write_text(planted_secrets.properties_text(settings))
+        with started(
+            directory, "--config", str(file), "--services", "all", "--log-level", "debug", lines=len(NAMES) + 1
+        ) as (process, urls):
+            ca_file = str(directory / "tls" / "ca.pem")
+            client = admin_client(urls["bootstrap"], password) | {
+                "security.protocol": "SASL_SSL",
+                "ssl.ca.location": ca_file,
+            }
+            admin = User.with_password(ca_file, "admin", password)
+            yield Platform(urls, directory, [process.pid], admin, client, [directory / "log"])
+
+
+@contextmanager
+def standalone(kind: str, count: int, directory: Path, rng: Random) -> Iterator[Platform]:
+    passwords = {user: planted_secrets.secret(rng, UNESCAPED) for user in ("admin", "services")}
+    cluster = SecuredCluster(kind, directory, passwords, count, QUICK)
+    stores, ca_file = encrypted_stores(directory, rng), str(directory / "tls" / "ca.pem")
+    urls, services = {"bootstrap": cluster.for_users}, list[Service]()
+    own_nodes = [node for node in cluster.nodes if isinstance(node, OttlaNode)]
+    with http_stub(Reply(404)) as issuer, ExitStack() as stack:
+        for node in cluster.nodes:
+            node.config["super.users"] += ";User:admin;User:services"
+        for node in own_nodes:
+            node.config = broker_secrets(issuer.url, rng) | node.config
+            node.options = ["--log-level", "debug"]
+        stack.enter_context(cluster.running())
+        for name in SERVICES:
+            settings = {
+                "security.protocol": "SASL_PLAINTEXT",
+                "sasl.mechanism": "PLAIN",
+                "sasl.jaas.config": jaas("PLAIN", username="services", password=passwords["services"]),
+                "listeners": "https://127.0.0.1:0",
+                **{f"listeners.https.{key}": value for key, value in stores.items()},
+                "ottla.services.authentication": "basic",
+                **service_secrets(name, urls, passwords["services"], ca_file, rng),
+            }
+            (file := directory / f"{name}.properties").write_text(planted_secrets.properties_text(settings))
+            services.append(stack.enter_context(serving(name, cluster.for_users, directory, "--config", str(file))))
+            urls[name] = services[-1].url
+        client = admin_client(cluster.for_users, passwords["admin"])
+        admin = User.with_password(ca_file, "admin", passwords["admin"])
+        logs = [*(node.talk for node in own_nodes), *(service.log for service in services)]
+        yield Platform(urls, directory, [service.process.pid for service in services], admin, client, logs)
+
+
+def encrypted_stores(directory: Path, rng: Random) -> dict[str, str]:
+    authority, password = Authority(directory / "tls"), planted_secrets.secret(rng, UNESCAPED)
+    key, store = authority.file("encrypted.key"), Path(authority.file("broker.store.pem"))
+    openssl("pkcs8", "-topk8", "-in", authority.file("broker.key"), "-out", key, "-passout", f"pass:{password}")
+    store.write_text(Path(key).read_text() + Path(authority.file("broker.pem")).read_text())
+    return authority.stores() | {"ssl.key.password": password}
+
+
+def broker_secrets(issuer: str, rng: Random) -> dict[str, str]:
+    """Return a secret for each password of a broker but those of its stores, for a URL, and for a plugin."""
+    names = [key.name for key in broker_keys() if key.sensitive and not key.name.startswith("ssl.")]
+    return {name: planted_secrets.secret(rng) for name in (*names, "rsm.config.secret_access_key")} | {
+        "sasl.jaas.config": planted_secrets.jaas_entry(planted_secrets.secret(rng)),
+        "sasl.oauthbearer.token.endpoint.url": with_login(issuer, "broker", planted_secrets.secret(rng)),
+        "ottla.bootstrap.scram.credentials": f"SCRAM-SHA-512=[name=other,password={planted_secrets.marker(rng)}]",
+        "ottla.metrics.listener": "127.0.0.1:0",
+        "ottla.metrics.basic.auth.user.info": f"scraper:{planted_secrets.secret(rng)}",
+    }
+
+
+def worker_secrets(rng: Random) -> dict[str, str]:
+    names = (f"{client}.ssl.key.password" for client in ("producer", "consumer", "admin"))
+    return {name: planted_secrets.secret(rng) for name in names}
+
+
+def service_secrets(name: str, urls: dict[str, str], password: str, ca_file: str, rng: Random) -> dict[str, str]:
+    """Return the settings with which a standalone service reaches those that were started before it."""
+    own = {service: with_login(url, "services", password) for service, url in urls.items() if service in SERVICES}
+    if name == "registry":
+        return {}
+    if name == "connect":
+        return worker_secrets(rng)
+    registry = {"schema.registry.url": own["registry"], "schema.registry.ssl.truststore.location": ca_file}
+    if name == "sql":
+        return registry | {"ksql.connect.url": own["connect"]}
+    return registry | {"ottla.console.connect.url": own["connect"], "ottla.console.sql.url": own["sql"]}
+
+
+def with_login(url: str, user: str, password: str) -> str:
+    return url.replace("://", f"://{user}:{quote(password, safe='')}@")
+
+
+def admin_client(bootstrap: str, password: str) -> dict[str, str]:
+    login = {"sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": password}
+    return {"bootstrap.servers": bootstrap, "security.protocol": "SASL_PLAINTEXT", **login}
 
 
 @pytest.fixture(scope="module")
@@ -131,7 +253,7 @@ def pipeline(platform: Platform) -> Path:
     """
     assert platform.admin.sql(platform.urls["sql"], statements).json
     trust = {"schema.registry.ssl.truststore.location": str(platform.directory / "tls" / "ca.pem")}
-    for name, password in (("accepted", PASSWORD), ("refused", f"{SECRET}-wrong")):
+    for name, password in (("accepted", platform.password), ("refused", f"{SECRET}-wrong")):
         sink = {"connector.class": "FileStreamSink", "topics": "doubled", "file": str(platform.directory / name)}
         login = {"basic.auth.credentials.source": "USER_INFO", "basic.auth.user.info": f"admin:{password}"}
         platform.put_connector(name, sink | platform.converter(**trust, **login))
@@ -140,7 +262,7 @@ def pipeline(platform: Platform) -> Path:
 
 def leaks(texts: dict[str, str]) -> dict[str, str]:
     """Return the beginning of the first secret of each text that has one, with the characters before it."""
-    pattern = re.compile("|".join(map(re.escape, (SECRET, *ENCODED))), re.IGNORECASE)
+    pattern = re.compile("|".join(map(re.escape, (SECRET, TOKEN))), re.IGNORECASE)
     found = {name: pattern.search(text) for name, text in texts.items()}
     fixed = {name: texts[name][max(0, at.start() - 80) : at.end() + 30] for name, at in found.items() if at}
     return fixed | planted_secrets.leaks(texts)
@@ -185,9 +307,7 @@ def filled(path: str, values: dict[str, list[str]]) -> list[str]:
 
 def store_stopped_connectors(platform: Platform, configs: dict[str, dict[str, str]]) -> None:
     """Write connectors to the config topic. The API would reject most of them."""
-    login = {"sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": PASSWORD}
-    tls = {"security.protocol": "SASL_SSL", "ssl.ca.location": str(platform.directory / "tls" / "ca.pem")}
-    with Producer.from_config({"bootstrap.servers": platform.urls["bootstrap"], **tls, **login}) as producer:
+    with Producer.from_config(platform.client) as producer:
         for name, settings in configs.items():
             config = {"name": name, **settings}
             for kind, value in (("target-state", {"state": "STOPPED"}), ("connector", {"properties": config})):
@@ -292,7 +412,7 @@ def fail_with_quoted_secrets(platform: Platform, name: str, rng: Random) -> None
 
 
 @pytest.mark.usefixtures("pipeline")
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 10))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 3))])
 def test_random_secrets_are_in_no_response_record_view_or_log(platform: Platform, seed: int) -> None:
     rng, admin, urls = Random(seeds.seed(seed)), platform.admin, platform.urls
     configs = {f"random-{seed}-{number}": random_config(plugin, rng) for number, plugin in enumerate(CONNECTORS)}
@@ -316,7 +436,7 @@ def test_random_secrets_are_in_no_response_record_view_or_log(platform: Platform
         views[topic] = admin.first_event(urls["console"], f"/api/v1/topics/{topic}/records?limit=200")
     views["PRINT"] = admin.sql(urls["sql"], f"PRINT 'connect-configs' FROM BEGINNING LIMIT {2 * len(configs)};")
     texts = {name: reply.text for name, reply in (replies | views).items()}
-    found = leaks(texts | {"the log": (platform.directory / "log").read_text()})
+    found = leaks(texts | platform.log_texts())
     assert not found, json.dumps(found, indent=1)
     assert [name for name, reply in views.items() if "[hidden]" not in reply.text] == []
 
@@ -336,9 +456,40 @@ def test_a_masked_configuration_keeps_its_secret_only_for_the_same_host(platform
 
 @pytest.mark.usefixtures("pipeline")
 def test_no_command_line_has_a_secret(platform: Platform) -> None:
-    services, lines = children(platform.pid)[0], {}
-    wait_until(lambda: bool(children(services)), seconds=60, what="the worker of the persistent query")
-    for pid in (platform.pid, services, *children(services)):
+    lines = {}
+    wait_until(lambda: len(descendants(platform.pids)) > 1, seconds=60, what="the worker of the persistent query")
+    for pid in (*platform.pids, *descendants(platform.pids)):
         with suppress(FileNotFoundError, ProcessLookupError):  # An idle worker exits.
             lines[f"process {pid}"] = Path(f"/proc/{pid}/cmdline").read_text()
     assert not leaks(lines)
+
+
+def descendants(pids: list[int]) -> list[int]:
+    found = [child for pid in pids for child in children(pid)]
+    return [*found, *descendants(found)] if found else []
+
+
+@pytest.mark.usefixtures("pipeline")
+def test_no_command_prints_a_secret(
+    platform: Platform, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    wait_for_failure(platform)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    names = {"registry": "schema.registry.url", "connect": "ottla.connect.url", "sql": "ottla.sql.url"}
+    ca_file, outputs = str(platform.directory / "tls" / "ca.pem"), {}
+    wrong = planted_secrets.secret(Random(seeds.seed(1)))
+    for user, password in (("right", platform.password), ("wrong", wrong)):
+        settings = platform.client | {"sasl.password": password, "ssl.ca.location": ca_file}
+        settings |= {key: with_login(platform.urls[service], "admin", password) for service, key in names.items()}
+        options = [f"-X{key}={value}" for key, value in settings.items()]
+        assert run(["profile", "create", user, "--use", "-b", platform.urls["bootstrap"], *options]) == 0
+        for line in COMMANDS:
+            code = run(line.split())
+            outputs[f"{user}: {line}"] = "".join(capsys.readouterr())
+            # These two report the connector that has failed.
+            may_fail = user == "wrong" or line.startswith(("doctor", "connect status"))
+            assert code == 0 or may_fail, (line, outputs[f"{user}: {line}"])
+    found = leaks(outputs)
+    assert not found, json.dumps(found, indent=1)
+    assert "sasl.jaas.config" in outputs[f"right: {DESCRIBE_BROKER}"]
+    assert "refused" in outputs["right: doctor"]

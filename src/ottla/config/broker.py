@@ -228,6 +228,7 @@ class BrokerConfig(NodeRoles, frozen=True, kw_only=True):
             config = cls(**_components(read))
             _check(config, read)
         except ConfigError as error:
+            error.hide_secrets(properties)
             if not error.origin:
                 error.origin = (origins or {}).get(error.key, "")
             raise

@@ -169,8 +169,14 @@ def _in_force(key: ConfigKey, settings: Mapping[str, str]) -> Value:
 
 
 def _own_place(key: ConfigKey, value: Value, source: ConfigSource) -> ConfigSynonym:
-    text = None if key.sensitive else render_value(key.type, value)
-    return ConfigSynonym(name=key.name, value=text, source=source)
+    return ConfigSynonym(name=key.name, value=_shown(key, render_value(key.type, value)), source=source)
+
+
+def _shown(key: ConfigKey | None, text: str | None) -> str | None:
+    """Return nothing of a password or of an unknown key, and a URL without its password, which Kafka would show."""
+    if key is None or key.sensitive or text is None:
+        return None
+    return key.shown(text) if key.name.endswith((".url", ".endpoint")) and text else text
 
 
 def _default_place(key: ConfigKey) -> ConfigSynonym:
@@ -185,7 +191,6 @@ def _broker_places(name: str, layers: ConfigLayers) -> list[ConfigSynonym]:
     """
     names = broker_synonyms(name)
     key = broker_key(name)
-    hidden = key is None or key.sensitive
     searched: tuple[tuple[ConfigSource, Callable[[str], str | None]], ...] = (
         (ConfigSource.DYNAMIC_BROKER_CONFIG, layers.broker.get),
         (ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG, layers.cluster.get),
@@ -193,7 +198,7 @@ def _broker_places(name: str, layers: ConfigLayers) -> list[ConfigSynonym]:
         (ConfigSource.DEFAULT_CONFIG, _default_of),
     )
     places = [
-        ConfigSynonym(name=synonym, value=None if hidden else text, source=source)
+        ConfigSynonym(name=synonym, value=_shown(key, text), source=source)
         for source, find in searched
         for synonym in names
         if (text := find(synonym)) is not None
@@ -210,7 +215,7 @@ def _default_of(name: str) -> str | None:
 def _entry(key: ConfigKey, value: Value, synonyms: list[ConfigSynonym], *, read_only: bool) -> ConfigEntry:
     return ConfigEntry(
         name=key.name,
-        value=None if key.sensitive else render_value(key.type, value),
+        value=_shown(key, render_value(key.type, value)),
         source=synonyms[0].source if synonyms else ConfigSource.DEFAULT_CONFIG,
         read_only=read_only,
         sensitive=key.sensitive,

@@ -10,7 +10,7 @@ A line that begins with ``|`` continues the line before it. ``null`` means no de
 ``ottla.config.rules``.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from enum import Enum, IntEnum
 from typing import Final, NamedTuple
 
@@ -29,6 +29,13 @@ class ConfigError(Exception):
         self.origin = origin
         self.suggestion = suggestion
         super().__init__(key, message)
+
+    def hide_secrets(self, settings: Mapping[str, str]) -> None:
+        """Mask what the message quotes of the secrets in these settings."""
+        from ottla.masking.messages import without_secrets  # noqa: PLC0415 - only for errors
+
+        self.message = without_secrets(self.message, settings)
+        self.args = (self.key, self.message)
 
     def __str__(self) -> str:
         origin = f"{self.origin}: " if self.origin else ""

@@ -82,9 +82,9 @@ class Secrets:
         return {spelling: scopes[secret] for secret in ordered for spelling in spellings(secret)}
 
 
-def without_secrets(message: str, config: Mapping[str, str]) -> str:
-    """Return one message without the secrets of a configuration."""
-    return Secrets(config).mask(message)
+def without_secrets(message: str, config: Mapping[str, object]) -> str:
+    """Return one message without the secrets of a configuration. Those of clients may have values that are not text."""
+    return Secrets({name: value for name, value in config.items() if isinstance(value, str)}).mask(message)
 
 
 def without_credentials(message: str) -> str:

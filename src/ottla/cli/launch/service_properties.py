@@ -31,6 +31,8 @@ def with_https_settings(config: Mapping[str, str]) -> dict[str, str]:
     from ottla.services.security.settings import NAMESPACE, SERVER_KEYS, TLS_KEYS, TLS_PREFIX
 
     listener = config.get("listeners", "").strip().lower()
+    if "@" in listener or "?" in listener:  # They may introduce a secret, which later messages would quote.
+        raise ValueError("listeners: expected http://HOST:PORT or https://HOST:PORT, without a user or parameters")
     if not listener.startswith("https:"):
         if listener and (key := next((key for key in config if key.startswith(TLS_PREFIX)), None)):
             raise ValueError(f"{key} has no effect with listeners={listener}")

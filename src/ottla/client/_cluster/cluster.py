@@ -460,6 +460,8 @@ def is_broken_connection(error: PeerLost) -> bool:
 def parse_bootstrap(servers: str | Sequence[str]) -> tuple[tuple[str, int], ...]:
     """Parse addresses such as ``"a:9092,b"``; the port defaults to 9092. Raises ``ValueError``."""
     texts = servers.split(",") if isinstance(servers, str) else list(servers)
+    if any("@" in text for text in texts):  # Before the others: a comma in a password splits it.
+        raise ValueError("a bootstrap address cannot have USER:PASSWORD@: set sasl.username and sasl.password")
     addresses = tuple(_parse_address(text.strip()) for text in texts if text.strip())
     if not addresses:
         raise ValueError("no bootstrap address given")
@@ -472,5 +474,7 @@ def _parse_address(text: str) -> tuple[str, int]:
     if not colon or address.endswith("]"):
         host, port = address, str(DEFAULT_PORT)
     if not host or not port.isdigit() or not 0 < int(port) < 65536:
-        raise ValueError(f"{text!r} is not of the form HOST:PORT")
+        from ottla.masking.settings import masked_value  # noqa: PLC0415 - only for errors
+
+        raise ValueError(f"{masked_value('server', text)!r} is not of the form HOST:PORT")
     return host.strip("[]"), int(port)

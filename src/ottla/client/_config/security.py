@@ -129,7 +129,9 @@ def _check(config: Mapping[str, Any], limits: Mapping[str, Read]) -> None:
             try:
                 read(config[name])
             except ValueError as error:
-                raise ConfigError(f"{name}={config[name]!r}: {error}") from None
+                from ottla.masking.messages import without_secrets  # noqa: PLC0415 - only for errors
+
+                raise ConfigError(without_secrets(f"{name}={config[name]!r}: {error}", config)) from None
 
 
 def tls_settings(config: Mapping[str, Any]) -> Tls:

@@ -152,6 +152,16 @@ def _dialect(config: Mapping[str, Any], dialect: Dialect | None) -> Dialect:
 
 
 def _options(config: Mapping[str, Any], kind: Kind) -> dict[str, Any]:
+    try:
+        return _translated(config, kind)
+    except ConfigError as error:
+        from ottla.masking.messages import without_secrets  # noqa: PLC0415 - only for errors
+
+        error.args = (without_secrets(str(error), config),)
+        raise
+
+
+def _translated(config: Mapping[str, Any], kind: Kind) -> dict[str, Any]:
     table = _TABLES[kind]
     options: dict[str, Any] = {}
     left_out = list(without_effect(config))

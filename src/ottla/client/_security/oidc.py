@@ -24,7 +24,9 @@ class ClientCredentials:
     ) -> None:
         """``tls`` makes the context for an https URL. Raises ``ConfigError`` for an address that is not HTTP."""
         if not url.startswith(("https://", "http://")):
-            raise ConfigError(f"the token endpoint {url!r} is not an https:// URL")
+            from ottla.masking.settings import masked_invalid_url  # noqa: PLC0415 - only for errors
+
+            raise ConfigError(f"the token endpoint {masked_invalid_url(url)!r} is not an https:// URL")
         try:
             endpoint = Endpoint(parse_endpoint(url).url)
         except ValueError as error:
