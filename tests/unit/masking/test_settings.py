@@ -89,6 +89,11 @@ def test_a_number_in_json_can_be_a_secret() -> None:
     assert masked_value("any", '{"password": 123456, "port": 1}') == f'{{"password": {HIDDEN}, "port": 1}}'
 
 
+def test_an_error_may_name_a_reference_to_a_secret() -> None:
+    message = "${file:/etc/db.properties:pw} cannot be read"
+    assert without_secrets(message, {"db.password": "${file:/etc/db.properties:pw}"}) == message
+
+
 def test_a_setting_is_secret_by_its_type() -> None:
     assert masked_settings({"pin": "1234", "id": "1234"}, ["pin"]) == {"pin": HIDDEN, "id": "1234"}
 
