@@ -54,7 +54,8 @@ class Worker:
         self._restarted_at = -1
         """The offset up to which restart requests have been carried out."""
         self._changed = asyncio.Event()
-        self._changing = asyncio.Lock()
+        self._stopping: dict[TaskId, asyncio.Task[None]] = {}
+        """For the ``runners`` that are being stopped."""
         self._supervisor = Supervisor()
         self._member: asyncio.Task[None] | None = None
 
@@ -106,7 +107,9 @@ class Worker:
     async def revoked(self) -> None:
         """Stop all tasks."""
         self._assigned, self._leads, self._alone = frozenset(), False, False
-        await self._reconcile()
+        self._reconcile()
+        if self._stopping:
+            await asyncio.wait(self._stopping.values())
         await self._host.sink_offsets.wait_renewals()
 
     async def assigned(self, assignment: WorkerAssignment) -> None:
@@ -168,24 +171,30 @@ class Worker:
                 self._assigned, self._assigned_at = frozenset(self._all_tasks()), self._configs.offset
             elif self._leads and self._group is not None and any(map(self._is_resized, self._configs.connectors)):
                 self._group.rejoin()
-            await self._reconcile()
+            self._reconcile()
 
-    async def _reconcile(self) -> None:
+    def _reconcile(self) -> None:
         """Start the tasks that should run here, stop those that should not, and restart those whose settings have
-        changed or that are asked to."""
-        async with self._changing:
-            # The configurations may change again while tasks are stopping.
-            while ending := [runner for runner in self.runners.values() if self._has_to_stop(runner)]:
-                self._restarted_at = self._configs.offset
-                await asyncio.gather(*(runner.stop() for runner in ending))
-                for runner in ending:
-                    del self.runners[runner.task]
-            self._restarted_at = self._configs.offset
-            for task in filter(self._should_run, sorted(self._assigned - self.runners.keys())):
+        changed or that are asked to. A task that is slow to stop delays only the tasks of its own connector."""
+        for task, runner in self.runners.items():
+            if task not in self._stopping and self._has_to_stop(runner):
+                self._stopping[task] = self._supervisor.spawn(self._retire(runner), f"stop of task {task}")
+        self._restarted_at = self._configs.offset
+        busy = {task.connector for task in self._stopping}
+        for task in filter(self._should_run, sorted(self._assigned - self.runners.keys())):
+            if task.connector not in busy:
                 count = self._configs.task_counts[task.connector]
                 team = self._configs.teams.get(task.connector)
                 self.runners[task] = runner = Runner(task, count, self._config(task.connector), self._host, team)
                 runner.start(self._supervisor)
+
+    async def _retire(self, runner: Runner) -> None:
+        try:
+            await runner.stop()
+        finally:
+            del self._stopping[runner.task]
+        del self.runners[runner.task]
+        self._reconcile()
 
     def _has_to_stop(self, runner: Runner) -> bool:
         name, number = runner.task

@@ -15,7 +15,7 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.security.acls.model import Operation
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.quotas.cluster_quotas import ClusterQuotas, ProcessQuotas
-from ottla.services.quotas.fairness import FairSlots
+from ottla.services.quotas.fairness import CURRENT_USER, FairSlots
 from ottla.services.quotas.user_quota import READS
 from ottla.services.security.authors import AuthoredJob, Authors
 from ottla.services.security.callers import UNRESTRICTED, Caller, topic
@@ -167,7 +167,9 @@ class Engine:
         """Apply all commands, those of other servers too. Return True if the one with this number is applied."""
         if self.metastore.offset < number:
             await self._driver.catch_up()
-        await self.queries.reconcile(self.catalog)
+        user = CURRENT_USER.get()
+        own = [query_id for query_id, job in self.queries.running.items() if user in (None, job.specification.user)]
+        await self.queries.reconcile(self.catalog, own)
         return self.metastore.offset >= number
 
     # Commands
@@ -243,7 +245,8 @@ class Engine:
         accepted = await self._driver.submit(lambda: decision)
         if token in self.metastore.void:
             return None
-        await self.queries.reconcile(self.catalog)
+        replaced = () if change.query is None else (change.query.id,)
+        await self.queries.reconcile(self.catalog, (*change.terminated, *change.paused, *change.resumed, *replaced))
         await self.queries.clean_up(queries[query_id] for query_id in change.terminated)
         if dropped and isinstance(statement, nodes.Drop) and statement.delete_topic:
             await provisioning.delete_topic(dropped, self.cluster)
@@ -271,7 +274,7 @@ class Engine:
         while True:
             await self._changed.wait()
             self._changed.clear()
-            await self.queries.reconcile(self.catalog)
+            await self.queries.reconcile(self.catalog, awaited=())
 
     async def _provide_processing_log(self, select: Select, caller: Caller) -> None:
         """Create the stream over the processing log when a query first reads it. The caller needs Read on the log."""
@@ -400,7 +403,7 @@ class Engine:
             query = self.catalog.query_of(name)
             if self.catalog.has(table) and (query is None or self.queries.runs(query)):
                 break
-            await self.queries.reconcile(self.catalog)
+            await self.queries.reconcile(self.catalog, () if query is None else (query.id,))
         if query is None:
             raise SqlError(
                 f"{table.name} is not materialized by a persistent query, so it does not support pull queries. Add "

@@ -47,6 +47,8 @@ class PersistentQueries:
         self._cleanup = cleanup
         self._quotas = quotas
         self._reconciling = asyncio.Condition()
+        self._stopping: set[str] = set()
+        """The ids of the queries in ``running`` that are being stopped."""
         self._renewing = asyncio.Lock()
         self._supervisor = Supervisor()
         self._pruning = ThreadPoolExecutor(1, "prune")
@@ -65,42 +67,19 @@ class PersistentQueries:
     def runs(self, query: Query) -> bool:
         """Return True if this very query is running, and is not being stopped."""
         job = self.running.get(query.id)
-        return job is not None and not job.is_stopped and job.specification.query == query
+        return job is not None and query.id not in self._stopping and job.specification.query == query
 
-    async def reconcile(self, catalog: Catalog) -> None:
-        """Stop the queries that were terminated, start the new ones, and restart those that were changed or paused."""
+    async def reconcile(self, catalog: Catalog, awaited: Collection[str] | None = None) -> None:
+        """Stop the queries that were terminated, start the new ones, and restart those that were changed or paused.
+
+        A query may take long to stop, and continues to do so in the background. Wait only for those with the
+        ``awaited`` ids; by default for all.
+        """
         async with self._reconciling:
-            terminated_count = len(catalog.terminated)
-            wanted = {
-                query.id: PersistentSpecification(
-                    config=self._config,
-                    query=query,
-                    application_id=self.application_id(query),
-                    paused=query.id in catalog.paused,
-                    user=catalog.query_creators.get(query.id),
-                    restricted=query.id in catalog.restricted_queries,
-                )
-                for query in catalog.queries.values()
-            }
-            outdated = [
-                query_id
-                for query_id, job in self.running.items()
-                if job.is_stopped or job.specification != wanted.get(query_id)
-            ]
-            await self._stop(outdated)
-            self._cleanup.note_stopped(terminated_count)
-            if outdated or not self._has_pruned:
-                applications = {given.application_id for given in wanted.values()}
-                await asyncio.get_running_loop().run_in_executor(self._pruning, self._prune_state, applications)
-            self.running = {query_id: job for query_id, job in self.running.items() if query_id not in outdated}
-            for query_id, specification in wanted.items():
-                if query_id not in self.running:
-                    quota = self._quotas.of(specification.user, READS + WRITES)
-                    self.running[query_id] = job = RemotePersistentQuery(self._pool, specification, quota)
-                    self._supervisor.spawn(job.run(), f"query {query_id}")
-            if not self._has_background_tasks:
-                self._start_background_tasks()
-            self._reconciling.notify_all()
+            await self._update(catalog, needs_pruning=not self._has_pruned)
+            await self._reconciling.wait_for(
+                lambda: self._stopping.isdisjoint(self.running if awaited is None else awaited)
+            )
 
     async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Return when a condition on ``running`` holds."""
@@ -110,8 +89,48 @@ class PersistentQueries:
     async def stop(self) -> None:
         """Stop all queries."""
         async with self._reconciling:
-            await self._stop(list(self.running))
+            await asyncio.gather(*(job.stop() for job in self.running.values()))
             await self._supervisor.stop()
+
+    async def _update(self, catalog: Catalog, *, needs_pruning: bool) -> None:
+        """Start queries, and begin to stop others. The caller holds ``_reconciling``."""
+        self._reconciling.notify_all()
+        if needs_pruning:
+            queries = (*catalog.queries.values(), *(job.specification.query for job in self.running.values()))
+            applications = set(map(self.application_id, queries))
+            await asyncio.get_running_loop().run_in_executor(self._pruning, self._prune_state, applications)
+        wanted = {
+            query.id: PersistentSpecification(
+                config=self._config,
+                query=query,
+                application_id=self.application_id(query),
+                paused=query.id in catalog.paused,
+                user=catalog.query_creators.get(query.id),
+                restricted=query.id in catalog.restricted_queries,
+            )
+            for query in catalog.queries.values()
+        }
+        for query_id, job in self.running.items():
+            if query_id not in self._stopping and job.specification != wanted.get(query_id):
+                self._stopping.add(query_id)
+                self._supervisor.spawn(self._retire(query_id, catalog), f"stop of query {query_id}")
+        if self._stopping <= wanted.keys():
+            self._cleanup.note_stopped(len(catalog.terminated))
+        for query_id, specification in wanted.items():
+            if query_id not in self.running:
+                quota = self._quotas.of(specification.user, READS + WRITES)
+                self.running[query_id] = job = RemotePersistentQuery(self._pool, specification, quota)
+                self._supervisor.spawn(job.run(), f"query {query_id}")
+        if not self._has_background_tasks:
+            self._start_background_tasks()
+
+    async def _retire(self, query_id: str, catalog: Catalog) -> None:
+        """Stop a query. Then start its successor, or delete its local state."""
+        await self.running[query_id].stop()
+        async with self._reconciling:
+            self._stopping.remove(query_id)
+            del self.running[query_id]
+            await self._update(catalog, needs_pruning=query_id not in catalog.queries)
 
     def _start_background_tasks(self) -> None:
         self._has_background_tasks = True
@@ -131,9 +150,6 @@ class PersistentQueries:
         async with self._renewing:
             pass
         await self._cleanup.delete(application_ids)
-
-    async def _stop(self, query_ids: Collection[str]) -> None:
-        await asyncio.gather(*(self.running[query_id].stop() for query_id in query_ids))
 
     def _prune_state(self, applications: Collection[str]) -> None:
         """Delete the local state of all other queries, also if they were terminated while this server was down."""

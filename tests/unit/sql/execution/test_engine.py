@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from harness.sql_engine import OfflineEngine
 from ottla.client import NewTopic
 from ottla.formats.registry_client import RegistryClientError
+from ottla.services.security.callers import Caller
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.inserts import Record
 from ottla.sql.execution.persistent_queries import PersistentQueries
@@ -128,6 +129,32 @@ async def test_the_limit_on_persistent_queries_allows_replacements() -> None:
     assert "C" not in engine.admin.topics
     await engine.run("CREATE OR REPLACE STREAM b AS SELECT * FROM s WHERE n > 0;")
     await engine.run("DROP STREAM a; CREATE STREAM c AS SELECT * FROM s;")
+
+
+async def test_a_query_that_is_slow_to_stop_delays_no_other(
+    engine: OfflineEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(engine._executing, "_turn_seconds", 0)
+    pool: Any = Mock(**{"choose.side_effect": OSError("no worker")})
+    cleanup: Any = Mock(run=AsyncMock(), delete=AsyncMock())
+    engine.queries = PersistentQueries("", engine.cluster, pool, {}, cleanup, quotas=engine.quotas)
+    await engine.run("CREATE STREAM slow AS SELECT * FROM s;")
+    (slow,) = engine.queries.running.values()
+    committed = asyncio.Event()
+    monkeypatch.setattr(slow._job, "stop", lambda _: committed.wait())
+    try:
+        dropping = asyncio.create_task(engine.execute(parse("DROP STREAM slow;")[0], {}, Caller("ann", "ann", None)))
+        await asyncio.sleep(0)
+        async with asyncio.timeout(20):
+            await engine.run("CREATE STREAM other AS SELECT * FROM s; DROP STREAM other;")
+        assert not dropping.done()
+        assert list(engine.queries.running.values()) == [slow]
+        committed.set()
+        await dropping
+        assert not engine.queries.running
+    finally:
+        committed.set()
+        await engine.queries.stop()
 
 
 async def test_a_pull_query_waits_for_the_replacement_of_its_query(engine: OfflineEngine) -> None:
