@@ -480,7 +480,6 @@ def test_no_command_prints_a_secret(
     wrong = planted_secrets.secret(Random(seeds.seed(1)))
     for user, password in (("right", platform.password), ("wrong", wrong)):
         settings = platform.client | {"sasl.password": password, "ssl.ca.location": ca_file}
-        settings["schema.registry.ssl.truststore.location"] = ca_file
         settings |= {key: with_login(platform.urls[service], "admin", password) for service, key in names.items()}
         options = [f"-X{key}={value}" for key, value in settings.items()]
         assert run(["profile", "create", user, "--use", "-b", platform.urls["bootstrap"], *options]) == 0

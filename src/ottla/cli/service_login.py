@@ -58,7 +58,7 @@ def service_login(url: str, config: Mapping[str, Any]) -> ServiceLogin:
     if "security.protocol" not in config:
         return ServiceLogin()
     from ottla.client import parse_bootstrap
-    from ottla.client._internal import security_options
+    from ottla.client._internal import security_options, tls_settings
 
     host = urlsplit(url).hostname or ""
     brokers = [broker.lower() for broker, _ in parse_bootstrap(config["bootstrap.servers"])]
@@ -68,7 +68,9 @@ def service_login(url: str, config: Mapping[str, Any]) -> ServiceLogin:
     if not is_own or not (url.startswith("https:") or is_loopback(host)):
         return ServiceLogin()
     options = security_options(config)
-    return ServiceLogin(options.get("sasl"), options.get("tls"))
+    # A service may have HTTPS although its brokers have no TLS.
+    has_stores = url.startswith("https:") and any(key.startswith("ssl.") for key in config)
+    return ServiceLogin(options.get("sasl"), tls_settings(config) if has_stores else options.get("tls"))
 
 
 def registry_login(urls: str, config: Mapping[str, Any]) -> dict[str, Any]:
