@@ -24,6 +24,8 @@ PERSISTENT_QUERIES_MAX: Final = "ksql.query.persistent.active.limit"
 
 
 def _check_listener(url: str) -> None:
+    if "@" in url or "?" in url:  # The errors of urlsplit would quote a part of a secret.
+        raise ValueError("expected http://HOST:PORT or https://HOST:PORT, without a user or parameters")
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.port is None or parts.path.strip("/"):
         raise ValueError("expected http://HOST:PORT or https://HOST:PORT")

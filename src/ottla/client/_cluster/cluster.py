@@ -474,7 +474,6 @@ def _parse_address(text: str) -> tuple[str, int]:
     if not colon or address.endswith("]"):
         host, port = address, str(DEFAULT_PORT)
     if not host or not port.isdigit() or not 0 < int(port) < 65536:
-        from ottla.masking.settings import masked_value  # noqa: PLC0415 - only for errors
-
-        raise ValueError(f"{masked_value('server', text)!r} is not of the form HOST:PORT")
+        shown = f"{text.partition('?')[0]}?..." if "?" in text else text  # A parameter may be a secret.
+        raise ValueError(f"{shown!r} is not of the form HOST:PORT")
     return host.strip("[]"), int(port)
