@@ -413,7 +413,8 @@ class Log:
         self.abort_cleaning()
         self.truncations += 1
         with self._flush_lock:
-            self._lower_recovery_point(offset)
+            # Not only to ``offset``: after a crash in the next steps, the log may have no segment at all.
+            self._lower_recovery_point(0)
             # Last segment first: a crash in between then leaves a log that has only lost its end.
             for segment in reversed(self.segments):
                 self._delete_files([segment], now_ms)

@@ -227,6 +227,25 @@ def test_a_new_log_directory_keeps_its_name(tmp_path):
     assert (image / "new" / "data" / "meta.properties").exists()
 
 
+def test_a_power_cut_while_a_log_starts_over_leaves_it_online(tmp_path, batches):
+    (tmp_path / "data").mkdir()
+    disk = RecordingDisk(str(tmp_path / "data"))
+    store = open_store(disk.root, disk)
+    log = store.create(PARTITIONS[0], Uuid.random(Random(1)), CONFIG, now_ms=0)
+    batches.append(log, 3)
+    log.flush()
+    store.checkpoint_recovery_points()
+    before = len(disk.record)
+    log.truncate_fully_and_start_at(50)
+    kill(store)
+    for moment in range(before, len(disk.record) + 1):
+        image = str(tmp_path / f"image-{moment}")
+        PowerCut(disk.record[:moment]).write_image(image, Random(0), keep=0.0)
+        recovered = open_store(image, unsynced())
+        kill(recovered)
+        assert recovered.offline_logs == {}
+
+
 def noticed(*arguments: object, **options: object) -> list[str]:
     """Do the same as ``search``. An error while reading counts as a flaw too."""
     try:
