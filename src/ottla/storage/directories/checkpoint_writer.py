@@ -27,6 +27,8 @@ class Checkpointing:
 
     def __init__(self, held: LogTable) -> None:
         self._held = held
+        self._with_log_start = {directory.path: set(directory.log_starts) for directory in held.directories}
+        """For each log directory, the partitions that have an entry in its checkpoint of log start offsets."""
 
     def write_all_recovery_points(self) -> dict[str, OSError]:
         """Write the recovery points of all logs, the metadata log included."""
@@ -88,7 +90,19 @@ class Checkpointing:
             tiered = (log for log in self._held.logs_in(directory) if log.config.remote_storage_enable)
             starts |= {log.topic_partition: log.log_start_offset for log in tiered}
             if directory.locked:
+                self._sync_deleted_segments(directory, starts)
                 directory.write_log_starts(starts)
+                self._with_log_start[directory.path] = set(starts)
+
+    def _sync_deleted_segments(self, directory: LogDirectory, starts: Mapping[TopicPartition, int]) -> None:
+        """Make the deletion of segments durable for each log that loses its entry because they are gone.
+
+        Otherwise a power cut could bring the segments back, with nothing to hide their deleted records.
+        """
+        listed = self._with_log_start.get(directory.path, set())
+        for log in self._held.logs_in(directory):
+            if log.topic_partition in listed and log.topic_partition not in starts:
+                self._held.disk.sync_path(log.directory)
 
     def _logs_and_future_logs(self, directory: LogDirectory) -> tuple[Log, ...]:
         """Return the serving logs last: their offsets replace those of future logs of the same partition."""

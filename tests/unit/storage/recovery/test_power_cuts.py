@@ -246,6 +246,25 @@ def test_a_power_cut_while_a_log_starts_over_leaves_it_online(tmp_path, batches)
         assert recovered.offline_logs == {}
 
 
+def test_deleted_records_stay_deleted_when_retention_removes_their_segment(tmp_path, batches):
+    (tmp_path / "data").mkdir()
+    disk = RecordingDisk(str(tmp_path / "data"))
+    store = open_store(disk.root, disk)
+    log = store.create(PARTITIONS[0], Uuid.random(Random(1)), CONFIG, now_ms=0)
+    batches.append(log, 3)
+    log.roll(0)
+    log.flush()
+    log.advance_log_start(3)
+    store.checkpoint_log_starts()
+    assert log.retain(0, 3) == 1
+    store.checkpoint_log_starts()
+    kill(store)
+    PowerCut(disk.record).write_image(str(tmp_path / "image"), Random(0), keep=0.0)
+    recovered = open_store(str(tmp_path / "image"), unsynced())
+    kill(recovered)
+    assert recovered.logs[PARTITIONS[0]].log_start_offset == 3
+
+
 def noticed(*arguments: object, **options: object) -> list[str]:
     """Do the same as ``search``. An error while reading counts as a flaw too."""
     try:
