@@ -1,6 +1,6 @@
 """The connection of a command to a cluster: settings under Kafka's names, and the clients that use them.
 
-Settings are combined from these sources; later ones override earlier ones: the current profile,
+Settings are combined from these sources; later ones override earlier ones: the current profile, a JAAS file,
 ``KAFKA_BOOTSTRAP_SERVERS``, a profile named with ``--profile`` (or ``OTTLA_PROFILE``), ``--command-config``, a
 service's ``--config``, ``-X``, ``-b``, a service's ``-c``. A current profile with ``OWN_ADDRESSES_ONLY`` is left out if
 the other sources name other brokers.
@@ -109,17 +109,17 @@ def connect(
 
 def service_settings(name: str, path: str | None, assignments: Mapping[str, str]) -> dict[str, str]:
     """Return the settings of the running command, with a service's file and ``-c``. Raises ``ValueError``."""
-    config = _unresolved_service_settings(path, assignments)
+    config = _unresolved_service_settings(name, path, assignments)
     return resolved({key: value for key, value in config.items() if key != OWN_ADDRESSES_ONLY}, name)
 
 
-def uses_current_login(path: str | None, assignments: Mapping[str, str]) -> bool:
+def uses_current_login(name: str, path: str | None, assignments: Mapping[str, str]) -> bool:
     """Return True if a service takes its login from the current profile, which the running command has not named."""
     from ottla.client._internal import login_of
 
     current, _ = _profiles(click.get_current_context().params["profile"])
     # The profile may only refer to its login, so the settings are compared before they are resolved.
-    return bool(current) and login_of(_unresolved_service_settings(path, assignments)) == login_of(current)
+    return bool(current) and login_of(_unresolved_service_settings(name, path, assignments)) == login_of(current)
 
 
 def resolved(config: dict[str, str], service: str = "") -> dict[str, str]:
@@ -131,10 +131,10 @@ def resolved(config: dict[str, str], service: str = "") -> dict[str, str]:
     return resolve_client_settings(config, service)
 
 
-def _unresolved_service_settings(path: str | None, assignments: Mapping[str, str]) -> dict[str, str]:
+def _unresolved_service_settings(name: str, path: str | None, assignments: Mapping[str, str]) -> dict[str, str]:
     given = click.get_current_context().params
     own = ({} if path is None else _read_properties(path), assignments)
-    return _combined(given["bootstrap"], given["profile"], given["settings"], given["command_config"], own)
+    return _combined(given["bootstrap"], given["profile"], given["settings"], given["command_config"], own, name)
 
 
 def _combined(
@@ -143,6 +143,7 @@ def _combined(
     settings: Sequence[str],
     command_config: str | None,
     of_service: tuple[Mapping[str, str], Mapping[str, str]],
+    service: str = "",
 ) -> dict[str, str]:
     current, named = _profiles(profile)
     sources = [
@@ -157,11 +158,14 @@ def _combined(
     plain = _servers(DEFAULT_BOOTSTRAP) | current | {key: value for source in sources for key, value in source.items()}
     if len(plain) == 1:
         return plain
+    from ottla.cli.launch.client_references import login_from_jaas_file
     from ottla.client._internal import names_user, overridden
 
     is_bound = _is_bound(current)
     if is_bound and not _addresses(plain) <= _addresses(current):
         current, is_bound = {}, False
+    if names_user(current) and not any(map(names_user, sources)):
+        sources.insert(0, login_from_jaas_file(plain, service, is_required=False))
     config = overridden(_servers(DEFAULT_BOOTSTRAP), current, *sources)
     if not is_bound or any(map(names_user, sources)):
         config.pop(OWN_ADDRESSES_ONLY, None)

@@ -20,8 +20,10 @@ def resolve_client_settings(config: Mapping[str, str], service: str = "") -> dic
 
     Only a Connect worker keeps the settings of the providers, for its connectors.
     """
+    from ottla.client._internal import names_user
+
     resolved = _with_provided_values(config, service) if uses_providers(config) else dict(config)
-    return resolved | _login_from_jaas_file(resolved, service)
+    return resolved if names_user(resolved) else resolved | login_from_jaas_file(resolved, service, is_required=True)
 
 
 def _with_provided_values(config: Mapping[str, str], service: str) -> dict[str, str]:
@@ -38,26 +40,30 @@ def _with_provided_values(config: Mapping[str, str], service: str) -> dict[str, 
     return ConfigProviders(config).resolved(others)
 
 
-def _login_from_jaas_file(config: Mapping[str, str], service: str) -> dict[str, str]:
-    """Return ``sasl.jaas.config`` for a client that uses SASL, unless its settings name a user."""
+def login_from_jaas_file(config: Mapping[str, str], service: str, *, is_required: bool) -> dict[str, str]:
+    """Return ``sasl.jaas.config`` for a client that uses SASL. Raises ``ValueError``.
+
+    With ``is_required``, a file without the client's section is an error.
+    """
     variables = [name for name in (_OWN_JAVA_OPTIONS.get(service), "KAFKA_OPTS") if name and name in os.environ]
     # A schema registry has the settings of its Kafka clients with or without a prefix.
     client = {**config, **{key.removeprefix("kafkastore."): config[key] for key in config if "kafkastore." in key}}
     protocol = client.get("security.protocol", client.get("bootstrap.servers", ""))
     if not variables or not protocol.strip().upper().startswith("SASL_"):
         return {}
-    from ottla.client._internal import names_user
     from ottla.runtime.config_sources.jaas_file import LOGIN_CONFIG, read_jaas_file, system_properties
     from ottla.security.sasl.jaas import LOGIN_MODULES, format_jaas
 
     variable = next((name for name in variables if LOGIN_CONFIG in os.environ[name]), variables[0])
     properties = system_properties(os.environ[variable])
-    if names_user(config) or LOGIN_CONFIG not in properties:
+    if LOGIN_CONFIG not in properties:
         return {}
     try:
         modules = read_jaas_file(properties).get(CLIENT_SECTION)
     except ValueError as error:
         raise ValueError(f"{variable}: {error}") from None
+    if not modules and not is_required:
+        return {}
     if not modules:
         raise ValueError(
             f"{variable}: {properties[LOGIN_CONFIG]} has no section {CLIENT_SECTION}, and sasl.jaas.config is not set"

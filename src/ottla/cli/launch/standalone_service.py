@@ -61,7 +61,7 @@ def start_command(
 
         try:
             config = with_https_settings(service_settings(name, properties, assignments))
-            if name == "console" and uses_current_login(properties, assignments):
+            if name == "console" and uses_current_login(name, properties, assignments):
                 config = with_console_login(config)
             clients = _check_settings(name, config)
             listener_host, listener_port = listener_of(name, config.get("listeners", ""))

@@ -78,6 +78,19 @@ def test_a_client_without_a_user_has_that_of_the_jaas_file(monkeypatch: pytest.M
         login(SASL)
 
 
+def test_a_jaas_file_outranks_the_user_of_the_current_profile_but_not_of_a_named_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    settings = [f"-X{key}={value}" for key, value in (SASL | {"sasl.username": "admin", "sasl.password": "a"}).items()]
+    assert run(["profile", "create", "own", "-b", "127.0.0.1:1", *settings]) == 0
+    monkeypatch.setenv("KAFKA_OPTS", "-Djava.security.auth.login.config=jaas.conf")
+    Path("jaas.conf").write_text(f"KafkaClient {{ {jaas('SCRAM-SHA-512', username='bob', password='b')} }};")
+    assert login({}) == login(SASL) == ("bob", "b")
+    assert security_options(connect(None, "own", (), None).config)["sasl"].username == "admin"
+    Path("jaas.conf").write_text(f"KafkaServer {{ {jaas('PLAIN', username='node', password='n')} }};")
+    assert login({}) == ("admin", "a")
+
+
 @pytest.mark.parametrize(
     ("service", "variable", "prefix"),
     [("registry", "SCHEMA_REGISTRY_OPTS", "kafkastore."), ("sql", "KSQL_OPTS", ""), ("connect", "KAFKA_OPTS", "")],
