@@ -6,7 +6,8 @@ from typing import Final
 from ottla.config.key import ConfigError
 from ottla.config.listeners import parse_protocol_map
 from ottla.config.roles import NodeRoles
-from ottla.settings.references import references_in
+from ottla.settings.references import PROVIDERS, references_in
+from ottla.settings.values import parse_list
 
 _RESTRICTIONS: Final = (
     *("ssl.client.auth", "ssl.enabled.protocols", "ssl.cipher.suites", "ssl.principal.mapping.rules"),
@@ -52,11 +53,14 @@ def _check_references(config: NodeRoles) -> None:
     """Refuse a reference to a config provider in a credential, where its text would be the secret.
 
     `ottla start` has resolved those of its own configuration. Others are never resolved: a client that may change
-    settings could read the node's files and variables through them.
+    settings could read the node's files and variables through them. A provider's own value may resemble a reference,
+    so if the node has providers, only their names count.
     """
+    providers = parse_list(config.properties.get(PROVIDERS, ""))
     for key, value in config.properties.items():
         is_used = config.is_secured or key.startswith("ottla.")
-        if is_used and references_in(value) and re.match(_CREDENTIAL_KEY, key):
+        refers = any(not providers or reference["provider"] in providers for reference in references_in(value))
+        if is_used and refers and re.match(_CREDENTIAL_KEY, key):
             raise ConfigError(
                 key,
                 f"{key} has a reference of the form ${{PROVIDER:...}}, but config providers apply only to the static "

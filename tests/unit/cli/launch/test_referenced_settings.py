@@ -195,3 +195,10 @@ def test_a_faulty_file_is_named_without_its_passwords(
 def test_an_entry_keeps_any_names_and_passwords(options: dict[str, str]) -> None:
     entry = LoginModule("PlainLoginModule", options)
     assert parse_jaas(format_jaas(entry)) == [entry]
+
+
+def test_a_provided_secret_may_resemble_a_reference(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("NODE_SECRET", "ab${x:y}cd")
+    key = "listener.name.outer.plain.sasl.jaas.config"
+    entries = {"sasl.jaas.config": jaas("PLAIN", user_bob="b"), key: jaas("PLAIN", user_ann="${env:NODE_SECRET}")}
+    assert "ab${x:y}cd" in started(PROVIDERS | SASL | entries).properties[key]
