@@ -168,6 +168,8 @@ def _translated(config: Mapping[str, Any], kind: Kind) -> dict[str, Any]:
     for name, value in sorted(config.items(), key=lambda item: item[0] in _STRONGER):
         key = table.get(name)
         if key is None:
+            if name.startswith("ottla.") and _is_of_others(name):
+                continue  # The `ottla` command has written it into a profile.
             if _is_of_others(name):
                 left_out.append(name)
             elif not concerns_security(name):
