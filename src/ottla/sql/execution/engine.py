@@ -2,8 +2,8 @@
 of clients."""
 
 import asyncio
-from collections.abc import Awaitable, Mapping
-from contextlib import AsyncExitStack
+from collections.abc import Awaitable, Iterator, Mapping
+from contextlib import AsyncExitStack, contextmanager
 from functools import partial
 from typing import Any, Final
 from uuid import uuid4
@@ -11,6 +11,7 @@ from uuid import uuid4
 from msgspec.structs import replace
 
 from ottla.client import ErrorCode, KafkaError, Producer
+from ottla.model.machine import Decision
 from ottla.runtime.supervisor import Supervisor
 from ottla.security.acls.model import Operation
 from ottla.services.pool.pool import WorkerPool
@@ -117,6 +118,8 @@ class Engine:
         self._changed = asyncio.Event()
         self._driver = TopicDriver(_Followed(self.metastore, self._changed), commands, clients)
         self._executing = FairSlots(turn_seconds=TURN_SECONDS)
+        self._starting_query = asyncio.Lock()
+        self._topics_being_deleted: list[str] = []
         self._lookups = LookupPlans()
         self._authors = Authors(clients)
         self.quotas = ClusterQuotas("sql", clients, quotas, applies_quotas=bool(self.cluster.settings.security.methods))
@@ -234,7 +237,8 @@ class Engine:
         decision = self.metastore.decide(request, token, view)
         assert decision.response is not None
         change, queries = decision.response.change, dict(self.catalog.queries)
-        dropped = change.dropped and self.catalog.find(change.dropped)
+        deletes_topic = isinstance(statement, nodes.Drop) and statement.delete_topic
+        doomed = self.catalog.find(change.dropped) if change.dropped and deletes_topic else None
         authored = self.catalog.authored_by(change)
         await authorize_change(caller, statement, change, self.catalog, self.cluster)
         check_query_limit(change, caller.principal, self.catalog, self.cluster.settings.persistent_queries_max)
@@ -242,18 +246,55 @@ class Engine:
         if authored is not None and authored.sink is not None:
             decision = with_author(decision, await self._authors.author_of(caller, permissions_of(authored)))
         await self._provide(statement, change)
-        accepted = await self._driver.submit(lambda: decision)
-        if token in self.metastore.void:
-            return None
-        replaced = () if change.query is None else (change.query.id,)
-        await self.queries.reconcile(self.catalog, (*change.terminated, *change.paused, *change.resumed, *replaced))
-        await self.queries.clean_up(queries[query_id] for query_id in change.terminated)
-        if dropped and isinstance(statement, nodes.Drop) and statement.delete_topic:
-            await provisioning.delete_topic(dropped, self.cluster)
+        with self._reserving_topic(doomed):
+            accepted = await self._store(decision, change.query)
+            if token in self.metastore.void:
+                return None
+            sharing = set() if doomed is None else self._relations_on(doomed.topic)
+            replaced = () if change.query is None else (change.query.id,)
+            await self.queries.reconcile(self.catalog, (*change.terminated, *change.paused, *change.resumed, *replaced))
+            await self.queries.clean_up(queries[query_id] for query_id in change.terminated)
+            if doomed is not None:
+                await self._delete_topic(doomed, sharing)
         return accepted
+
+    async def _store(self, decision: Decision[TopicRecord, Accepted], query: Query | None) -> Accepted:
+        """Write a command, after the first offsets of its query."""
+        if query is None:
+            return await self._driver.submit(lambda: decision)
+        # A command that overtook this one could get the same query id, and with it these offsets.
+        async with self._starting_query:
+            if query.settings.get(OFFSET_RESET) == "latest" and query.id not in self.catalog.queries:
+                await provisioning.skip_history(query, self.queries.application_id(query), self.cluster)
+            return await self._driver.submit(lambda: decision)
+
+    @contextmanager
+    def _reserving_topic(self, doomed: Relation | None) -> Iterator[None]:
+        """Keep other commands from using the topic of a relation until it is deleted."""
+        if doomed is None:
+            yield
+            return
+        self._topics_being_deleted.append(doomed.topic)
+        try:
+            yield
+        finally:
+            self._topics_being_deleted.remove(doomed.topic)
+
+    async def _delete_topic(self, dropped: Relation, sharing: set[str]) -> None:
+        """``sharing`` are the relations that had the topic at the drop. Another server may have added one since."""
+        await self._driver.catch_up()
+        if self._relations_on(dropped.topic) - sharing:
+            kept = f"its topic {dropped.topic!r} is kept: a stream or table has been created over it meanwhile"
+            raise SqlError(f"{dropped.name} was dropped, but {kept}")
+        await provisioning.delete_topic(dropped, self.cluster)
+
+    def _relations_on(self, topic: str) -> set[str]:
+        return {name for name, known in self.catalog.definitions.items() if known.relation.topic == topic}
 
     async def _provide(self, statement: nodes.Statement, change: Change) -> None:
         query = change.query
+        if change.definition is not None and change.definition.relation.topic in self._topics_being_deleted:
+            raise SqlError(f"topic {change.definition.relation.topic!r} is being deleted by a DROP: retry in a moment")
         if isinstance(statement, nodes.CreateSource | nodes.CreateAs) and change.definition is not None:
             _check_options(statement.options, change.definition.relation.value_format.name)
         if isinstance(statement, nodes.CreateSource) and change.definition is not None:
@@ -262,8 +303,6 @@ class Engine:
             )
         elif isinstance(statement, nodes.CreateAs | nodes.InsertSelect) and query is not None:
             await provisioning.provide_sink(query, topic_options(statement.options), self.cluster)
-            if query.settings.get(OFFSET_RESET) == "latest" and query.id not in self.catalog.queries:
-                await provisioning.skip_history(query, self.queries.application_id(query), self.cluster)
 
     async def _revoke(self, job: AuthoredJob, reason: str) -> None:
         reason += f". A user with this permission can RESUME {job.name}, and becomes its author"

@@ -16,6 +16,7 @@ from ottla.client import NewTopic
 from ottla.formats.registry_client import RegistryClientError
 from ottla.services.security.callers import Caller
 from ottla.sql.errors import SqlError
+from ottla.sql.execution import provisioning
 from ottla.sql.execution.inserts import Record
 from ottla.sql.execution.persistent_queries import PersistentQueries
 from ottla.sql.execution.persistent_query import RunningQuery
@@ -155,6 +156,57 @@ async def test_a_query_that_is_slow_to_stop_delays_no_other(
     finally:
         committed.set()
         await engine.queries.stop()
+
+
+async def test_a_topic_that_is_being_deleted_gets_no_new_stream(
+    engine: OfflineEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def declare_meanwhile(_: object) -> None:
+        monkeypatch.setattr(engine.queries, "clean_up", AsyncMock())
+        with pytest.raises(SqlError, match="'SINGLE' is being deleted"):
+            await engine.run("CREATE STREAM single AS SELECT * FROM s;")
+
+    monkeypatch.setattr(engine._executing, "_turn_seconds", 0)
+    monkeypatch.setattr(engine.queries, "clean_up", declare_meanwhile)
+    await engine.execute(parse("DROP TABLE single DELETE TOPIC;")[0], {}, Caller("ann", "ann", None))
+    await engine.run("CREATE STREAM single AS SELECT * FROM s;")
+    assert "SINGLE" in engine.admin.topics
+
+
+async def test_a_topic_is_kept_if_another_server_has_declared_it_since_the_drop(
+    engine: OfflineEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def declare_elsewhere(_: object) -> None:
+        (parsed,) = parse("CREATE STREAM again (v INT) WITH (KAFKA_TOPIC='SINGLE', VALUE_FORMAT='JSON');")
+        await engine.driver.submit(lambda: engine.metastore.decide(Request(parsed)))
+
+    monkeypatch.setattr(engine.queries, "clean_up", declare_elsewhere)
+    with pytest.raises(SqlError, match="SINGLE was dropped, but its topic 'SINGLE' is kept"):
+        await engine.run("DROP TABLE single DELETE TOPIC;")
+    assert "SINGLE" in engine.admin.topics
+
+
+async def test_a_query_does_not_skip_the_history_of_one_that_is_created_at_the_same_time(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    engine, skipped = OfflineEngine(), []
+    await engine.run(f"{STREAM} CREATE STREAM t (id INT KEY, user STRING, n INT) WITH (FORMAT='JSON', PARTITIONS=2);")
+    (insert,) = parse("INSERT INTO t SELECT * FROM s;")
+
+    async def skip_slowly(_query: object, group: str, _cluster: object) -> None:
+        skipped.append(group)
+        for _ in range(100):
+            await asyncio.sleep(0)
+
+    monkeypatch.setattr(engine._executing, "_turn_seconds", 0)
+    monkeypatch.setattr(provisioning, "skip_history", skip_slowly)
+    latest, _ = await asyncio.gather(
+        engine.execute(insert, {"auto.offset.reset": "latest"}, Caller("ann", "ann", None)),
+        engine.execute(insert, {"auto.offset.reset": "earliest"}, Caller("bob", "bob", None)),
+    )
+    assert len(engine.catalog.queries) == 2
+    assert latest.change.query is not None
+    assert skipped == [latest.change.query.application]
 
 
 async def test_a_pull_query_waits_for_the_replacement_of_its_query(engine: OfflineEngine) -> None:
