@@ -78,10 +78,13 @@ async def _is_reading_statement(request: Request) -> bool:
 
 
 def _target(request: Request, roots: tuple[str, ...]) -> str:
-    """Return the path and query to forward. Dot segments, which a server may resolve, could leave the roots."""
+    """Return the path and query to forward. Dot segments, which a server may resolve, could leave the roots.
+
+    After `#`, the rest would not be sent, so the response would be that of another route.
+    """
     path: str = request.path_params["path"]
     segments = [segment.partition(";")[0] for segment in re.split(r"[/\\]", unquote(path))]
-    if path.partition("/")[0] not in roots or ".." in segments or not path.isascii():
+    if path.partition("/")[0] not in roots or ".." in segments or not path.isascii() or "#" in path:
         raise HttpError(404, f"not found: {path}")
     arguments = request.scope["query_string"].decode("ascii", "replace")
     return f"/{path}?{arguments}" if arguments else f"/{path}"

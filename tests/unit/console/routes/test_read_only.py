@@ -65,6 +65,10 @@ def test_a_path_cannot_leave_its_root(read_only: ConsoleApi, dots: str) -> None:
     assert read_only.error("GET", "connect/admin/loggers") == "404 not found: admin/loggers"
 
 
+def test_a_fragment_cannot_disguise_a_route(read_only: ConsoleApi) -> None:
+    assert read_only.error("GET", "connect/connectors/pg#/offsets").startswith("404 not found: connectors/pg#")
+
+
 def test_connector_secrets_are_masked(read_only: ConsoleApi) -> None:
     assert read_only.get("connect/connectors", expand="info") == {
         "path": "/connectors?expand=info",
