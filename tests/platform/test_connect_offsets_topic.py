@@ -90,6 +90,17 @@ def test_a_source_continues_when_its_offsets_move_between_topics(lines: Lines) -
     assert json.loads(value or b"")["position"] == len("".join(f"{number}\n" for number in range(30)))
 
 
+def test_a_reset_outlasts_the_return_to_an_earlier_topic(lines: Lines) -> None:
+    lines.append(3)
+    lines.configure(lines.offsets_topic)
+    lines.delivered()
+    lines.stop()
+    lines.configure(None)
+    lines.ask("DELETE", "/offsets")
+    lines.configure(lines.offsets_topic)
+    assert lines.positions() == []
+
+
 def test_a_running_source_changes_its_topic_only_if_no_offsets_have_to_move(lines: Lines) -> None:
     def change(offsets_topic: str | None) -> tuple[int, Any]:
         return lines.worker.ask("PATCH", f"/connectors/{lines.name}/config", {"offsets.storage.topic": offsets_topic})

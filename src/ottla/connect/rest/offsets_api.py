@@ -95,12 +95,12 @@ class OffsetsApi:
         from an earlier time. So both are overwritten, which is safe only while no task runs.
         """
         configs = self._connect.configs
-        if name not in configs.connectors or not self._connect.offsets.every(name):
+        if name not in configs.connectors or not self._is_source(name):
             return
         if configs.find(name).get(OFFSETS_TOPIC, "").strip() == properties.get(OFFSETS_TOPIC, "").strip():
             return
         async with _as_connector(name):
-            leaves_topic = self._own_topic(name, configs.find(name)) is not None
+            leaves_topic = await self._has_own_offsets(name)
             entered = self._own_topic(name, properties)
             outdated = [] if entered is None else await entered.read(name, settled=True)
         if not leaves_topic and not outdated:
@@ -115,6 +115,18 @@ class OffsetsApi:
         present = {partition_key(entry["partition"]) for entry in known}
         stale = [entry for entry in outdated if partition_key(entry["partition"]) not in present]
         await self._store(name, [*_deletions(stale), *(StoredOffset(**entry) for entry in known)], properties)
+
+    async def _has_own_offsets(self, name: str) -> bool:
+        """Return True if a source may have offsets in a topic of its own. Raises ``KafkaError`` and ``ConfigError``."""
+        has_copies = bool(self._connect.offsets.every(name))
+        try:
+            topic = self._own_topic(name, self._connect.configs.find(name))
+            return topic is not None and (has_copies or bool(await topic.read(name, settled=True)))
+        except (ConfigError, KafkaError) as error:
+            # A source that has never run may have named a topic that it cannot use.
+            if has_copies or (isinstance(error, KafkaError) and not is_rejection(error)):
+                raise
+            return False
 
     async def _source_offsets(self, name: str, *, settled: bool) -> list[Entry]:
         if settled:
