@@ -8,6 +8,7 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
+from ottla.cli.output.printing import say
 from ottla.settings.references import PROVIDERS, uses_providers
 
 CLIENT_SECTION: Final = "KafkaClient"
@@ -31,7 +32,6 @@ def _with_provided_values(config: Mapping[str, str], service: str) -> dict[str, 
         from ottla.connect.config.providers import resolve_worker_settings
 
         return resolve_worker_settings(config)
-    from ottla.cli.output.printing import say
     from ottla.runtime.config_sources.providers import ConfigProviders, stray_keys
 
     for key in stray_keys(config):
@@ -43,7 +43,7 @@ def _with_provided_values(config: Mapping[str, str], service: str) -> dict[str, 
 def login_from_jaas_file(config: Mapping[str, str], service: str, *, is_required: bool) -> dict[str, str]:
     """Return ``sasl.jaas.config`` for a client that uses SASL. Raises ``ValueError``.
 
-    With ``is_required``, a file without the client's section is an error.
+    Without ``is_required`` the client has another login, so only an entry for its mechanism counts.
     """
     variables = [name for name in (_OWN_JAVA_OPTIONS.get(service), "KAFKA_OPTS") if name and name in os.environ]
     # A schema registry has the settings of its Kafka clients with or without a prefix.
@@ -61,13 +61,18 @@ def login_from_jaas_file(config: Mapping[str, str], service: str, *, is_required
     try:
         modules = read_jaas_file(properties).get(CLIENT_SECTION)
     except ValueError as error:
-        raise ValueError(f"{variable}: {error}") from None
-    if not modules and not is_required:
+        if is_required:
+            raise ValueError(f"{variable}: {error}") from None
+        say(f"warning: {variable} has no effect: {error}")
+        return {}
+    wanted = LOGIN_MODULES.get(client.get("sasl.mechanism", "").strip().upper())
+    if not is_required and all(module.name != wanted for module in modules or ()):
+        if modules:
+            say(f"warning: {variable} has no effect: {CLIENT_SECTION} has no entry for the current profile's mechanism")
         return {}
     if not modules:
         raise ValueError(
             f"{variable}: {properties[LOGIN_CONFIG]} has no section {CLIENT_SECTION}, and sasl.jaas.config is not set"
         )
-    wanted = LOGIN_MODULES.get(client.get("sasl.mechanism", "").strip().upper())
     entry = next((module for module in modules if module.name == wanted), modules[0])
     return {"sasl.jaas.config": format_jaas(entry)}

@@ -87,8 +87,9 @@ def test_a_jaas_file_outranks_the_user_of_the_current_profile_but_not_of_a_named
     Path("jaas.conf").write_text(f"KafkaClient {{ {jaas('SCRAM-SHA-512', username='bob', password='b')} }};")
     assert login({}) == login(SASL) == ("bob", "b")
     assert security_options(connect(None, "own", (), None).config)["sasl"].username == "admin"
-    Path("jaas.conf").write_text(f"KafkaServer {{ {jaas('PLAIN', username='node', password='n')} }};")
-    assert login({}) == ("admin", "a")
+    for section in ("KafkaServer", "KafkaClient", "not a JAAS file {"):
+        Path("jaas.conf").write_text(f"{section} {{ {jaas('PLAIN', username='node', password='n')} }};")
+        assert login({}) == ("admin", "a")
 
 
 @pytest.mark.parametrize(
