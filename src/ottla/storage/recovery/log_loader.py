@@ -434,7 +434,7 @@ class _Loader:
         bases = [segment.base_offset for segment in self.segments]
         first = max(bisect_right(bases, self.hints.recovery_point) - 1, 0)
         if first:
-            self._cut_padding(self.segments[first - 1])
+            self._cut_padding(self.segments[first - 1], bases[first])
         verdicts = self._verify_from(first)
         end = verdicts[-1].next_offset
         kept = first + len(verdicts)
@@ -516,16 +516,19 @@ class _Loader:
         self.bytes_cut += surplus
         segment.cut(verdict.size)
 
-    def _cut_padding(self, segment: Segment) -> None:
+    def _cut_padding(self, segment: Segment, end_offset: int) -> None:
         """Cut the padding of the last segment below the recovery point, and have the file synced.
 
         All its batches were durable. But if it was sealed just before the crash, the cut of its padding may have been
-        lost, or not synced.
+        lost, or not synced. So may the cut after a failed append, which leaves a part of a batch behind ``end_offset``.
         """
         try:
             segment.next_offset()
         except CorruptLogError as error:
-            cut_room(segment, error.position)
+            if not cut_room(segment, error.position):
+                verdict = verify(segment, segment.base_offset)
+                if verdict.next_offset == end_offset:
+                    self._cut(segment, verdict)
         self.unsynced.append(segment.log_path)
 
     def _drop(self, segment: Segment) -> None:

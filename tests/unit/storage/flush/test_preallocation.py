@@ -164,6 +164,18 @@ def test_a_cut_that_was_lost_at_a_roll_is_made_good(log, open_log, batches, valu
     assert list(values_in(again).values()) == written
 
 
+def test_the_rest_of_a_failed_append_is_cut_from_a_sealed_segment(log, open_log, batches, values_in):
+    written = flush_often(log, batches, 3)
+    sealed = log.active_segment
+    log.roll(0)
+    log.release()
+    with open(sealed.log_path, "ab") as file:
+        file.write(batches.build(3, size=100)[0][:90])
+    again = open_log(config=log.config, recovery_point=3)
+    assert os.path.getsize(sealed.log_path) == sealed.size
+    assert list(values_in(again).values()) == written
+
+
 def test_a_preallocated_file_has_its_room_already(open_log, batches, values_in):
     log = open_log(config=LogConfig(segment_bytes=1_000_000, preallocate=True))
     written = flush_often(log, batches, 20)
