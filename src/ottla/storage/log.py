@@ -294,6 +294,8 @@ class Log:
         new = Segment(self.disk, self.directory, base, 0, index_interval_bytes=self.config.index_interval_bytes)
         for path in new.paths:
             self.disk.unlink_if_exists(path)
+        # Otherwise a power cut could bring the new segment back, and hide later records of the old one.
+        self._note_unsynced(self.directory)
         if not old.active:
             old.activate(self.config.segment_index_bytes)
             old.begin_tail(self.log_end_offset)

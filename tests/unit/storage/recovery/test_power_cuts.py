@@ -4,6 +4,7 @@ images.
 A seeded workload runs on a recording disk. ``OTTLA_CRASH_IMAGES`` sets how many images are built (default 300).
 """
 
+import errno
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -16,6 +17,7 @@ from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
 from ottla.storage.log import Log
 from ottla.storage.log_store import LogStore
+from ottla.storage.segments.segment import Segment
 from ottla.testing.crash_images import FaultyDisk, PowerCut, RecordingDisk, build_image, notes_before
 from ottla.wire.errors import KafkaError
 
@@ -263,6 +265,27 @@ def test_deleted_records_stay_deleted_when_retention_removes_their_segment(tmp_p
     recovered = open_store(str(tmp_path / "image"), unsynced())
     kill(recovered)
     assert recovered.logs[PARTITIONS[0]].log_start_offset == 3
+
+
+def test_the_segment_of_a_failed_roll_does_not_come_back(tmp_path, batches):
+    (tmp_path / "data").mkdir()
+    disk = RecordingDisk(str(tmp_path / "data"))
+    store = open_store(disk.root, disk)
+    log = store.create(PARTITIONS[0], Uuid.random(Random(1)), CONFIG, now_ms=0)
+    batches.append(log, 3)
+    log.flush()
+    with patch.object(Segment, "seal", side_effect=OSError(errno.ENOSPC, "full")), pytest.raises(OSError, match="full"):
+        log.roll(0)
+    batches.append(log, 2)
+    log.flush()
+    store.checkpoint_recovery_points()
+    kill(store)
+    for seed in range(20):
+        image = str(tmp_path / f"image-{seed}")
+        PowerCut(disk.record).write_image(image, Random(seed), keep=0.7)
+        recovered = open_store(image, unsynced())
+        kill(recovered)
+        assert [log.log_end_offset for log in recovered.logs.values()] == [5]
 
 
 def noticed(*arguments: object, **options: object) -> list[str]:
