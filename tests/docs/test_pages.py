@@ -87,6 +87,8 @@ def service(request: pytest.FixtureRequest, cluster_kind: str, tmp_path: Path) -
     node.stop()
 
 
+# `test_pages_in_sequence` runs the same pages. These two tests show that each also works by itself.
+@pytest.mark.soak
 @pytest.mark.parametrize(
     "page",
     [page for page in PAGES if page not in {DOCS / name for name in SERVICES} and page.name not in OWN_TESTS],
@@ -96,6 +98,7 @@ def test_page(page: Path, fresh: clusters.Cluster, tmp_path: Path) -> None:
     execute(page, tmp_path, {"bootstrap": fresh.bootstrap})
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize(("page", "service"), SERVICES.items(), indirect=["service"], ids=SERVICES)
 def test_page_of_a_service(page: str, service: dict[str, str], tmp_path: Path) -> None:
     execute(DOCS / page, tmp_path, service)
