@@ -27,8 +27,8 @@ _WELL_KNOWN: Final = frozenset((
 ))  # fmt: skip
 """Passwords of tutorials and test systems that are also frequent words of messages."""
 _PLAIN_WORD: Final = re.compile(r"[A-Z]?[a-z]{1,15}|[A-Z]{1,16}|\d{1,16}")
-_REFERENCE: Final = re.compile(r"\$\{[\w.-]++:[^{}]*+\}")
-"""A reference to a config provider only says where a secret is, and its errors have to name it."""
+_FAILED_REFERENCE: Final = re.compile(r"\$\{[\w.-]++:[^{}]*+\}(?= cannot be read)")
+"""A config provider's error has to say where the secret is. Elsewhere, such a text may be a password itself."""
 _CONTEXT_LENGTH: Final = 120
 _TRUNCATED_LENGTH_MIN: Final = 12
 
@@ -68,14 +68,14 @@ class Secrets:
         spans = list(_credentials(message))
         for spelling, scope in self._spellings.items():
             spans += _occurrences(message, spelling, scope)
-        return replaced(message, spans)
+        references = {match.span() for match in _FAILED_REFERENCE.finditer(message)}
+        return replaced(message, [span for span in spans if span not in references])
 
     @cached_property
     def _spellings(self) -> dict[str, _Scope]:
         secrets = set(self._others)
         for name, value in self._config.items():
-            if not _REFERENCE.fullmatch(value):
-                secrets |= secrets_in(name, value, is_whole=name in self._declared or is_secret(name))
+            secrets |= secrets_in(name, value, is_whole=name in self._declared or is_secret(name))
         shown = masked_settings(self._config, self._declared)
         values = [value for value in shown.values() if not any(other in value for other in self._others)]
         public = "\n".join([*shown, *values])

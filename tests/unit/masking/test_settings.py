@@ -94,6 +94,10 @@ def test_an_error_may_name_a_reference_to_a_secret() -> None:
     assert without_secrets(message, {"db.password": "${file:/etc/db.properties:pw}"}) == message
 
 
+def test_a_password_that_resembles_a_reference_is_masked() -> None:
+    assert without_secrets("${a9:Xk2!pq} is wrong", {"db.password": "${a9:Xk2!pq}"}) == f"{HIDDEN} is wrong"
+
+
 def test_a_setting_is_secret_by_its_type() -> None:
     assert masked_settings({"pin": "1234", "id": "1234"}, ["pin"]) == {"pin": HIDDEN, "id": "1234"}
 
