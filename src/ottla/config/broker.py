@@ -4,7 +4,7 @@ Invariants: every value satisfies the rule of its key; a setting that Kafka enfo
 ignored.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Self
 
 from msgspec import Struct
@@ -221,12 +221,17 @@ class BrokerConfig(NodeRoles, frozen=True, kw_only=True):
     metrics_access: MetricsAccess
 
     @classmethod
-    def parse(cls, properties: Mapping[str, str], origins: Mapping[str, str] | None = None) -> Self:
-        """Parse and check settings. ``origins`` has the source of each, for messages. Raises ``ConfigError``."""
+    def parse(
+        cls, properties: Mapping[str, str], origins: Mapping[str, str] | None = None, resolved: Collection[str] = ()
+    ) -> Self:
+        """Parse and check settings. ``origins`` has the source of each, for messages. Raises ``ConfigError``.
+
+        The values of the ``resolved`` keys are literal, even if they resemble a reference to a config provider.
+        """
         try:
             read = _Reader(properties)
             config = cls(**_components(read))
-            _check(config, read)
+            _check(config, read, resolved)
         except ConfigError as error:
             error.hide_secrets(properties)
             if not error.origin:
@@ -524,12 +529,12 @@ def _per_ip_overrides(text: str) -> dict[str, int]:
     return overrides
 
 
-def _check(config: BrokerConfig, read: _Reader) -> None:
+def _check(config: BrokerConfig, read: _Reader, resolved: Collection[str]) -> None:
     """Check the rules that concern several keys."""
     _check_roles(config)
     _check_advertised(config)
     _check_log(read)
-    check_security(config)
+    check_security(config, resolved)
     check_node_is_super_user(config, config.authorization)
     if config.network.connections_per_ip_max == 0 and not config.network.connections_per_ip_overrides:
         raise RequirementFailed(

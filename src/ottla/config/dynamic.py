@@ -83,6 +83,14 @@ def in_force(layers: ConfigLayers) -> Mapping[str, str]:
     }
 
 
+def parse_in_force(layers: ConfigLayers) -> BrokerConfig:
+    """Return the effective configuration. Raises ``ConfigError``."""
+    settings = in_force(layers)
+    # The start has resolved or refused every reference in the static settings.
+    static = {name for name, text in settings.items() if layers.static.get(name) == text}
+    return BrokerConfig.parse(settings, resolved=static)
+
+
 def _check_whole(after: Mapping[str, str], layers: ConfigLayers, *, per_broker: bool) -> BrokerConfig:
     changed = ConfigLayers(
         static=layers.static,
@@ -91,7 +99,7 @@ def _check_whole(after: Mapping[str, str], layers: ConfigLayers, *, per_broker: 
     )
     before, now = in_force(layers), in_force(changed)
     try:
-        config = BrokerConfig.parse(now)
+        config = parse_in_force(changed)
     except RequirementFailed as error:
         raise ConfigError(error.key, f"requirement failed: {error.message}") from error
     for name in _THREADS:

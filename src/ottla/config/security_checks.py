@@ -1,13 +1,13 @@
 """The rules that keep a node from starting with less security than its configuration asks for."""
 
 import re
+from collections.abc import Collection
 from typing import Final
 
 from ottla.config.key import ConfigError
 from ottla.config.listeners import parse_protocol_map
 from ottla.config.roles import NodeRoles
-from ottla.settings.references import PROVIDERS, references_in
-from ottla.settings.values import parse_list
+from ottla.settings.references import references_in
 
 _RESTRICTIONS: Final = (
     *("ssl.client.auth", "ssl.enabled.protocols", "ssl.cipher.suites", "ssl.principal.mapping.rules"),
@@ -30,10 +30,10 @@ def refuse_misspelt_restriction(unknown_key: str, origin: str) -> None:
         raise ConfigError(unknown_key, f"Unknown configuration: {unknown_key}", origin=origin, suggestion=suggestion)
 
 
-def check_security(config: NodeRoles) -> None:
+def check_security(config: NodeRoles, resolved: Collection[str]) -> None:
     """Check the settings of TLS and SASL, without opening a file. Raises ``ConfigError``."""
     _check_client_auth(config)
-    _check_references(config)
+    _check_references(config, resolved)
     if config.is_secured:
         from ottla.config.authentication import read_authentication  # noqa: PLC0415 - only with TLS or SASL
 
@@ -49,18 +49,16 @@ def check_protocols_kept(before: NodeRoles, after: NodeRoles) -> None:
             raise ConfigError("listener.security.protocol.map", message)
 
 
-def _check_references(config: NodeRoles) -> None:
+def _check_references(config: NodeRoles, resolved: Collection[str]) -> None:
     """Refuse a reference to a config provider in a credential, where its text would be the secret.
 
     `ottla start` has resolved those of its own configuration. Others are never resolved: a client that may change
     settings could read the node's files and variables through them. A provider's own value may resemble a reference,
-    so if the node has providers, only their names count.
+    so the ``resolved`` keys are exempt.
     """
-    providers = parse_list(config.properties.get(PROVIDERS, ""))
     for key, value in config.properties.items():
         is_used = config.is_secured or key.startswith("ottla.")
-        refers = any(not providers or reference["provider"] in providers for reference in references_in(value))
-        if is_used and refers and re.match(_CREDENTIAL_KEY, key):
+        if is_used and key not in resolved and references_in(value) and re.match(_CREDENTIAL_KEY, key):
             raise ConfigError(
                 key,
                 f"{key} has a reference of the form ${{PROVIDER:...}}, but config providers apply only to the static "

@@ -19,11 +19,13 @@ HOST_OR_PORT: Final = "--host or --port"
 class Settings:
     """Settings from several sources, added in order of rising precedence, each with its origin."""
 
-    __slots__ = ("origins", "values")
+    __slots__ = ("origins", "resolved", "values")
 
     def __init__(self) -> None:
         self.values: dict[str, str] = {}
         self.origins: dict[str, str] = {}
+        self.resolved: set[str] = set()
+        """The keys whose references to config providers have been replaced."""
 
     def add(self, values: Mapping[str, str], origin: str) -> None:
         """Add one source; its values replace those added before."""

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from ottla.config.broker import BrokerConfig
 from ottla.config.describe import ConfigLayers
-from ottla.config.dynamic import in_force
+from ottla.config.dynamic import parse_in_force
 from ottla.config.key import ConfigError
 from ottla.config.security_checks import check_protocols_kept
 from ottla.metadata.delta import ImageDelta
@@ -47,7 +47,7 @@ class DynamicConfig:
         while cluster or broker:
             layers = ConfigLayers(static=self._static.properties, cluster=cluster, broker=broker)
             try:
-                config = BrokerConfig.parse(in_force(layers))
+                config = parse_in_force(layers)
                 check_protocols_kept(self._static, config)
                 return config
             except ConfigError as error:

@@ -214,7 +214,7 @@ def _prepare(options: StartOptions, cleanup: ExitStack) -> Start:
         options = options._replace(assignments=options.assignments + security.assignments)
     if environment is not None:
         environment.report(settings)
-    config = BrokerConfig.parse(settings.values, settings.origins)
+    config = BrokerConfig.parse(settings.values, settings.origins, settings.resolved)
     warn_without_effect(settings)
     check_stays_secured(config)
     if options.brokers > 1:

@@ -39,6 +39,7 @@ def resolve_references(settings: Settings) -> None:
         settings.values.update(ConfigProviders(of_node).resolved(of_node))
     except SettingError as error:
         raise ConfigError(error.key, str(error), origin=settings.origins.get(error.key, "")) from None
+    settings.resolved.update(key for key, value in of_node.items() if settings.values[key] != value)
 
 
 def sasl_listeners(values: Mapping[str, str]) -> list[str]:

@@ -53,7 +53,7 @@ def started(file: Mapping[str, str], variables: Mapping[str, str] | None = None)
     environment = StartEnvironment(variables or {}, is_requested=False)
     settings = read_settings(None, None, None, path, (), environment=environment)
     environment.report(settings)
-    return BrokerConfig.parse(settings.values, settings.origins)
+    return BrokerConfig.parse(settings.values, settings.origins, settings.resolved)
 
 
 def plain_options(config: BrokerConfig) -> dict[str, Mapping[str, str]]:
@@ -202,3 +202,18 @@ def test_a_provided_secret_may_resemble_a_reference(monkeypatch: pytest.MonkeyPa
     key = "listener.name.outer.plain.sasl.jaas.config"
     entries = {"sasl.jaas.config": jaas("PLAIN", user_bob="b"), key: jaas("PLAIN", user_ann="${env:NODE_SECRET}")}
     assert "ab${x:y}cd" in started(PROVIDERS | SASL | entries).properties[key]
+
+
+@pytest.mark.parametrize("listener", ["outer", "inner-1"])
+def test_a_misspelt_provider_at_run_time_does_not_become_a_password(
+    listener: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("NODE_SECRET", "ab${x:y}cd")
+    provided = {"listener.name.outer.plain.sasl.jaas.config": jaas("PLAIN", user_ann="${env:NODE_SECRET}")}
+    config = started(PROVIDERS | SASL | provided | {"sasl.jaas.config": jaas("PLAIN", user_bob="b")})
+    layers = ConfigLayers(static=config.properties, cluster={}, broker={})
+    key = f"listener.name.{listener}.plain.sasl.jaas.config"
+    check_broker_settings({key: jaas("PLAIN", user_eve="e")}, layers, per_broker=True)
+    with pytest.raises(ConfigError, match="config providers apply only to the static") as refusal:
+        check_broker_settings({key: jaas("PLAIN", user_eve="${evn:PW}")}, layers, per_broker=True)
+    assert refusal.value.key == key
