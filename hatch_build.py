@@ -1,6 +1,6 @@
-"""Compiles the record scanner where a C compiler is at hand; without one the wheel is pure Python and does the same.
+"""Compiles the record scanner and the column loops if there is a C compiler; otherwise the wheel is pure Python.
 
-`src/ottla/records/scan.py` is Python; `scan.pxd` beside it has the types that let Cython make C of it. `OTTLA_PURE=1`
+Each of these modules is Python; a `.pxd` file beside it has the types that let Cython make C of it. `OTTLA_PURE=1`
 leaves it at that. `python hatch_build.py` compiles in place, for a checkout.
 """
 
@@ -19,55 +19,58 @@ try:
 except ImportError:  # compiling in place needs no build backend
     BuildHookInterface = object
 
-MODULE = "ottla.records.scan"
-SOURCE = "src/ottla/records/scan.py"
+PACKAGE = "src/ottla/records"
+MODULES = {
+    "scan": {"boundscheck": False, "wraparound": False, "initializedcheck": False},
+    "columns": {},
+}
+"""The compiled modules, with their own directives."""
 DIRECTIVES = {
     "language_level": 3,
-    "boundscheck": False,
-    "wraparound": False,
-    "initializedcheck": False,
     # Its annotations are for Python; the types for C are in the .pxd.
     "annotation_typing": False,
 }
 
 
 class CannotCompile(Exception):
-    """Why there is no compiled scanner."""
+    """Why there is no compiled module."""
 
 
 class ScannerHook(BuildHookInterface):
-    """Adds the extension to the wheel."""
+    """Adds the extensions to the wheel."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         if self.target_name != "wheel" or os.environ.get("OTTLA_PURE"):
             return
         root = Path(self.root)
-        directory = root / Path(SOURCE).parent if version == "editable" else Path(tempfile.mkdtemp())
+        directory = root / PACKAGE if version == "editable" else Path(tempfile.mkdtemp())
         try:
-            extension = compile_scanner(root, directory)
+            extensions = [compile_module(name, root, directory) for name in MODULES]
         except CannotCompile as reason:
             self.app.display_warning(f"ottla is built as pure Python: {reason}")
             return
         if version != "editable":
-            build_data["force_include"][str(extension)] = f"ottla/records/{extension.name}"
+            for extension in extensions:
+                build_data["force_include"][str(extension)] = f"ottla/records/{extension.name}"
             build_data["pure_python"] = False
             build_data["infer_tag"] = True
 
 
-def compile_scanner(root: Path, directory: Path) -> Path:
-    """Compile the scanner of the checkout at ``root`` into ``directory``. Raises ``CannotCompile``."""
+def compile_module(name: str, root: Path, directory: Path) -> Path:
+    """Compile a module of the checkout at ``root`` into ``directory``. Raises ``CannotCompile``."""
     try:
         from Cython.Compiler.Main import compile_single
         from Cython.Compiler.Options import CompilationOptions, default_options
     except ImportError as error:
         raise CannotCompile(f"no Cython ({error})") from error
-    extension = directory / f"scan{sysconfig.get_config_var('EXT_SUFFIX')}"
+    extension = directory / f"{name}{sysconfig.get_config_var('EXT_SUFFIX')}"
     with tempfile.TemporaryDirectory() as scratch:
-        c_file = Path(scratch) / "scan.c"
-        options = CompilationOptions(default_options, output_file=str(c_file), compiler_directives=DIRECTIVES)
-        result = compile_single(str(root / SOURCE), options, full_module_name=MODULE)
+        c_file = Path(scratch) / f"{name}.c"
+        directives = DIRECTIVES | MODULES[name]
+        options = CompilationOptions(default_options, output_file=str(c_file), compiler_directives=directives)
+        result = compile_single(str(root / PACKAGE / f"{name}.py"), options, full_module_name=f"ottla.records.{name}")
         if result.num_errors:
-            raise CannotCompile("Cython refuses scan.py")
+            raise CannotCompile(f"Cython refuses {name}.py")
         built = Path(scratch) / extension.name
         command = [
             *shlex.split(sysconfig.get_config_var("LDSHARED") or "cc -shared"),
@@ -88,4 +91,5 @@ def compile_scanner(root: Path, directory: Path) -> Path:
 
 if __name__ == "__main__":
     here = Path(__file__).resolve().parent
-    print(compile_scanner(here, here / Path(SOURCE).parent))
+    for module in MODULES:
+        print(compile_module(module, here, here / PACKAGE))

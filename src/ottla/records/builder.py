@@ -1,6 +1,7 @@
 """Build record batches, for producers, the coordinators and the controller."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import groupby, repeat
 from struct import Struct
 from typing import Final
 
@@ -18,6 +19,7 @@ from ottla.records.batch import (
     TRANSACTIONAL_FLAG,
     Codec,
 )
+from ottla.records.columns import COMPILED, encode_records
 from ottla.records.compression import compress
 from ottla.records.crc import crc32c
 from ottla.records.reader import Header, Record
@@ -29,6 +31,8 @@ __all__ = ["NO_LEADER_EPOCH", "RECORD_OVERHEAD_MAX", "BatchBuilder", "batch_of_o
 NO_LEADER_EPOCH: Final = -1
 RECORD_OVERHEAD_MAX: Final = 21
 """The most bytes that a record without headers takes in addition to key and value."""
+RUN_RECORDS_MIN: Final = 7
+"""Fewer records are cheaper to ``append`` one by one than to ``extend`` with."""
 
 _PREFIX: Final = Struct(">qiibI")
 _COVERED: Final = Struct(">hiqqqhii")
@@ -94,8 +98,8 @@ class BatchBuilder:
             | (LOG_APPEND_TIME_FLAG if log_append_time is not None else 0)
             | (DELETE_HORIZON_FLAG if delete_horizon is not None else 0)
         )
-        self._head = b""
-        """The records of the first ``extend``. They are often the whole batch, and are not copied here."""
+        self._head: bytes | bytearray = b""
+        """The records of ``fill`` or the first ``extend``. They are often the whole batch, and are not copied."""
         self._body = bytearray()
         self._headers: Iterable[Header] = ()
         self._packed_headers = b""
@@ -181,6 +185,26 @@ class BatchBuilder:
         self._delta += len(values)
         self.count += len(values)
 
+    def fill(
+        self,
+        timestamps: Sequence[int],
+        keys: Sequence[bytes | None] | None,
+        values: Sequence[bytes | None],
+        headers: Mapping[int, Sequence[Header]],
+    ) -> None:
+        """Add columns of records to a new builder without a delete horizon. ``headers`` are by record index."""
+        assert self._base_timestamp is None
+        if not values:
+            return
+        if not COMPILED:
+            self._fill_by_runs(timestamps, keys, values, headers)
+            return
+        self._head = encode_records(timestamps, keys, values, _header_column(headers, len(values)))
+        self._base_timestamp = timestamps[0]
+        self._max_timestamp = max(max(timestamps), NO_TIMESTAMP)  # noqa: PLW3301 - unpacking would copy the column
+        self.count = len(values)
+        self._delta = self.count - 1
+
     def build(self) -> bytes:
         """Return the batch. More records can be added afterwards, for a larger batch."""
         body: bytes | bytearray = self._head + self._body if self._body else self._head
@@ -204,6 +228,28 @@ class BatchBuilder:
             crc32c(body, crc32c(covered)),
         )
         return b"".join((prefix, covered, body))
+
+    def _fill_by_runs(
+        self,
+        timestamps: Sequence[int],
+        keys: Sequence[bytes | None] | None,
+        values: Sequence[bytes | None],
+        headers: Mapping[int, Sequence[Header]],
+    ) -> None:
+        """Do the same as ``fill``. This is faster than ``encode_records`` if that is not compiled."""
+        if not headers and timestamps.count(timestamps[0]) == len(values) >= RUN_RECORDS_MIN:
+            self.extend(timestamps[0], keys, values)
+            return
+        start = 0
+        all_headers = map(headers.get, range(len(values)), repeat(())) if headers else repeat(())
+        for (timestamp, shared), run in groupby(zip(timestamps, all_headers, strict=False)):
+            end = start + len(list(run))
+            if end - start >= RUN_RECORDS_MIN:
+                self.extend(timestamp, None if keys is None else keys[start:end], values[start:end], shared)
+            else:
+                for index in range(start, end):
+                    self.append(timestamp, None if keys is None else keys[index], values[index], shared)
+            start = end
 
 
 def build_batch(
@@ -266,6 +312,22 @@ def record_size_max(key: bytes | None, value: bytes | None, headers: Iterable[He
     """Return an upper limit for the size of a record in a batch."""
     size = RECORD_OVERHEAD_MAX + len(key or b"") + len(value or b"")
     return size + (len(_pack_headers(headers)) if headers else 0)
+
+
+def _header_column(headers: Mapping[int, Sequence[Header]], count: int) -> list[bytes] | None:
+    """Return the encoded headers of each of ``count`` records, or None if none has any."""
+    if not headers:
+        return None
+    previous: Sequence[Header] = ()
+    packed = _pack_headers(previous)
+    column = [packed] * count
+    for index, own in headers.items():
+        # Neighbouring records often have the same headers, which are encoded once.
+        if own != previous:
+            previous = own
+            packed = _pack_headers(own)
+        column[index] = packed
+    return column
 
 
 def _pack_headers(headers: Iterable[Header]) -> bytes:

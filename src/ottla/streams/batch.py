@@ -4,9 +4,8 @@ import gc
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from itertools import chain, groupby, repeat
+from itertools import groupby, repeat
 from math import ceil
-from operator import attrgetter
 from types import FunctionType, ModuleType
 from typing import Any, Final, Generic, TypeVar
 
@@ -14,6 +13,7 @@ from msgspec import Struct
 
 from ottla.formats.framing import Part, has_schema_header, without_schema_headers
 from ottla.formats.serdes import Serde
+from ottla.records.columns import has_null, take, total_size
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -135,7 +135,7 @@ class Input(Struct, frozen=True):
 
     def size_bytes(self) -> int:
         """Return the size of the keys and values."""
-        return sum(sum(map(len, filter(None, column))) for column in (self.keys, self.values))
+        return total_size(self.keys) + total_size(self.values)
 
     def offset_at(self, index: int) -> int:
         """Return the position of a consumer that has processed the records before ``index``."""
@@ -179,12 +179,21 @@ class CompositeKeySerde(HeaderSerde, frozen=True, kw_only=True):
 
 
 class BulkSerde(Serde, frozen=True, kw_only=True):
-    """A serde that deserializes a column without nulls faster than its items.
+    """A serde that converts a column without nulls faster than its items, and with the same results.
 
-    If ``deserialize_all`` raises any exception, each item is deserialized on its own.
+    If one of these functions raises any exception, each item is converted on its own.
     """
 
+    serialize_all: Callable[[list[Any]], list[Any]]
     deserialize_all: Callable[[list[Any]], list[Any]]
+
+
+def convert_present(convert_all: Callable[[list[Any]], list[Any]], column: list[Any]) -> list[Any]:
+    """Apply a function of a ``BulkSerde`` to the items of a column that are not None."""
+    if not has_null(column):
+        return convert_all(column)
+    results = iter(convert_all([item for item in column if item is not None]))
+    return [None if item is None else next(results) for item in column]
 
 
 def drop_schema_headers(parts: Iterable[Part], column: list[Headers] | None) -> list[Headers] | None:
@@ -241,7 +250,12 @@ def _concatenate(parts: list[Output]) -> Output:
 
 
 def _column(parts: Sequence[Input | Output], name: str) -> Any:
-    return getattr(parts[0], name) and list(chain.from_iterable(map(attrgetter(name), parts)))
+    if getattr(parts[0], name) is None:
+        return None
+    column = []
+    for part in parts:
+        column += getattr(part, name)
+    return column
 
 
 def _headers(parts: Sequence[Input | Output]) -> list[Headers] | None:
@@ -251,4 +265,4 @@ def _headers(parts: Sequence[Input | Output]) -> list[Headers] | None:
 
 
 def _chosen(column: list[Any] | None, indexes: Sequence[int]) -> Any:
-    return None if column is None else [column[index] for index in indexes]
+    return None if column is None else take(column, indexes)

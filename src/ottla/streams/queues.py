@@ -15,8 +15,18 @@ from typing import Any, Final
 
 from ottla.formats.framing import Part, has_schema_header
 from ottla.formats.serdes import STRING, Serde
+from ottla.records.columns import has_null
 from ottla.services.errors import is_bad_record
-from ottla.streams.batch import Batch, BulkSerde, Headers, HeaderSerde, Input, drop_schema_headers, joined
+from ottla.streams.batch import (
+    Batch,
+    BulkSerde,
+    Headers,
+    HeaderSerde,
+    Input,
+    convert_present,
+    drop_schema_headers,
+    joined,
+)
 from ottla.streams.durations import timestamp_ms
 from ottla.streams.timestamps import FutureTimestamps, date_by_successors
 from ottla.streams.topology import Source, walk
@@ -201,7 +211,7 @@ class InputQueue:
         undated: list[int] = []
         if (extract := self._source.timestamp) is not None:
             extracted = timestamps = _converted(lambda value: timestamp_ms(extract(value)), values, note)
-            if None in extracted:
+            if has_null(extracted):
                 undated = [index for index, timestamp in enumerate(extracted) if timestamp is None]
             for index in undated:
                 timestamps[index] = records.timestamps[index]
@@ -239,9 +249,9 @@ def _deserialized(
     if read_record is not None and headers is not None and has_schema_header(part, headers):
         records = [None if data is None else (data, own) for data, own in zip(column, headers, strict=True)]
         return _converted(lambda record: read_record(part, *record), records, fail)
-    if isinstance(serde, BulkSerde) and None not in column:
+    if isinstance(serde, BulkSerde):
         with suppress(Exception):  # Its record is found below.
-            return serde.deserialize_all(column)
+            return convert_present(serde.deserialize_all, column)
     # The method saves a call for each record; the serde also takes other buffers.
     return _converted(bytes.decode if serde is STRING else serde.deserialize, column, fail)
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import importlib.util
-import sys
 from array import array
+from importlib import import_module
 from itertools import pairwise
 from pathlib import Path
 from types import ModuleType
@@ -14,14 +13,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from harness.compiled_modules import PACKAGE, load_compiled, load_pure
 from ottla.records import scan as installed
 from ottla.records.batch import BATCH_OVERHEAD, LOG_APPEND_TIME_FLAG, BatchHeader, read_header
 from ottla.records.builder import BatchBuilder
 from ottla.records.errors import CorruptRecord
 from ottla.records.reader import read_header_fields, records_of
-
-ROOT = Path(__file__).resolve().parents[3]
-SOURCE = ROOT / "src/ottla/records/scan.py"
 
 maybe_bytes = st.none() | st.binary(max_size=200)
 headers = st.lists(st.tuples(st.text(max_size=8), maybe_bytes), max_size=3)
@@ -38,32 +35,14 @@ headers_of_batches = st.fixed_dictionaries(
 )
 
 
-def load(path: Path) -> ModuleType:
-    spec = importlib.util.spec_from_file_location("ottla.records.scan", path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
-
-
 @pytest.fixture(scope="module")
 def pure() -> ModuleType:
-    return load(SOURCE)
+    return load_pure("scan")
 
 
 @pytest.fixture(scope="module")
 def compiled(tmp_path_factory: pytest.TempPathFactory) -> ModuleType:
-    """Compiled just now: an extension that lies about may be of yesterday's source."""
-    sys.path.insert(0, str(ROOT))
-    try:
-        from hatch_build import CannotCompile, compile_scanner
-    finally:
-        sys.path.remove(str(ROOT))
-    try:
-        return load(compile_scanner(ROOT, tmp_path_factory.mktemp("compiled")))
-    except CannotCompile as reason:
-        pytest.skip(str(reason))
+    return load_compiled("scan", tmp_path_factory.mktemp("compiled"))
 
 
 def build(rows: list[Any]) -> tuple[BatchHeader, bytes]:
@@ -193,9 +172,10 @@ def test_gathers_nothing_from_outside(
             module.gather(memoryview(bytes(8)), array("i", starts), array("i", sizes))
 
 
-def test_the_extension_in_place_is_of_this_source() -> None:
-    path = Path(str(installed.__file__))
+@pytest.mark.parametrize("name", ["scan", "columns"])
+def test_the_extension_in_place_is_of_this_source(name: str) -> None:
+    path = Path(str(import_module(f"ottla.records.{name}").__file__))
     if path.suffix == ".py":
-        pytest.skip("the scanner runs as Python here")
-    newest = max(SOURCE.stat().st_mtime, SOURCE.with_suffix(".pxd").stat().st_mtime)
+        pytest.skip("the module runs as Python here")
+    newest = max((PACKAGE / f"{name}{suffix}").stat().st_mtime for suffix in (".py", ".pxd"))
     assert path.stat().st_mtime >= newest, "compile it anew: python hatch_build.py"

@@ -6,7 +6,7 @@ batch is refused as too large, it is split, and its receipts follow their record
 
 import asyncio
 from collections.abc import Callable, Generator, Sequence
-from itertools import groupby, pairwise, repeat
+from itertools import pairwise, repeat
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
 
 SEQUENCE_MODULUS: Final = 2**31
 NO_PRODUCER: Final = (-1, -1)
-FEW: Final = 6
-"""Up to this number of records are encoded one by one, which is cheaper than a bulk call."""
 
 
 class RecordMetadata(Struct, frozen=True, gc=False):
@@ -372,25 +370,7 @@ class Batch:
             base_sequence=self.sequence,
             transactional=self._transactional,
         )
-        keys, values, timestamps = self.keys, self.values, self.timestamps
-        if len(values) <= FEW:
-            all_keys = keys or repeat(None, len(values))
-            for index, (timestamp, key, value) in enumerate(zip(timestamps, all_keys, values, strict=True)):
-                builder.append(timestamp, key, value, self.headers.get(index, ()))
-            return builder.build()
-        position, count = 0, len(values)
-        if not self.headers and timestamps.count(timestamps[0]) == count:
-            builder.extend(timestamps[0], keys, values)
-            return builder.build()
-        all_headers = map(self.headers.get, range(count), repeat(())) if self.headers else repeat(())
-        for (timestamp, headers), run in groupby(zip(timestamps, all_headers, strict=False)):
-            end = position + len(list(run))
-            if end - position > FEW:
-                builder.extend(timestamp, None if keys is None else keys[position:end], values[position:end], headers)
-            else:
-                for index in range(position, end):
-                    builder.append(timestamp, None if keys is None else keys[index], values[index], headers)
-            position = end
+        builder.fill(self.timestamps, self.keys, self.values, self.headers)
         return builder.build()
 
 

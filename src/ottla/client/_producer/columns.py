@@ -33,5 +33,5 @@ def serialized(
     """Return columns as bytes, checked; keys are None if no record has one."""
     if keys is not None:
         keys = keys if key_serializer is None else list(map(key_serializer, keys))
-        keys = None if keys.count(None) == len(keys) else checked(keys, "key")
+        keys = None if keys[0] is None and keys.count(None) == len(keys) else checked(keys, "key")
     return keys, checked(values if value_serializer is None else list(map(value_serializer, values)), "value")

@@ -43,6 +43,7 @@ from ottla.client._serde import Serializer
 from ottla.client._serializers import Serializers
 from ottla.model import TopicPartition
 from ottla.records.builder import RECORD_OVERHEAD_MAX, record_size_max
+from ottla.records.columns import has_null, indexes_by_value, take
 from ottla.records.reader import Header
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -565,15 +566,15 @@ class Producer:
         route = await self._ready(topic)
         if partition is not None:
             self._router.choose(route, None, partition)
+        elif keys is not None and self._router.plain and len(route.queues) == 1:
+            partition = 0
         elif keys is not None or not self._router.plain:
             chosen = self._router.choose_many(route, keys, len(values))
-            if None in chosen:
+            if has_null(chosen):
                 chosen = self._router.stick_among(route, chosen, values)
-            for number in dict.fromkeys(chosen):
-                mine = [index for index, target in enumerate(chosen) if target == number]
-                part_keys = None if keys is None else [keys[index] for index in mine]
-                part = metadata.chosen(mine)
-                await self._add_run(topic, part_keys, [values[index] for index in mine], number, part)
+            for number, indexes in indexes_by_value(chosen).items():
+                part_keys = None if keys is None else take(keys, indexes)
+                await self._add_run(topic, part_keys, take(values, indexes), number, metadata.chosen(indexes))
             return
         await self._add_run(topic, keys, values, partition, metadata)
 

@@ -1,7 +1,7 @@
 """A record as the program passes it in: its forms, its checks, and the sizes of many records."""
 
 from collections.abc import Mapping, Sequence
-from itertools import accumulate, repeat
+from itertools import accumulate
 from operator import add
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -11,6 +11,7 @@ from ottla.client._producer.accumulator import RecordMetadata
 from ottla.client._producer.batch import Delivery
 from ottla.client._producer.record_fields import header_fault
 from ottla.records.builder import record_size_max
+from ottla.records.columns import is_binary, running_sizes, take
 from ottla.records.reader import Header
 
 Headers = Sequence[Header] | Mapping[str, bytes | None]
@@ -53,12 +54,14 @@ def as_bytes(content: Any, what: str) -> bytes:
 
 
 def checked(column: Sequence[Any], what: str) -> Sequence[bytes | None]:
-    if PLAIN.issuperset(map(type, column)):
+    if is_binary(column):
         return column
     return [None if element is None else as_bytes(element, what) for element in column]
 
 
 def header_pairs(headers: Headers) -> tuple[Header, ...]:
+    if type(headers) is tuple:  # The test for a mapping is slow.
+        return headers
     return tuple(headers.items() if isinstance(headers, Mapping) else headers)
 
 
@@ -79,8 +82,8 @@ class ColumnMetadata(NamedTuple):
 
     def chosen(self, indexes: Sequence[int]) -> "ColumnMetadata":
         timestamps, headers, own, delivery = self
-        own = None if own is None else [own[index] for index in indexes]
-        return ColumnMetadata([timestamps[index] for index in indexes], headers, own, delivery)
+        own = None if own is None else take(own, indexes)
+        return ColumnMetadata(take(timestamps, indexes), headers, own, delivery)
 
 
 def with_header_sizes(ends: Sequence[int], own_headers: Sequence[Sequence[Header]]) -> list[int]:
@@ -103,16 +106,4 @@ def ends_of(
     keys: Sequence[bytes | None] | None, values: Sequence[bytes | None], headers: Sequence[Header]
 ) -> Sequence[int]:
     """Return the running total of the records' sizes: ``ends[n]`` is an upper bound for the first n + 1 records."""
-    overhead = _overhead(headers)
-    try:
-        sizes = list(map(len, values))  # type: ignore[arg-type]  # a null is what the exception is for
-        if keys is not None:
-            sizes = list(map(add, map(len, keys), sizes))  # type: ignore[arg-type]
-    except TypeError:
-        sizes = [len(value or b"") for value in values]
-        if keys is not None:
-            sizes = [size + len(key or b"") for size, key in zip(sizes, keys, strict=True)]
-    if sizes.count(sizes[0]) == len(sizes):
-        size = sizes[0] + overhead
-        return range(size, size * len(sizes) + 1, size)
-    return list(accumulate(map(add, sizes, repeat(overhead))))
+    return running_sizes(keys, values, _overhead(headers))

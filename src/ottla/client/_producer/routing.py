@@ -23,6 +23,7 @@ from ottla.client._producer.partitioner import (
 )
 from ottla.client._producer.record_fields import partition_of
 from ottla.model import TopicPartition
+from ottla.records.columns import has_null
 
 
 class Route(Struct):
@@ -88,7 +89,7 @@ class Router:
     def choose_many(self, route: Route, keys: Sequence[bytes | None] | None, count: int) -> Sequence[int | None]:
         """Return the partition number of each of ``count`` records; ``None`` for the sticky partition."""
         partitions = len(route.queues)
-        if self._partition_of is default and keys is not None and None not in keys:
+        if self._partition_of is default and keys is not None and not has_null(keys):
             return partitions_for_keys(keys, partitions)  # type: ignore[arg-type]  # no nulls among them
         of, name = self._partition_of, route.known.name
         return [of(name, key, partitions) for key in (repeat(None, count) if keys is None else keys)]

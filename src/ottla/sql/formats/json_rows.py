@@ -6,6 +6,7 @@ Invariant: the typed decoder of ``ObjectReader`` accepts only records for which 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Decimal
+from itertools import starmap
 from math import isfinite
 from operator import attrgetter
 from typing import Annotated, Any, Final
@@ -63,8 +64,7 @@ def json_writer(layout: Layout) -> Write:
         fields = dict(zip(names, row, strict=True))
         return encode_decimals(fields if prepare is None else prepare(fields))
 
-    has_other_keys = any(part.kind == "map" and part.key.kind != "string" for part in layout.type.walk())
-    if any(map(_ESCAPED.search, names)) or has_other_keys or (prepare and layout.part == "key"):
+    if not _fits_struct(layout) or (prepare and layout.part == "key"):
         return write_prepared
     record = _struct_class(dict.fromkeys(names, Any))
     # ``msgspec`` writes NaN and infinity as null.
@@ -82,6 +82,26 @@ def json_writer(layout: Layout) -> Write:
         return write_prepared(row) if nests_doubles and b"null" in data else data
 
     return write
+
+
+def json_bulk_writer(layout: Layout, write: Write) -> Callable[[list[Row]], list[bytes | None]]:
+    """Return the function that gives the results of ``write`` for wrapped values, without a Python call for each.
+
+    It raises ``TypeError`` if a map has the key NULL.
+    """
+    if not _fits_struct(layout):
+        return lambda rows: list(map(write, rows))
+    record = _struct_class({column.name: Any for column in layout.columns})
+    has_doubles = any(part.kind == "float64" for part in layout.type.walk())
+
+    def write_all(rows: list[Row]) -> list[bytes | None]:
+        encoded = map(encode_decimals, starmap(record, rows))
+        if not has_doubles:
+            return list(encoded)
+        # A null may stand for NaN or infinity.
+        return [write(row) if b"null" in data else data for row, data in zip(rows, encoded, strict=True)]
+
+    return write_all
 
 
 class ObjectReader:
@@ -119,8 +139,12 @@ class ObjectReader:
 
     def read_all(self, column: list[bytes]) -> list[Row]:
         """Read records without a Python call for each. Raises one of ``FAILURES`` if any needs the lenient path."""
+        attributes = [f"field_{index}" for index in range(self._count)]
+        if self._count > 1 and not self._untyped:
+            # Each struct is freed at once, so that the next one reuses its memory.
+            return list(map(attrgetter(*attributes), map(self._decode, column)))
         records = list(map(self._decode, column))
-        fields = [map(attrgetter(f"field_{index}"), records) for index in range(self._count)]
+        fields = [map(attrgetter(attribute), records) for attribute in attributes]
         for index, coerce in self._untyped:
             fields[index] = map(coerce, fields[index])
         return list(zip(*fields, strict=True)) if fields else [()] * len(records)
@@ -150,6 +174,12 @@ class ObjectReader:
             return _reject
         types = {self._spellings[column.name.upper()]: _typed(column.type) or Any for column in self._columns}
         return Decoder(_struct_class(types | dict.fromkeys(self._other_names, Raw)), float_hook=Decimal).decode
+
+
+def _fits_struct(layout: Layout) -> bool:
+    """Return True if ``msgspec`` can write the names of the columns, and the keys of their maps."""
+    has_other_keys = any(part.kind == "map" and part.key.kind != "string" for part in layout.type.walk())
+    return not has_other_keys and not any(_ESCAPED.search(column.name) for column in layout.columns)
 
 
 def _reject(data: bytes) -> Struct:

@@ -5,7 +5,10 @@ bytes no row: for a key without columns, a single NULL that is not wrapped, and 
 be read raises an error for which ``services.errors.is_bad_record`` is true.
 """
 
+import struct
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from itertools import starmap
 from typing import Any, Final
 
 from ottla.formats import serdes as java
@@ -16,8 +19,8 @@ from ottla.sql.errors import SqlError
 from ottla.sql.formats.coercion import FAILURES
 from ottla.sql.formats.delimited import delimited_reader, delimited_writer
 from ottla.sql.formats.envelopes import avro_envelope_readers, json_envelope_reader
-from ottla.sql.formats.json_rows import ObjectReader, json_reader, json_writer
-from ottla.sql.formats.layout import Layout, OnFraction, registered_layouts
+from ottla.sql.formats.json_rows import ObjectReader, json_bulk_writer, json_reader, json_writer
+from ottla.sql.formats.layout import Layout, OnFraction, Row, registered_layouts
 from ottla.sql.formats.registered import (
     RowReaders,
     registered_readers,
@@ -38,6 +41,7 @@ _KAFKA: Final[Mapping[Kind, Serde]] = {
     "bytes": java.BYTES,
     "timestamp": java.LONG,
 }
+_NUMBER_FORMATS: Final[Mapping[Kind, str]] = {"int32": ">i", "int64": ">q", "float64": ">d", "timestamp": ">q"}
 
 
 def key_serde(
@@ -116,8 +120,7 @@ def _serde(layout: Layout, topic: str, schemas: Schemas | None, needed: Sequence
         case "JSON":
             _check_map_keys(layout, strings_only=False)
             if layout.part == "value" and not layout.is_unwrapped:
-                write, reader = json_writer(layout), ObjectReader(columns, layout.on_fraction)
-                return BulkSerde("json", write, reader.read, deserialize_all=reader.read_all)  # type: ignore[arg-type]
+                return _json_objects(layout, columns)
             write, read = json_writer(layout), json_reader(layout, columns)
         case "PROTOBUF_NOSR":
             _check_map_keys(layout, strings_only=False)
@@ -131,6 +134,13 @@ def _serde(layout: Layout, topic: str, schemas: Schemas | None, needed: Sequence
 
 def _registered(layout: Layout, write: Callable[[Any], Any], readers: RowReaders) -> Serde:
     return HeaderSerde(layout.format.name.lower(), write, readers.read, deserialize_record=readers.read_record)
+
+
+def _json_objects(layout: Layout, needed: Sequence[Column]) -> Serde:
+    write: Callable[[Any], Any] = json_writer(layout)
+    reader = ObjectReader(needed, layout.on_fraction)
+    write_all = json_bulk_writer(layout, write)
+    return BulkSerde("json", write, reader.read, serialize_all=write_all, deserialize_all=reader.read_all)
 
 
 def _kafka(layout: Layout, copies: int) -> Serde:
@@ -152,10 +162,25 @@ def _kafka(layout: Layout, copies: int) -> Serde:
     def write(row: Sequence[Any]) -> Any:
         return None if row[0] is None else serialize(row[0])
 
-    def read_all(items: list[bytes]) -> list[tuple[Any, ...]]:
-        return [(value,) * copies for value in map(deserialize, items)]
+    if copies != 1:
+        return Serde("kafka", write, read)
+    if column.type.kind in _NUMBER_FORMATS:
+        read_all = partial(_unpack_all, struct.Struct(_NUMBER_FORMATS[column.type.kind]))
+    else:
+        read_all = partial(_single_columns, bytes.decode if serde is java.STRING else deserialize)
 
-    return BulkSerde("kafka", write, read, deserialize_all=read_all)
+    def write_all(rows: list[Row]) -> list[bytes]:
+        return list(starmap(serialize, rows))  # Each of these serializers raises an exception for NULL.
+
+    return BulkSerde("kafka", write, read, serialize_all=write_all, deserialize_all=read_all)
+
+
+def _unpack_all(number: struct.Struct, items: list[bytes]) -> list[Row]:
+    return list(map(number.unpack, items))
+
+
+def _single_columns(deserialize: Callable[[bytes], Any], items: list[bytes]) -> list[Row]:
+    return list(zip(map(deserialize, items)))
 
 
 def _check_map_keys(layout: Layout, *, strings_only: bool) -> None:

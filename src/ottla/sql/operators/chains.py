@@ -33,6 +33,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
+from ottla.records.columns import take
 from ottla.sql.codegen.code import any_null
 from ottla.sql.codegen.expressions import emit, row_function
 from ottla.sql.codegen.source import FunctionSource
@@ -230,7 +231,7 @@ def _assemble(batch: Batch, keys: list[Any] | None, rows: list[Any], kept: list[
         return Batch(batch.keys if keys is None else keys, rows, batch.timestamps, batch.headers, batch.offsets)
 
     def chosen(column: list[Any] | None) -> Any:
-        return None if column is None else [column[index] for index in kept]
+        return None if column is None else take(column, kept)
 
     keys = chosen(batch.keys) if keys is None else keys
     return Batch(keys, rows, chosen(batch.timestamps), chosen(batch.headers), chosen(batch.offsets))

@@ -7,12 +7,14 @@ continues with the next.
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from math import inf
 from types import CoroutineType
 from typing import Any, Protocol
 
 from ottla.formats.serdes import Serde
-from ottla.streams.batch import Batch, Output
+from ottla.records.columns import has_null
+from ottla.streams.batch import Batch, BulkSerde, Output, convert_present
 from ottla.streams.errors import TopologyError, serialization_error
 from ottla.streams.operators.interruption import Interruption
 from ottla.streams.operators.pieces import DueResults, Pieces
@@ -163,6 +165,9 @@ class Context:
         self, serde: Serde, batch: Batch, column: list[Any], description: str
     ) -> tuple[Batch, list[bytes | None]]:
         """Serialize a column. Return the records for which that succeeded, and the bytes."""
+        if isinstance(serde, BulkSerde):
+            with suppress(Exception):  # Its record is found below.
+                return batch, convert_present(serde.serialize_all, column)
         serialize = serde.serialize
         results: list[bytes | None] = []
         failed: list[int] = []
@@ -184,12 +189,11 @@ class Context:
 
     def drop_nulls(self, batch: Batch, column: list[Any], reason: str) -> Batch:
         """Return the records for which a column is not None."""
-        for item in column:
-            if item is None:
-                nulls = [index for index, item in enumerate(column) if item is None]
-                self.drop(reason, batch, nulls)
-                return batch.without(nulls)
-        return batch
+        if not has_null(column):
+            return batch
+        nulls = [index for index, item in enumerate(column) if item is None]
+        self.drop(reason, batch, nulls)
+        return batch.without(nulls)
 
 
 def reject_coroutine(result: object) -> None:

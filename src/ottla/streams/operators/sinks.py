@@ -1,11 +1,11 @@
 """Operators that write topics: they serialize records and hand them to the task as ``Output``."""
 
-from collections import defaultdict
 from collections.abc import Callable
 from typing import Any
 
 from ottla.formats.framing import Part
 from ottla.formats.serdes import BYTES, Serde
+from ottla.records.columns import indexes_by_value
 from ottla.streams.batch import Batch, CompositeKeySerde, Output, drop_schema_headers
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.hints import OutputTypeCheck
@@ -41,10 +41,7 @@ class TopicRouter(Operator):
     def process(self, batch: Batch) -> None:
         context = self._context
         batch, topics = context.apply(self._topic_of, batch, batch.values)
-        indexes = defaultdict(list)
-        for index, topic in enumerate(topics):
-            indexes[topic].append(index)
-        for topic, chosen in indexes.items():
+        for topic, chosen in indexes_by_value(topics).items():
             key, value = output_serde(self._key, topic, "key"), output_serde(self._value, topic, "value")
             records = batch.chosen(chosen)
             self._types.observe(records.values, topic)

@@ -211,6 +211,6 @@ class Intake:
 
 def input_of(batch: RecordBatch) -> Input:
     """Return a batch as a task takes it."""
-    columns = list(batch.keys), list(batch.values), list(batch.timestamps), list(batch.offsets)
+    columns = batch.keys.to_list(), batch.values.to_list(), batch.timestamps.tolist(), batch.offsets.tolist()
     headers = batch.headers
     return Input(batch.topic, *columns, batch.next_offset, headers if any(headers) else None)

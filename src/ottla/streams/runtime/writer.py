@@ -3,7 +3,6 @@
 With exactly-once all three are parts of one transaction.
 """
 
-from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from operator import itemgetter
 from random import Random
@@ -21,6 +20,7 @@ from ottla.client import (
     TopicPartition,
 )
 from ottla.client._internal import partition_function
+from ottla.records.columns import indexes_by_value
 from ottla.runtime.logging import get_logger
 from ottla.streams.batch import Headers
 from ottla.streams.errors import TopologyError
@@ -69,9 +69,7 @@ class Writer:
             if partitions is None:
                 await self._send(producer, output, None)
                 continue
-            indexes = defaultdict(list)
-            for index, partition in enumerate(partitions):
-                indexes[partition].append(index)
+            indexes = indexes_by_value(partitions)
             for partition, chosen in indexes.items():
                 await self._send(producer, output if len(indexes) == 1 else output.chosen(chosen), partition)
 
@@ -176,18 +174,28 @@ class Writer:
     ) -> Receipt:
         """Send changes to a changelog. Return the receipt of the last one."""
         # In the order of their times, which takes the least room and effort to write.
-        keys, values, timestamps = zip(*sorted(changes, key=itemgetter(2)), strict=True)
-        if len(keys) > 1:
-            columns = list(keys[:-1]), list(values[:-1]), list(timestamps[:-1])
-            output = Output(place.topic, *columns, [headers] * (len(keys) - 1) if headers else None)
-            await self._send(producer, output, place.partition)
+        ordered = sorted(changes, key=itemgetter(2))
+        last_key, last_value, last_timestamp = ordered.pop()
+        if ordered:
+            keys = [key for key, _, _ in ordered]
+            values = [value for _, value, _ in ordered]
+            timestamps = [timestamp for _, _, timestamp in ordered]
+            await producer.send_columns(
+                place.topic,
+                keys,
+                values,
+                timestamps,
+                partition=place.partition,
+                headers=headers,
+                delivery=self._delivery,
+            )
         receipt = await producer.send_soon(
             place.topic,
-            values[-1],
-            key=keys[-1],
+            last_value,
+            key=last_key,
             partition=place.partition,
             headers=headers,
-            timestamp_ms=timestamps[-1],
+            timestamp_ms=last_timestamp,
         )
         receipt.count_in(self._delivery)
         return receipt
