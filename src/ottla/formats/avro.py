@@ -18,6 +18,7 @@ from ottla.formats.python_values import plain
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 from ottla.formats.schema_files import schema_text
 from ottla.formats.serializer import Declared, SchemaSerializer, SerializerOptions
+from ottla.formats.values.avro_decoding import avro_decoder
 from ottla.formats.values.avro_layout import fastavro_schema
 from ottla.formats.values.avro_unions import indistinguishable_records, with_record_names
 from ottla.formats.values.avro_values import value_preparer
@@ -47,7 +48,7 @@ def avro_reader(schema: RegisteredSchema, *, name_records: bool = False) -> Call
         return lambda payload: with_record_names(
             fastavro.schemaless_reader(io.BytesIO(payload), parsed, None, return_record_name=True), names
         )
-    return lambda payload: fastavro.schemaless_reader(io.BytesIO(payload), parsed, None)
+    return avro_decoder(parsed)
 
 
 def is_one_value(schema: RegisteredSchema, data: bytes) -> bool:

@@ -1,6 +1,5 @@
 """The AVRO format: a ``SchemaFormat``."""
 
-from io import BytesIO
 from itertools import count
 from typing import Any, Final
 
@@ -15,6 +14,7 @@ from ottla.formats.types.avro import avro_value_writer, to_avro
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.model import DataType
 from ottla.formats.types.registered import declare_avro, schema_type
+from ottla.formats.values.avro_decoding import avro_decoder
 from ottla.formats.values.avro_layout import fastavro_schema
 from ottla.sql.formats.coercion import Branch, Microseconds
 from ottla.sql.formats.foreign_schemas import ForeignSchema, rewritten, with_union_structs
@@ -36,11 +36,11 @@ def decoder(schema: RegisteredSchema, message: tuple[int, ...]) -> Convert:
     fastavro.read.LOGICAL_READERS[f"record-{_BRANCH}"] = lambda record, *_: Branch(tuple(record), *record.values())
     fastavro.read.LOGICAL_READERS[f"long-{_MICROSECONDS}"] = lambda number, *_: Microseconds(number)
     declared = parse_avro(schema.text, list(schema.references.values()), check_names=False)
-    parsed = fastavro_schema(declared, _for_reading)
+    read = avro_decoder(fastavro_schema(declared, _for_reading))
 
     def decode(payload: bytes) -> Any:
         try:
-            return fastavro.schemaless_reader(BytesIO(payload), parsed, None)
+            return read(payload)
         except (EOFError, IndexError):
             raise ValueError(f"the bytes do not match schema {schema.label}") from None
 
