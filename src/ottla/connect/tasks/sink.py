@@ -12,6 +12,7 @@ it is written. After a kill between the first step and the last, ``recover`` get
 
 import asyncio
 from contextlib import AsyncExitStack
+from operator import attrgetter
 from typing import Final, cast
 
 from ottla.client import Admin, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, TopicPartition
@@ -27,6 +28,7 @@ from ottla.connect.tasks.sink_group import SinkGroup, Subscription
 from ottla.connect.tasks.sink_offsets import Offsets, Recovery
 from ottla.connect.tasks.source import send
 from ottla.connect.tasks.topic_creation import TopicCreation
+from ottla.records.columns import total_size
 from ottla.runtime.futures import wait_for
 from ottla.runtime.supervisor import Supervisor
 
@@ -39,6 +41,7 @@ MISSING_SECONDS: Final = 1.0
 TOPICS_SECONDS: Final = 10.0
 """How often to look for new partitions, and for new topics of a pattern."""
 CONSUMER_DEFAULTS: Final = {"auto.offset.reset": "earliest", "isolation.level": "read_committed"}
+_PARTITION: Final = attrgetter("topic", "partition")
 
 
 async def run_sink(run: Run) -> None:
@@ -142,8 +145,9 @@ class _Sink:
         batches = await self._consumer.poll(2 * IDLE_SECONDS)
         deadline = loop.time() + GATHER_SECONDS
         while batches:
-            records += [record for batch in batches for record in batch]
-            size += sum(len(value or b"") for batch in batches for value in batch.values)
+            for batch in batches:
+                records += batch.records
+                size += total_size(batch.values)
             is_full = size >= GATHERED_BYTES_MAX or len(records) >= GATHERED_RECORDS_MAX
             if is_full or loop.time() >= deadline:
                 break
@@ -250,7 +254,7 @@ class _Sink:
 
 def _in_order(records: "list[ConsumerRecord[bytes, bytes]]") -> "list[ConsumerRecord[bytes, bytes]]":
     """Sort records by partition: the order in which they are fetched again after a kill must not matter."""
-    return sorted(records, key=lambda record: (record.topic, record.partition))
+    return sorted(records, key=_PARTITION)
 
 
 def _ends(records: "list[ConsumerRecord[bytes, bytes]]") -> Offsets:

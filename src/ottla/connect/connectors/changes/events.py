@@ -9,7 +9,7 @@
 A null in a row is SQL's NULL. Nothing here replaces it by the default of its field.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, Literal
 
 from msgspec import Struct
@@ -68,6 +68,17 @@ def read_event(record: SinkRecord, *, envelopes: bool = True, markers: bool = Tr
     if markers and (_DELETED_MARKER in value or _OPERATION_MARKER in value):
         return ChangeEvent(_marked_operation(value), value, schema)
     return ChangeEvent("upsert", value, schema)
+
+
+def are_plain_rows(values: Iterable[Any]) -> bool:
+    """Return True if all values are rows without a field that could make them an envelope, or mark their operation."""
+    return all(
+        isinstance(value, dict)
+        and "op" not in value
+        and _DELETED_MARKER not in value
+        and _OPERATION_MARKER not in value
+        for value in values
+    )
 
 
 def is_captured(record: SinkRecord, event: ChangeEvent) -> bool:

@@ -41,7 +41,8 @@ class KeylessEvents:
 
     def others(self, records: Sequence[SinkRecord]) -> Sequence[SinkRecord]:
         """Return the records without those events."""
-        if self._skipped or any(record.key is None for record in records):
+        keyless_topics = {record.topic for record in records if record.key is None}
+        if self._skipped or any(map(self._needs_key, keyless_topics)):
             return [record for record in records if not self._skips(record)]
         return records
 

@@ -3,7 +3,9 @@
 from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from functools import lru_cache
-from typing import Any
+from itertools import groupby
+from operator import attrgetter
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -12,6 +14,9 @@ from ottla.connect.connectors.changes.merging import NetChanges
 from ottla.connect.connectors.jdbc.databases.model import Column, Constraints
 from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX
 from ottla.connect.connectors.jdbc.sink.options import Action
+
+RUN_MIN: Final = 16
+"""From this number on, neighbouring records of one form are cheaper to handle together."""
 
 
 class Table(Struct, frozen=True, cache_hash=True):
@@ -71,7 +76,10 @@ class Row(Struct, frozen=True, gc=False):
 
     @property
     def key(self) -> tuple[Any, ...]:
-        key = tuple(self.values[: self.statement.key_size])
+        size = self.statement.key_size
+        if size == 1 and type(self.values[0]) is not Decimal:
+            return (self.values[0],)
+        key = tuple(self.values[:size])
         # 1.0 and 1.00 are equal in Python, but they are different keys in Kafka.
         return tuple(map(repr, key)) if Decimal in map(type, key) else key
 
@@ -156,6 +164,6 @@ def merged(rows: Iterable[Row]) -> Iterator[Batch]:
 def by_statement(rows: Iterable[Row]) -> list[Batch]:
     """Return a batch for each statement of rows whose order does not matter."""
     batches: dict[Statement, list[Sequence[Any]]] = {}
-    for row in rows:
-        batches.setdefault(row.statement, []).append(row.values)
+    for target, run in groupby(rows, attrgetter("statement")):
+        batches.setdefault(target, []).extend([row.values for row in run])
     return list(batches.items())

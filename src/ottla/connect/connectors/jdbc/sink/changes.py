@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
+from itertools import repeat
 from operator import itemgetter
 from types import MappingProxyType
 from typing import Any, Final
@@ -11,9 +12,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import ConfigError, DataType, Field, SinkRecord, struct_of
-from ottla.connect.connectors.changes.events import is_captured, read_event
+from ottla.connect.connectors.changes.events import are_plain_rows, is_captured, read_event
 from ottla.connect.connectors.jdbc.sink.options import Action, Options
 from ottla.formats.types.debezium import TIME, VARIABLE_SCALE_DECIMAL
+from ottla.records.columns import has_null
 
 Form = DataType | tuple[str, ...]
 """What is known about an object: its struct, or without a schema the names of its fields."""
@@ -91,6 +93,32 @@ class ChangeReader:
         if action != "insert" and None in values[: layout.key_size]:
             raise ValueError("a field of its primary key is null")
         return Change(record, table, action, layout, values)
+
+    def read_run(self, records: Sequence[SinkRecord]) -> list[Change] | None:
+        """Return what ``read`` does for records with the same topic and schemas, whose layout is looked up only once.
+
+        Returns None unless all are valid plain rows of one form.
+        """
+        values = [record.value for record in records]
+        if not are_plain_rows(values):
+            return None
+        try:
+            first = self.read(records[0])
+            if first is None:
+                return None
+            _, form = self._value(values[0], first.record.value_schema)
+            if isinstance(form, tuple) and any(tuple(value) != form for value in values):
+                return None
+            keys, key_forms = zip(*map(self._key, records, values, repeat(form)), strict=True)
+        except (ConfigError, ValueError):
+            return None
+        if key_forms.count(key_forms[0]) < len(records):
+            return None
+        layout, extract = self._layout(first.record.topic, key_forms[0], form, first.layout.is_captured)
+        rows = list(map(extract, keys, values))
+        if any(has_null(map(itemgetter(position), rows)) for position in range(layout.key_size)):
+            return None
+        return list(map(Change, records, repeat(first.table), repeat(first.action), repeat(layout), rows))
 
     def _skips(self, action: Action, record: SinkRecord, table: str) -> bool:
         options = self._options

@@ -5,43 +5,28 @@ from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
-from msgspec import Struct
-from msgspec.structs import astuple, replace
+from msgspec.structs import replace
 
 from ottla.connect.api import Field
 from ottla.connect.connectors.changes.case_twins import CaseTwins
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.jdbc.databases.model import Column, Constraints, Database, find_column
 from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration, execute_ddl
-from ottla.connect.connectors.jdbc.sink.batches import Row, Statement, Table, statement
+from ottla.connect.connectors.jdbc.sink.batches import Statement, Table, statement
 from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX, Change, Layout
-from ottla.connect.connectors.jdbc.sink.encoders import ENCODING_ERRORS, Encoders
-from ottla.connect.connectors.jdbc.sink.fitting import Check, Fitting, MisfitError
+from ottla.connect.connectors.jdbc.sink.encoders import Encoders
+from ottla.connect.connectors.jdbc.sink.fitting import Fitting, MisfitError
 from ottla.connect.connectors.jdbc.sink.new_columns import NewColumns
 from ottla.connect.connectors.jdbc.sink.options import Action, Options
-from ottla.formats.types.conversion import Convert
+from ottla.connect.connectors.jdbc.sink.row_encoder import RowEncoder, Step
 from ottla.formats.types.debezium import VARIABLE_SCALE_DECIMAL
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
 
-Encode = Callable[[Change], Row]
-"""Raises ``MisfitError``, and ``ValueError`` for a bad record."""
-
 _POSTGRES_NAME_BYTES: Final = 63
 _CONSTRAINTS_SECONDS: Final = 10.0
 """How long a table's constraints are cached, unless a row conflicts with them."""
-
-
-class _Step(Struct, frozen=True):
-    """What is done with one value of a row."""
-
-    position: int
-    field_name: str
-    placeholders: tuple[Any, ...]
-    check: Check | None
-    convert: Convert | None
-    forbids_null: bool
 
 
 class TableError(Exception):
@@ -72,8 +57,8 @@ class Destinations:
         self._definitions = NewColumns(database, options)
         self._constraints: dict[tuple[str, ...], Constraints] = {}
         self._constraints_expiry = 0.0
-        self.encoder: Callable[[Table, Layout, Action], Encode] = lru_cache(LAYOUTS_MAX)(self._compile)
-        """Returns the function that makes rows of changes. Raises ``TableError``, or ``ValueError`` for bad records."""
+        self.encoder: Callable[[Table, Layout, Action], RowEncoder] = lru_cache(LAYOUTS_MAX)(self._compile)
+        """Returns the encoder of such changes. Raises ``TableError``, or ``ValueError`` for bad records."""
 
     def prepare(self, name: str, changes: Sequence[Change]) -> Table | None:
         """Return a table as it is now, after creating or extending it for the changes if the options allow that.
@@ -213,7 +198,7 @@ class Destinations:
                     definitions.append(f"{self._database.quote(known[-1].name)} {definition}")
         return definitions
 
-    def _compile(self, table: Table, layout: Layout, action: Action) -> Encode:
+    def _compile(self, table: Table, layout: Layout, action: Action) -> RowEncoder:
         matches = [self._column(table.columns, field, layout) for field in layout.fields]
         self._check(table, layout, action, matches)
         written = {index: column for index, column in enumerate(matches) if column is not None}
@@ -233,9 +218,9 @@ class Destinations:
             column = target.missing[0]
             raise _MissingFieldError(column, f"the records have no field for the NOT NULL column {column.name}")
         unknown = {index: layout.fields[index].name for index, column in enumerate(matches) if column is None}
-        return _row_encoder(target, list(written), unknown, self._steps(fields, target))
+        return RowEncoder(target, list(written), unknown, self._steps(fields, target))
 
-    def _steps(self, fields: list[Field], target: Statement) -> list[_Step]:
+    def _steps(self, fields: list[Field], target: Statement) -> list[Step]:
         """Return a step for each value that may need attention."""
         steps = []
         dialect = self._database.dialect
@@ -253,7 +238,7 @@ class Destinations:
             has_nulls = field.type.optional and (target.is_captured or field.type.kind != "any")
             forbids_null = is_relaxed and has_nulls and not (is_key or column.takes_null or column.auto_increment)
             if placeholders or check or convert or forbids_null:
-                steps.append(_Step(position, field.name, placeholders, check, convert, forbids_null))
+                steps.append(Step(position, field.name, placeholders, check, convert, forbids_null))
         return steps
 
     def _keeps_scale(self, field: Field, column: Column) -> bool:
@@ -302,50 +287,6 @@ class Destinations:
         if _is_schemaless(layout) and not is_configured:
             raise ValueError(f"table {table.name}: {reason}")
         raise TableError(table.name, reason)
-
-
-def _row_encoder(target: Statement, written: list[int], unknown: dict[int, str], steps: list[_Step]) -> Encode:
-    """Return the encoder, given the indexes of the fields that are written and of those without a column."""
-    table = target.table
-    unpacked_steps = [astuple(step) for step in steps]
-
-    def encode(change: Change) -> Row:
-        for index, name in unknown.items():
-            if change.values[index] is not None:
-                raise ValueError(f"table {table.name} has no column for the field {name!r}")
-        is_whole = len(written) == len(change.values)
-        values = list(change.values) if is_whole else [change.values[index] for index in written]
-        unavailable = _convert(values, unpacked_steps, target)
-        if target.action != "truncate" and len(unavailable) == len(values):
-            raise ValueError(f"it has no value for any column of table {table.name}")
-        row = Row(change.record, target, values)
-        return row.without(unavailable) if unavailable else row
-
-    return encode
-
-
-def _convert(values: list[Any], steps: list[tuple[Any, ...]], target: Statement) -> list[int]:
-    """Check and encode values in place, and return the positions of the placeholders."""
-    unavailable = []
-    for position, field_name, placeholders, check, convert, forbids_null in steps:
-        value = values[position]
-        if value is None:
-            if forbids_null:
-                column = target.columns[position]
-                raise MisfitError(column, f"the NOT NULL column {column.name} cannot hold null")
-        elif value in placeholders:
-            unavailable.append(position)
-        else:
-            try:
-                if check is not None:
-                    check(value)
-                if convert is not None:
-                    values[position] = convert(value)
-            except MisfitError:
-                raise
-            except ENCODING_ERRORS as error:
-                raise ValueError(f"the field {field_name} does not fit its column: {error}") from None
-    return unavailable
 
 
 def _is_schemaless(layout: Layout) -> bool:

@@ -7,23 +7,28 @@ Upserts and deletes that conflict with other rows go to the waiting store instea
 """
 
 import time
-from collections.abc import Collection, Sequence
-from contextlib import nullcontext
-from functools import cached_property
+from collections.abc import Callable, Collection, Sequence
+from contextlib import nullcontext, suppress
+from functools import cache, cached_property
+from itertools import groupby
+from operator import attrgetter
 from typing import Final
 
 from ottla.connect.connectors.jdbc.databases.model import Database, find_column
-from ottla.connect.connectors.jdbc.sink.batches import Row, Statement, Table, in_order, merged, statement
-from ottla.connect.connectors.jdbc.sink.changes import Change
-from ottla.connect.connectors.jdbc.sink.destinations import Destinations, Encode
+from ottla.connect.connectors.jdbc.sink.batches import RUN_MIN, Row, Statement, Table, in_order, merged, statement
+from ottla.connect.connectors.jdbc.sink.changes import Change, Layout
+from ottla.connect.connectors.jdbc.sink.destinations import Destinations
+from ottla.connect.connectors.jdbc.sink.encoders import ENCODING_ERRORS
 from ottla.connect.connectors.jdbc.sink.fitting import MisfitError
-from ottla.connect.connectors.jdbc.sink.options import Options
+from ottla.connect.connectors.jdbc.sink.options import Action, Options
+from ottla.connect.connectors.jdbc.sink.row_encoder import RowEncoder
 from ottla.connect.connectors.jdbc.sink.transactions import Reject, Transactions
 from ottla.connect.connectors.jdbc.sink.waiting.identity import identity_of
 from ottla.connect.connectors.jdbc.sink.waiting.resolver import Resolver
 from ottla.connect.connectors.jdbc.sink.waiting.store import WaitingStore
 
 _KEYS_PER_FETCH: Final = 1000
+_Encoders = Callable[[Table, Layout, Action], RowEncoder]
 
 
 class Session:
@@ -63,8 +68,8 @@ class Session:
 
     def _rows(self, changes: Sequence[Change], reject: Reject) -> list[Row]:
         by_table: dict[str, list[Change]] = {}
-        for change in changes:
-            by_table.setdefault(change.table, []).append(change)
+        for name, run in groupby(changes, attrgetter("table")):
+            by_table.setdefault(name, []).extend(run)
         # Reading the definitions for each batch is cheap, and no stale one can get a good record rejected.
         tables = {}
         for name, own in by_table.items():
@@ -77,17 +82,32 @@ class Session:
     def _encode(self, changes: Sequence[Change], tables: dict[str, Table | None], reject: Reject) -> list[Row] | None:
         """Return the rows, or None after altering one of the tables, for which all rows have to be encoded again."""
         rows = []
-        encoders: dict[object, Encode] = {}
+        # The tables were read just now, so the lasting cache would compare all their columns at each lookup.
+        encoders: _Encoders = cache(self._destinations.encoder)
+        for (name, layout, action), group in groupby(changes, attrgetter("table", "layout", "action")):
+            run = list(group)
+            encoded = None
+            if len(run) >= RUN_MIN and (table := tables[name]) is not None:
+                with suppress(*ENCODING_ERRORS):  # Its record is found below.
+                    encoded = encoders(table, layout, action).encode_run(run)
+            encoded = encoded or self._encode_each(run, tables, encoders, reject)
+            if encoded is None:
+                return None
+            rows += encoded
+        return rows
+
+    def _encode_each(
+        self, changes: Sequence[Change], tables: dict[str, Table | None], encoders: _Encoders, reject: Reject
+    ) -> list[Row] | None:
+        rows = []
         for change in changes:
-            table, form = tables[change.table], (change.table, change.layout, change.action)
+            table = tables[change.table]
             if table is None:
                 if change.action not in ("delete", "truncate"):
                     reject(change.record, ValueError(f"it has no value from which to create the table {change.table}"))
                 continue
             try:
-                if form not in encoders:
-                    encoders[form] = self._destinations.encoder(table, change.layout, change.action)
-                rows.append(encoders[form](change))
+                rows.append(encoders(table, change.layout, change.action).encode(change))
             except MisfitError as misfit:
                 try:
                     with self._transactions.about(table.name, ("table", "row")):

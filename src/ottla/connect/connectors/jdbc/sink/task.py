@@ -10,6 +10,8 @@ import math
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from itertools import groupby
+from operator import attrgetter
 from typing import Final
 
 from msgspec import Struct
@@ -19,6 +21,7 @@ from ottla.connect.connectors.changes.keyless import KeylessEvents
 from ottla.connect.connectors.jdbc.connection import connect
 from ottla.connect.connectors.jdbc.databases.address import Address
 from ottla.connect.connectors.jdbc.sink.alterations import TableBusyError
+from ottla.connect.connectors.jdbc.sink.batches import RUN_MIN
 from ottla.connect.connectors.jdbc.sink.changes import Change, ChangeReader
 from ottla.connect.connectors.jdbc.sink.destinations import TableError
 from ottla.connect.connectors.jdbc.sink.options import Options
@@ -169,6 +172,14 @@ class JdbcSinkTask(SinkTask):
             self._session = None
 
     def _changes(self, records: Sequence[SinkRecord], reject: Reject) -> list[Change]:
+        changes = []
+        for _, group in groupby(records, attrgetter("topic", "key_schema", "value_schema")):
+            run = list(group)
+            together = self._reader.read_run(run) if len(run) >= RUN_MIN and not self._holds else None
+            changes += together or self._read_each(run, reject)
+        return changes
+
+    def _read_each(self, records: Sequence[SinkRecord], reject: Reject) -> list[Change]:
         changes = []
         for record in records:
             if self._holds and record.topic_partition in self._holds:

@@ -6,7 +6,7 @@ The arithmetic is done on integers, because PostgreSQL's and MySQL's ranges exce
 
 import re
 from collections.abc import Callable, Mapping
-from datetime import date, datetime, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from typing import Any, Final
 
 from msgspec import to_builtins
@@ -49,6 +49,8 @@ def temporal_encoder(field: DataType, column: Column, zone: Zone) -> Convert | N
     write = _timestamp_writer(column, zone, is_local=logical.local)
 
     def encode(value: Any) -> str:
+        if type(value) is datetime and value.tzinfo is UTC and write is _timestamp_text:
+            return str(to_builtins(value)).removesuffix("Z").replace("T", " ")
         if isinstance(value, datetime):
             return write(_microseconds(value))
         return write(value * nanoseconds // 1000) if abs(value) < INFINITE_TIMESTAMP else _infinity(value)
