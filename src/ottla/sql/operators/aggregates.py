@@ -1,12 +1,8 @@
-"""Aggregations: the generated functions over their states, and the partial aggregation before a repartition."""
+"""Aggregations: the generated functions over their states, and their windows."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import count, repeat
-from math import inf
-from typing import Any, Final
-
-from msgspec import Struct
+from typing import Any
 
 from ottla.sql.codegen.expressions import emit
 from ottla.sql.codegen.overflow import overflow_handler
@@ -15,16 +11,10 @@ from ottla.sql.functions.catalog import accumulator_of
 from ottla.sql.operators.chains import unpack
 from ottla.sql.operators.environment import Environment
 from ottla.sql.plan import ir, steps
-from ottla.streams.batch import Batch, Headers
-from ottla.streams.operators.context import Context, Forward, Operator
+from ottla.streams.batch import Batch
+from ottla.streams.operators.context import Context
 from ottla.streams.windows.calendar import Calendar
-from ottla.streams.windows.definitions import FixedWindows, Hopping, Session
-
-UNCOALESCED_RECORDS: Final = 256
-"""How many records get an update of their own after each commit or pause, before updates are merged."""
-PARTIAL_KEYS_MAX: Final = 50_000
-PARTIAL_ROWS_MAX: Final = 500_000
-"""Partial states are sent on when there are this many, or they have this many rows."""
+from ottla.streams.windows.definitions import Hopping, Session
 
 State = list[Any]
 Row = Sequence[Any]
@@ -41,12 +31,17 @@ class States:
     def __init__(self, step: steps.Aggregate, width: int, environment: Environment) -> None:
         """``width`` is that of the input's rows."""
         self._step = step
-        self._width = width
+        self.width = width
         self._environment = environment
         self._first = 1 if step.leading_timestamp else 0
         """The index of the first call's state."""
         self._accumulators = [accumulator_of(call, partial(self._report, call)) for call in step.calls]
+        self.length = self._first + len(self._accumulators)
+        self.initial = self._compile_initial()
+        """Returns the state of a group without rows."""
         self.add = self._updating([accumulator.add for accumulator in self._accumulators])
+        self.merge = self._compile_merge()
+        """Adds the state of later rows to that of earlier ones, in place."""
 
     def single_row_states(self, context: Context, batch: Batch) -> Batch:
         """Turn each row into the state of a group that has only this row."""
@@ -55,16 +50,13 @@ class States:
         batch, states = context.apply(lambda row: add(initial(), row), batch, batch.values)
         return batch.with_values(states)
 
-    def initial(self) -> State:
-        """Return the state of a group without rows."""
-        state = [accumulator.initial() for accumulator in self._accumulators]
-        return [0, *state] if self._step.leading_timestamp else state
+    def initial_code(self, source: FunctionSource) -> list[str]:
+        """Return an expression for each item of the state of a group without rows."""
+        return ["0"] * self._first + [f"{source.bind(accumulator.initial)}()" for accumulator in self._accumulators]
 
-    def merge(self, earlier: State, later: State) -> State:
-        """Add the state of later rows to that of earlier ones, in place."""
-        for index, accumulator in enumerate(self._accumulators, self._first):
-            earlier[index] = accumulator.merge(earlier[index], later[index])
-        return earlier
+    def emit_add(self, source: FunctionSource, items: Sequence[str], columns: Sequence[str]) -> None:
+        """Write the statements that add a row to a state. ``items`` has an assignable expression for each item."""
+        self._emit_updates(source, [accumulator.add for accumulator in self._accumulators], items, columns)
 
     def subtraction(self) -> Callable[[State, Row], State]:
         """Return the function that undoes ``add``, for the old row of a table."""
@@ -74,7 +66,7 @@ class States:
         """Unpack a key and its state to the row of the aggregation."""
         is_windowed = self._step.window is not None
         columns = unpack(source, "key.key" if is_windowed else "key", len(self._step.group))
-        states = unpack(source, "value", self._first + len(self._accumulators))[self._first :]
+        states = unpack(source, "value", self.length)[self._first :]
         for state, accumulator in zip(states, self._accumulators, strict=True):
             if accumulator.may_overflow:
                 on_overflow = source.bind(overflow_handler(source.on_error))
@@ -89,153 +81,34 @@ class States:
         self._environment.on_error(reason)
         self._environment.on_warning(call.function, f"a result of {call.function} was NULL, or omits a row: {reason}")
 
-    def _updating(self, updates: Sequence[Any]) -> Callable[[State, Row], State]:
-        """Compile the function that computes a row's arguments, and passes them to one update for each call."""
+    def _compile_initial(self) -> Callable[[], State]:
         source = FunctionSource(self._environment.on_error)
-        calls = self._step.calls
-        arguments = [argument for call in calls for argument in call.arguments]
-        values = iter(emit(source, arguments, unpack(source, "row", self._width)))
-        for index, (call, update) in enumerate(zip(calls, updates, strict=True), self._first):
-            given = "".join(f", {next(values)}" for _ in call.arguments)
-            source.line(f"state[{index}] = {source.bind(update)}(state[{index}]{given})")
+        source.line(f"return [{', '.join(self.initial_code(source))}]")
+        return source.compile()
+
+    def _compile_merge(self) -> Callable[[State, Sequence[Any]], State]:
+        source = FunctionSource(self._environment.on_error)
+        for index, accumulator in enumerate(self._accumulators, self._first):
+            source.line(f"earlier[{index}] = {source.bind(accumulator.merge)}(earlier[{index}], later[{index}])")
+        source.line("return earlier")
+        return source.compile("earlier", "later")
+
+    def _updating(self, updates: Sequence[Any]) -> Callable[[State, Row], State]:
+        source = FunctionSource(self._environment.on_error)
+        items = [f"state[{index}]" for index in range(self.length)]
+        self._emit_updates(source, updates, items, unpack(source, "row", self.width))
         source.line("return state")
-        compiled: Callable[[State, Row], State] = source.compile("state", "row")
-        return compiled
+        return source.compile("state", "row")
 
-
-class _Partial(Struct, gc=False):
-    """The state of consecutive rows of one key. ``pane`` has the timestamps that are in the same windows as theirs."""
-
-    key: Any
-    state: State
-    pane: range
-    timestamp: int
-    headers: Headers = ()
-
-
-class Partials(Struct):
-    """Partial states that are not forwarded yet."""
-
-    all: list[_Partial] = []
-    latest: dict[Any, _Partial] = {}
-    """The newest partial state of each key."""
-    rows: int = 0
-    """How many rows were added since the last flush."""
-    lagging: set["PartialAggregate"] = set()
-    """The operators that have added rows and have not caught up since."""
-
-
-class PartialAggregate(Operator):
-    """Aggregates rows in memory while there is a backlog, and forwards one state for each key and pane in their place.
-
-    A row that closes a window is forwarded alone, after all earlier ones. So the same rows are late as without this.
-
-    The tasks of a process commit and rewind together. So before a repartition they may have ``shared`` partial states,
-    which any of them forwards.
-    """
-
-    def __init__(
-        self,
-        states: States,
-        windows: FixedWindows | None,
-        context: Context,
-        forward: Forward,
-        *,
-        shared: Partials | None = None,
+    def _emit_updates(
+        self, source: FunctionSource, updates: Sequence[Any], items: Sequence[str], columns: Sequence[str]
     ) -> None:
-        self._states = states
-        self._windows = windows
-        self._context = context
-        self._forward = forward
-        self._partials = shared or Partials()
-        self._pane = range(0)
-        self._closing_timestamp = inf if windows is None else 0
-        """The lowest timestamp that may close a window."""
-        self._late_before = 0
-        """Rows with lower timestamps have missed a window. Each is forwarded alone, so that late rows are counted."""
-
-    def process(self, batch: Batch) -> None:
-        partials = self._partials
-        partials.rows += len(batch)
-        partials.lagging.add(self)
-        if partials.rows <= UNCOALESCED_RECORDS:
-            self._forward(self._states.single_row_states(self._context, batch))
-            return
-        self._add_rows(batch)
-        if len(partials.all) >= PARTIAL_KEYS_MAX or partials.rows >= PARTIAL_ROWS_MAX:
-            self.flush()
-
-    def _add_rows(self, batch: Batch) -> None:
-        # The loop runs for each row of a backlog, so it looks these up once.
-        add = self._states.add
-        latest = self._partials.latest
-        has_windows = self._windows is not None
-        records = zip(count(), batch.keys, batch.values, batch.timestamps, batch.headers or repeat(()), strict=False)
-        for index, key, row, timestamp, headers in records:
-            may_close = has_windows and timestamp >= self._closing_timestamp
-            if may_close:
-                self._forward_partials()
-            try:
-                current = latest.get(key)
-                if current is None or (
-                    has_windows and (timestamp not in current.pane or timestamp < self._late_before)
-                ):
-                    current = latest[key] = _Partial(key, self._states.initial(), self._pane_of(timestamp), timestamp)
-                    self._partials.all.append(current)
-                elif timestamp > current.timestamp:
-                    current.timestamp = timestamp
-                add(current.state, row)
-                current.headers = headers
-            except Exception as error:
-                self._context.fail(batch, index, error)
-                continue
-            if may_close:
-                self._close_windows(timestamp)
-
-    def caught_up(self) -> None:
-        self._partials.lagging.discard(self)
-        if not self._partials.lagging:
-            self.flush()
-
-    def flush(self) -> None:
-        self._forward_partials()
-        self._partials.rows = 0
-        self._partials.lagging.clear()
-
-    def close(self) -> None:
-        # Any rows that are left are not committed, and all tasks will read theirs again.
-        self._take_partials()
-        self._partials.lagging.discard(self)
-
-    def _pane_of(self, timestamp: int) -> range:
-        if self._windows is not None and timestamp not in self._pane:
-            _, self._pane = self._windows.starts_at(timestamp)
-        return self._pane
-
-    def _close_windows(self, timestamp: int) -> None:
-        """Forward the row that has advanced stream time, and note when the next window closes."""
-        assert self._windows is not None
-        grace_ms = self._windows.grace_ms
-        _, closing_pane = self._windows.starts_at(max(timestamp - grace_ms, 0))
-        self._late_before = closing_pane.start
-        self._closing_timestamp = closing_pane.stop + grace_ms
-        self._forward_partials()
-
-    def _take_partials(self) -> list[_Partial]:
-        partials = self._partials.all
-        self._partials.all = []
-        self._partials.latest.clear()
-        return partials
-
-    def _forward_partials(self) -> None:
-        partials = self._take_partials()
-        if not partials:
-            return
-        keys = [each.key for each in partials]
-        states = [each.state for each in partials]
-        timestamps = [each.timestamp for each in partials]
-        headers = [each.headers for each in partials]
-        self._forward(Batch(keys, states, timestamps, headers if any(headers) else None))
+        """Write the statements that compute a row's arguments, and pass them to one update for each call."""
+        calls = self._step.calls
+        values = iter(emit(source, [argument for call in calls for argument in call.arguments], columns))
+        for item, call, update in zip(items[self._first :], calls, updates, strict=True):
+            given = "".join(f", {next(values)}" for _ in call.arguments)
+            source.line(f"{item} = {source.bind(update)}({item}{given})")
 
 
 def windows_of(window: steps.Window) -> Hopping | Calendar | Session:

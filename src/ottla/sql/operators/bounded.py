@@ -11,8 +11,9 @@ from typing import Any, Final
 
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.formats.internal import INTERNAL
-from ottla.sql.operators.aggregates import PARTIAL_KEYS_MAX, PARTIAL_ROWS_MAX, State, States
+from ottla.sql.operators.aggregates import State, States
 from ottla.sql.operators.chains import OnError
+from ottla.sql.operators.partials import PARTIAL_KEYS_MAX, PARTIAL_ROWS_MAX
 from ottla.sql.operators.sort_keys import key_encoder
 from ottla.sql.plan import steps
 from ottla.streams.batch import Batch

@@ -117,7 +117,7 @@ def batch_function(chain: Chain, on_error: OnError) -> Callable[[Context, Batch]
             source.line("continue")
         with ExitStack() as loops:
             keyless = "context.drop('null key', batch, [index]); continue"
-            columns = _emit_links(source, chain, loops, rejected="continue", keyless=keyless)
+            columns = emit_links(source, chain, loops, rejected="continue", keyless=keyless)
             append(tuple_of(columns))
     keys = "keys" if chain.rekeys else "None"
     kept = "kept" if chain.filters else "None"
@@ -133,13 +133,13 @@ def row_of(chain: Chain, on_error: OnError) -> RowOf:
     """
     source = FunctionSource(on_error)
     with ExitStack() as loops:
-        row = tuple_of(_emit_links(source, chain, loops, rejected="return None", keyless="return None, ()"))
+        row = tuple_of(emit_links(source, chain, loops, rejected="return None", keyless="return None, ()"))
     source.line(f"return key, {row}" if chain.group else f"return {row}")
     compiled: RowOf = source.compile("key", "value")
     return compiled
 
 
-def _emit_links(source: FunctionSource, chain: Chain, loops: ExitStack, *, rejected: str, keyless: str) -> list[str]:
+def emit_links(source: FunctionSource, chain: Chain, loops: ExitStack, *, rejected: str, keyless: str) -> list[str]:
     """Write the statements for one record. Return the variables of its row; ``key`` has its key.
 
     ``rejected`` is the statement for a row that a filter rejects, and ``keyless`` that for a NULL in its group.

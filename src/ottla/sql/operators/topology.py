@@ -16,18 +16,13 @@ from ottla.sql.codegen.expressions import row_function
 from ottla.sql.codegen.overflow import FailOnOverflow, WarnOnOverflow
 from ottla.sql.formats.internal import INTERNAL, row_serde
 from ottla.sql.operators import analytics, bounded, late_rows, toast, topics
-from ottla.sql.operators.aggregates import (
-    UNCOALESCED_RECORDS,
-    PartialAggregate,
-    Partials,
-    States,
-    depends_on_order,
-    windows_of,
-)
+from ottla.sql.operators.aggregates import States, depends_on_order, windows_of
 from ottla.sql.operators.bounded import Ending
 from ottla.sql.operators.chains import Chain, Link, OnError, RowOf, batch_function, row_of, unpacking
 from ottla.sql.operators.environment import Environment, ignore
 from ottla.sql.operators.keys import internal_key
+from ottla.sql.operators.partial_loop import PartialLoops
+from ottla.sql.operators.partials import UNCOALESCED_RECORDS, PartialAggregate, Partials
 from ottla.sql.plan import ir, steps
 from ottla.sql.plan.commands import Query
 from ottla.streams.batch import Batch
@@ -201,21 +196,22 @@ class _Builder:
         key = internal_key(step.key)
         topic = step.repartition
         name = step.store.name
-        stream = self.stream(flow, key, row_serde(None if topic is None else topic.row_names))
         windows = None if step.window is None else windows_of(step.window)
         # After a partial aggregation, the records have states in place of rows.
         add = states.merge if step.partial else states.add
         is_commutative = step.partial and not depends_on_order(step)
-        if step.partial and topic is not None and not is_commutative:
+        if not step.partial:
+            stream = self.stream(flow, key, row_serde(None if topic is None else topic.row_names))
+        elif topic is not None and not is_commutative:
             # The rows of several partitions must be merged by time. The topic still has the format of states.
-            node = stream.node.then("aggregate", transform(states.single_row_states))
+            node = self.stream(flow).node.then("aggregate", transform(states.single_row_states))
             stream = Stream(self._topology, node, key, INTERNAL)
-        elif step.partial:
+        else:
             assert not isinstance(windows, Session)
             # With windows, partitions whose times differ would displace each other's panes.
             shared = Partials() if topic is not None and windows is None else None
-            node = stream.node.then("aggregate", partial(PartialAggregate, states, windows, shared=shared))
-            node.has_windows = windows is not None
+            loops = PartialLoops(flow.chain, states, self._on_error, has_windows=windows is not None)
+            node = flow.records.node.then("aggregate", partial(PartialAggregate, loops, windows, shared=shared))
             stream = Stream(self._topology, node, key, INTERNAL)
         if topic is not None:
             stream = stream.repartition(name=topic.name)

@@ -195,6 +195,24 @@ class Context:
         self.drop(reason, batch, nulls)
         return batch.without(nulls)
 
+    def future_records(self, batch: Batch) -> list[int]:
+        """Return the indexes of the records whose timestamps are, or were at their source, too far in the future."""
+        if self.future is None:
+            return []
+        indexes = self.future.find(self.topic, batch.timestamps)
+        if self.redated and batch.offsets is not None:
+            records = enumerate(zip(batch.offsets, batch.timestamps, strict=True))
+            indexes = sorted(indexes + [index for index, record in records if record in self.redated])
+        return indexes
+
+    def drop_future_records(self, batch: Batch) -> Batch:
+        """Report the ``future_records``, which must not reach a window, and return the others."""
+        indexes = self.future_records(batch)
+        for index in indexes:
+            assert self.future is not None
+            self.fail(batch, index, self.future.error())
+        return batch.without(indexes)
+
 
 def reject_coroutine(result: object) -> None:
     """Raise ``TopologyError`` if a function has returned a coroutine, which nothing would await."""

@@ -15,7 +15,6 @@ from msgspec import Struct
 from ottla.streams.batch import Batch
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.copies import copied_batch
-from ottla.streams.timestamps import FutureTimestamps
 from ottla.streams.topology import DynamicSink, Node, Sink, SubTopology, leads_to_windows, walk
 
 _ANY_TOPIC: Final = ("topic",)
@@ -109,7 +108,7 @@ def build_graph(topology: SubTopology, context: Context) -> Graph:
             operators[node] = node.build(context, entry)
             entry = operators[node].process
         if context.future is not None and leads_to_windows(node, context.future.windowed_topics):
-            entry = _without_future_records(entry, context, context.future)
+            entry = _without_future_records(entry, context)
         if own.conflicts(downstream):
             entry = _one_at_a_time(entry)
             has_conflicts = True
@@ -184,19 +183,10 @@ def _fan_out(children: Sequence[Forward]) -> Forward:
     return forward
 
 
-def _without_future_records(process: Forward, context: Context, future: FutureTimestamps) -> Forward:
+def _without_future_records(process: Forward, context: Context) -> Forward:
     def forward(batch: Batch) -> None:
-        indexes = future.find(context.topic, batch.timestamps)
-        if context.redated and batch.offsets is not None:
-            records = enumerate(zip(batch.offsets, batch.timestamps, strict=True))
-            indexes = sorted(indexes + [index for index, record in records if record in context.redated])
-        if not indexes:
+        if batch := context.drop_future_records(batch):
             process(batch)
-            return
-        for index in indexes:
-            context.fail(batch, index, future.error())
-        if len(indexes) < len(batch):
-            process(batch.without(indexes))
 
     return forward
 

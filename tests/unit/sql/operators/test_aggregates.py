@@ -8,8 +8,8 @@ import pytest
 
 from harness.sql_log import CommandLog
 from harness.sql_session import Record, Session
-from ottla.sql.operators.aggregates import UNCOALESCED_RECORDS
 from ottla.sql.operators.environment import Environment
+from ottla.sql.operators.partials import UNCOALESCED_RECORDS
 from ottla.sql.operators.topology import build_query
 from ottla.sql.plan.steps import Aggregate, walk
 from ottla.streams.batch import Input, Output

@@ -12,7 +12,7 @@ import pytest
 from harness import seeds
 from harness.event_time.cases import KINDS, Generator
 from harness.event_time.simulation import NAME, Simulation
-from ottla.sql.operators import aggregates
+from ottla.sql.operators import partials
 from ottla.streams.event_time import ordering, runs
 from ottla.streams.runtime import intake
 from ottla.streams.runtime.watermarks import upstream
@@ -31,7 +31,7 @@ async def outcome(seed: int, monkeypatch: pytest.MonkeyPatch) -> tuple[Any, Any,
     monkeypatch.setattr(intake, "QUEUED_RECORDS_MAX", random.choice((20, 1000)))
     monkeypatch.setattr(upstream, "WAITING_RECORDS_MAX", random.choice((5, 1000)))
     monkeypatch.setattr(upstream, "WAITING_RECORDS_PER_WRITER", 0)
-    monkeypatch.setattr(aggregates, "UNCOALESCED_RECORDS", random.choice((0, 1000)))
+    monkeypatch.setattr(partials, "UNCOALESCED_RECORDS", random.choice((0, 1000)))
     kind = KINDS[seed % len(KINDS)]
     case = Generator(seed, NAME, RECORDS).case(kind)
     simulation = Simulation(case, random)

@@ -1,0 +1,128 @@
+"""Partial aggregation: during a backlog, one state for each key and pane takes the place of its rows (decision 0106).
+
+A pane is a range of timestamps that are in the same windows. A row that closes a window has a state of its own, after
+those of all earlier rows, and so has a row that has missed a window. So the same rows are late as without this.
+"""
+
+from typing import Any, Final
+
+from msgspec import Struct
+
+from ottla.sql.operators.partial_loop import Loop, Partial, PartialLoops
+from ottla.streams.batch import Batch
+from ottla.streams.operators.context import Context, Forward, Operator
+from ottla.streams.windows.definitions import FixedWindows
+
+UNCOALESCED_RECORDS: Final = 256
+"""How many records get an update of their own after each commit or pause, before updates are merged."""
+PARTIAL_KEYS_MAX: Final = 50_000
+PARTIAL_ROWS_MAX: Final = 500_000
+"""Partial states are sent on when there are this many, or they have this many rows."""
+
+
+class Partials(Struct):
+    """Partial states that are not forwarded yet."""
+
+    held: list[Partial] = []
+    latest: dict[Any, Partial] = {}
+    """The newest partial state of each key."""
+    rows: int = 0
+    """How many rows were added since the last flush."""
+    lagging: set["PartialAggregate"] = set()
+    """The operators that have added rows and have not caught up since."""
+
+
+class PartialAggregate(Operator):
+    """Runs the chain before an aggregation, and forwards states in place of its rows.
+
+    The tasks of a process commit and rewind together. So before a repartition they may have ``shared`` partial states,
+    which any of them forwards.
+    """
+
+    def __init__(
+        self,
+        loops: PartialLoops,
+        windows: FixedWindows | None,
+        context: Context,
+        forward: Forward,
+        *,
+        shared: Partials | None = None,
+    ) -> None:
+        self._loops = loops
+        self._windows = windows
+        self._context = context
+        self._forward = forward
+        self._partials = shared or Partials()
+        self._closing_timestamp = 0
+        """The lowest timestamp that may close a window."""
+        self._late_before = 0
+        """Rows with lower timestamps have missed a window."""
+
+    def process(self, batch: Batch) -> None:
+        context = self._context
+        has_future_records = self._windows is not None and context.future_records(batch)
+        if self._partials.rows > UNCOALESCED_RECORDS and not has_future_records:
+            self._add(self._loops.add_records, batch)
+            return
+        # Both the number of rows and their future timestamps count only after the chain's filters.
+        rows = self._loops.select(context, batch)
+        if has_future_records:
+            rows = context.drop_future_records(rows)
+        if self._partials.rows + len(rows) > UNCOALESCED_RECORDS:
+            self._add(self._loops.add_rows, rows)
+        elif rows:
+            self._forward_each(rows)
+
+    def caught_up(self) -> None:
+        self._partials.lagging.discard(self)
+        if not self._partials.lagging:
+            self.flush()
+
+    def flush(self) -> None:
+        self._forward_partials()
+        self._partials.rows = 0
+        self._partials.lagging.clear()
+
+    def close(self) -> None:
+        # Any rows that are left are not committed, and all tasks will read theirs again.
+        self._take_partials()
+        self._partials.lagging.discard(self)
+
+    def _add(self, loop: Loop, batch: Batch) -> None:
+        partials = self._partials
+        partials.lagging.add(self)
+        partials.rows += loop(self._context, batch, partials.held, partials.latest, self._enter_pane)
+        if len(partials.held) >= PARTIAL_KEYS_MAX or partials.rows >= PARTIAL_ROWS_MAX:
+            self.flush()
+
+    def _forward_each(self, rows: Batch) -> None:
+        self._partials.lagging.add(self)
+        self._partials.rows += len(rows)
+        if self._windows is not None:
+            self._enter_pane(max(rows.timestamps))
+        self._forward(self._loops.states.single_row_states(self._context, rows))
+
+    def _enter_pane(self, timestamp: int) -> tuple[object, int, int]:
+        """Implement ``EnterPane``. A row that needs a state of its own gets a pane that equals no other."""
+        windows = self._windows
+        assert windows is not None
+        if self._late_before <= timestamp < self._closing_timestamp:
+            _, pane = windows.starts_at(timestamp)
+            return pane.start, pane.start, min(pane.stop, self._closing_timestamp)
+        if timestamp >= self._closing_timestamp:
+            _, closing_pane = windows.starts_at(max(timestamp - windows.grace_ms, 0))
+            self._late_before = closing_pane.start
+            self._closing_timestamp = closing_pane.stop + windows.grace_ms
+            self._forward_partials()
+        return object(), 0, 0
+
+    def _take_partials(self) -> list[Partial]:
+        """Empty the containers in place: a loop may be using them."""
+        partials = self._partials.held.copy()
+        self._partials.held.clear()
+        self._partials.latest.clear()
+        return partials
+
+    def _forward_partials(self) -> None:
+        if partials := self._take_partials():
+            self._forward(self._loops.as_batch(partials))
