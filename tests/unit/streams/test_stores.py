@@ -118,6 +118,24 @@ def test_scans_merge_the_buffer_with_the_backend(make: Callable[[], Backend]) ->
         assert [entry[:2] for entry in store.scan(start, end, reverse=reverse)] == expected[:: -1 if reverse else 1]
 
 
+def test_reads_and_writes_in_bulk_equal_single_ones(make: Callable[[], Backend]) -> None:
+    rng = Random(7)
+    bulk, single = Store(spec(), make()), Store(spec(), MemoryBackend())
+    keys = [rng.randbytes(rng.choice((1, 4, 500, 501))) for _ in range(3 * disk.READ_KEYS_MAX)]
+    for step in range(40):
+        written = rng.sample(keys, rng.choice((2, 100)))
+        changes = {key: (rng.choice([None, b"", b"%d" % step]), step) for key in written}
+        bulk.write_all(changes)
+        for key, change in changes.items():
+            single.write(key, *change)
+        assert (bulk.changes(), bulk.buffered_bytes) == (single.changes(), single.buffered_bytes)
+        assert list(bulk.scan()) == list(single.scan())
+        assert bulk.read_all(keys) == {key: (value, timestamp) for key, value, timestamp in single.scan()}
+        if rng.random() < 0.2:
+            bulk.commit(step)
+            single.commit(step)
+
+
 def test_a_value_that_is_changed_in_place_changes_nothing_stored() -> None:
     store = Store(spec(list), MemoryBackend())
     mine = [1]

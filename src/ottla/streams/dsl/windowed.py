@@ -223,7 +223,13 @@ def _aggregated(
     node.has_windows = True
     finals = FinalResults.of(node, name)
     aggregation = WindowedAggregation(
-        windows=windows, windower=windower, store=store, idle_store=idle_store, view=view, finals=finals
+        windows=windows,
+        aggregator=aggregator,
+        windower=windower,
+        store=store,
+        idle_store=idle_store,
+        view=view,
+        finals=finals,
     )
     serdes = windows.serde(key), value
     return Table(first.topology, finals.updates, store, view=view, serdes=serdes, emit="coalesced", finals=finals)

@@ -13,6 +13,7 @@ from ottla.streams.batch import Batch
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.tables import View
 from ottla.streams.stores import Changes, StoreSpec
+from ottla.streams.stores.backend import NO_CHANGE
 from ottla.streams.values.stored import ReadBackSerde
 
 
@@ -45,14 +46,19 @@ class Aggregate(Operator):
         self._context = context
         self._forward = forward
 
-    def process(self, batch: Batch) -> None:  # noqa: C901 - the hot loop of every aggregation
+    def process(self, batch: Batch) -> None:
+        _, updates = self.update(*self._context.keyed(self._store.spec.key, batch))
+        self._forward(updates)
+
+    def update(self, batch: Batch, keys: list[bytes]) -> tuple[Batch, Batch]:
+        """Add records to the aggregates with these local keys. Return those that have not failed, and their updates."""
         store = self._store
         initial = self._aggregator.initial
         add = self._aggregator.faster_add() or self._aggregator.add
         deserialize = store.value_serde.deserialize
         serialize = store.value_serde.serialize
         round_trip = store.value_serde.round_trip if isinstance(store.value_serde, ReadBackSerde) else None
-        batch, keys = self._context.keyed(store.spec.key, batch)
+        stored = store.read_all(keys)
         changes: Changes = {}  # The store is read and written once for each key of the batch.
         copies: dict[bytes, Any] = {}  # Of these changes, as the serde has read them back to check them.
         aggregates: list[Any] = []
@@ -62,7 +68,7 @@ class Aggregate(Operator):
         for key, value, timestamp in zip(
             self._context.interruption.guard(keys), batch.values, batch.timestamps, strict=True
         ):
-            data, newest = changes.get(key) or store.read(key)
+            data, newest = changes.get(key) or stored.get(key, NO_CHANGE)
             if timestamp > newest or data is None:
                 newest = timestamp
             try:
@@ -94,12 +100,12 @@ class Aggregate(Operator):
             aggregates.append(aggregate)
             timestamps.append(newest)
             previous.append(data)
-        for key, (data, timestamp) in changes.items():
-            store.write(key, data, timestamp)
+        store.write_all(changes)
         old_values = None
         if self._view.sends_old_values:
             old_values = [None if data is None else store.decode(data) for data in previous]
-        self._forward(batch.without(failed).with_values(aggregates, old_values).with_timestamps(timestamps))
+        added = batch.without(failed)
+        return added, added.with_values(aggregates, old_values).with_timestamps(timestamps)
 
     def _skip(self, batch: Batch, index: int, data: bytes | None, error: Exception) -> tuple[Any, bytes | None] | None:
         """Apply the error policy to a record. Return the aggregate and its bytes if it changes nevertheless."""

@@ -4,7 +4,7 @@ A backend only ever holds committed changes, together with the changelog offset 
 no more than reading the difference from the changelog.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from threading import Lock
@@ -37,6 +37,10 @@ class Backend(Snapshot, Protocol):
 
     directory: Path | None
     """Where another process can read it, if it can."""
+
+    def get_all(self, keys: Sequence[bytes]) -> Changes:
+        """Return the entries of those keys that have one."""
+        ...
 
     def begin(self, changelog: str, start: int, end: int, delete_retention_ms: int) -> None:
         """Keep the state only if this changelog (a topic's id), whose partition has these offsets, can update it.
@@ -84,6 +88,10 @@ class MemoryBackend:
 
     def get(self, key: bytes) -> Change:
         return self._map.entries.get(key, NO_CHANGE)
+
+    def get_all(self, keys: Sequence[bytes]) -> Changes:
+        entries = self._map.entries
+        return {key: entries[key] for key in keys if key in entries}
 
     def scan(self, start: bytes = b"", end: bytes | None = None, *, reverse: bool = False) -> Iterator[Entry]:
         for key, (value, timestamp) in self._map.scan(start, end, reverse=reverse):

@@ -13,7 +13,7 @@ import os
 import struct
 import time
 from bisect import bisect_left
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import islice
@@ -39,6 +39,8 @@ TRANSACTION_KEYS_MIN: Final = 8
 PROCESS_TRANSACTION_KEYS_MAX: Final = 16_384
 """The sum over all stores of the process: 64 MiB of pages."""
 READERS_MAX: Final = 126
+READ_KEYS_MAX: Final = 128
+"""How many keys are read before their pages are charged to the budget."""
 
 _SOURCE: Final = b"\x00source"
 """Identifies the changelog that the state was built from."""
@@ -101,6 +103,9 @@ class DirectoryBackend:
 
     def get(self, key: bytes) -> Change:
         return self._reader.get(key)
+
+    def get_all(self, keys: Sequence[bytes]) -> Changes:
+        return self._reader.get_all(keys)
 
     def scan(self, start: bytes = b"", end: bytes | None = None, *, reverse: bool = False) -> Iterator[Entry]:
         return self._reader.scan(start, end, reverse=reverse)
@@ -231,6 +236,24 @@ class _Reader:
             return found[_HEAD_BYTES:], _HEAD.unpack_from(found)[0]
         except _ERRORS as error:
             raise _failure(self._directory, "read", error) from error
+
+    def get_all(self, keys: Sequence[bytes]) -> Changes:
+        get = self.transaction.get
+        read_head = _HEAD.unpack_from
+        entries: Changes = {}
+        try:
+            for start in range(0, len(keys), READ_KEYS_MAX):
+                part = keys[start : start + READ_KEYS_MAX]
+                mapped_bytes = len(part) * ACCESS_BYTES
+                for key in part:
+                    found = get(ROOT + key if len(key) <= SHORT_KEY_BYTES_MAX else key_tree.path(key)[-1])
+                    if found is not None:
+                        mapped_bytes += len(found)
+                        entries[key] = found[_HEAD_BYTES:], read_head(found)[0]
+                MAPPED_PAGES.charge(mapped_bytes)
+        except _ERRORS as error:
+            raise _failure(self._directory, "read", error) from error
+        return entries
 
     def scan(self, start: bytes = b"", end: bytes | None = None, *, reverse: bool = False) -> Iterator[Entry]:
         charge = MAPPED_PAGES.charge

@@ -1,10 +1,13 @@
 """A dictionary of bytes keys with range scans. It keeps its keys sorted only once it has been scanned."""
 
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Iterator
-from typing import Generic, TypeVar
+from collections.abc import Iterator, Mapping
+from typing import Final, Generic, TypeVar
 
 T = TypeVar("T")
+
+_INSERTION_COST: Final = 32
+"""Inserting a key into the sorted list takes about as long as a sort takes to pass so many sorted keys."""
 
 
 class OrderedMap(Generic[T]):
@@ -25,6 +28,17 @@ class OrderedMap(Generic[T]):
         if self._sorted is not None and key not in self.entries:
             insort(self._sorted, key)
         self.entries[key] = value
+
+    def update(self, entries: Mapping[bytes, T]) -> None:
+        if self._sorted is not None:
+            added = [key for key in entries if key not in self.entries]
+            if len(added) * _INSERTION_COST > len(self._sorted):
+                self._sorted += added
+                self._sorted.sort()
+            else:
+                for key in added:
+                    insort(self._sorted, key)
+        self.entries.update(entries)
 
     def discard(self, key: bytes) -> None:
         if self.entries.pop(key, None) is not None and self._sorted is not None:
@@ -50,7 +64,8 @@ class OrderedMap(Generic[T]):
             while index < len(keys) and (end is None or keys[index] < end):
                 key = keys[index]
                 yield key, self.entries[key]
-                index = bisect_right(keys, key)
+                is_in_place = index < len(keys) and keys[index] is key
+                index = index + 1 if is_in_place else bisect_right(keys, key)
 
     def _keys(self) -> list[bytes]:
         if self._sorted is None:

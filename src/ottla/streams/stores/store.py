@@ -51,6 +51,30 @@ class Store:
         self.buffered_bytes += len(value or b"") - replaced_bytes
         self._buffer.set(key, (value, timestamp))
 
+    def read_all(self, keys: Iterable[bytes]) -> Changes:
+        """Return the values and timestamps of those keys that have a value."""
+        buffered = self._buffer.entries
+        entries: Changes = {}
+        unbuffered = []
+        for key in dict.fromkeys(keys):
+            change = buffered.get(key)
+            if change is None:
+                unbuffered.append(key)
+            elif change[0] is not None:
+                entries[key] = change
+        if unbuffered:
+            entries.update(self.backend.get_all(unbuffered))
+        return entries
+
+    def write_all(self, changes: Changes) -> None:
+        """``write`` each of some changes."""
+        buffered = self._buffer.entries
+        for key, (value, _) in changes.items():
+            previous = buffered.get(key)
+            replaced_bytes = -ENTRY_OVERHEAD_BYTES - len(key) if previous is None else len(previous[0] or b"")
+            self.buffered_bytes += len(value or b"") - replaced_bytes
+        self._buffer.update(changes)
+
     def delete(self, key: bytes, timestamp: int) -> None:
         """Delete a key. If it was never committed, this leaves no tombstone for scans to skip and for the changelog."""
         if self._logged or self.backend.get(key)[0] is not None:

@@ -5,6 +5,7 @@ close time and the new one. The close time is a mark with the store's name, as i
 """
 
 from collections.abc import Callable
+from itertools import repeat
 from math import inf
 from typing import Final
 
@@ -12,6 +13,7 @@ from msgspec import Struct
 
 from ottla.streams.batch import Batch
 from ottla.streams.durations import TIMESTAMP_MAX
+from ottla.streams.operators.aggregate import Aggregate, Aggregator
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.tables import View
 from ottla.streams.stores import StoreSpec
@@ -19,11 +21,14 @@ from ottla.streams.stores.segmented import Row, SegmentedSpec, SegmentedStore
 from ottla.streams.windows.closing import FORWARD_RECORDS_MAX, ClosedWindows, committed_close_time
 from ottla.streams.windows.definitions import Windows
 from ottla.streams.windows.finals import FinalResults
+from ottla.streams.windows.fixed import FixedWindower
 from ottla.streams.windows.idle import IdleClock
 from ottla.streams.windows.keys import Windowed
 from ottla.streams.windows.late import LateRecords
 from ottla.streams.windows.windower import Late, Update, Windower
 
+BULK_RECORDS_MIN: Final = 16
+"""Fewer consecutive records of one window are added faster one by one."""
 _CLOSE_TIME: Final = "close-time"
 
 
@@ -31,6 +36,7 @@ class WindowedAggregation(Struct, frozen=True, kw_only=True):
     """A windowed aggregation in a topology."""
 
     windows: Windows
+    aggregator: Aggregator
     windower: Callable[[SegmentedStore, Late], Windower]
     store: SegmentedSpec
     idle_store: StoreSpec | None
@@ -53,6 +59,7 @@ class WindowAggregate(Operator):
         self._entries = SegmentedStore(context.stores[self._name], context.marks)
         self._late = LateRecords(self._name, windows.grace_ms, context)
         self._windower = aggregation.windower(self._entries, self._late.record)
+        self._bulk = Aggregate(aggregation.aggregator, aggregation.store, aggregation.view, context, forward)
         self._idle = None if windows.idle_ms is None else IdleClock(windows.idle_ms, context.clock)
         self.observes_idleness = self._idle is not None
         self._idle_closings = None if aggregation.idle_store is None else context.stores[aggregation.idle_store.name]
@@ -71,7 +78,10 @@ class WindowAggregate(Operator):
         batch, keys = self._context.keyed(self._entries.inner_key, batch)
         if not keys:
             return
-        self._add_records(batch, keys)
+        if len(keys) >= BULK_RECORDS_MIN and isinstance(self._windower, FixedWindower):
+            self._add_to_fixed_windows(self._windower, batch, keys)
+        else:
+            self._add_records(batch, keys)
         self._closed.note_close_time(self._close_time)
         self._expire()
         self._late.warn_if_due(self._context.clock())
@@ -91,6 +101,42 @@ class WindowAggregate(Operator):
             self._closed.note_close_time(self._close_time)
             assert self._idle_closings is not None
             self._idle_closings.put(_CLOSE_TIME, self._close_time, now_ms)
+
+    def _add_to_fixed_windows(self, windower: FixedWindower, batch: Batch, keys: list[bytes]) -> None:
+        """Add records in bulk where possible. The attempts become rarer while they fail."""
+        start = 0
+        singles = BULK_RECORDS_MIN
+        while start < len(keys):
+            end = self._add_in_bulk(windower, batch, keys, start)
+            if end > start:
+                singles = BULK_RECORDS_MIN
+            else:
+                end = min(start + singles, len(keys))
+                self._add_records(batch.part(start, end), keys[start:end])
+                singles *= 2
+            start = end
+
+    def _add_in_bulk(self, windower: FixedWindower, batch: Batch, keys: list[bytes], start: int) -> int:
+        """Add the records from an index on that are in one open window and close none. Return the index after them.
+
+        For these records, the window is only a part of their keys.
+        """
+        if (only := windower.only_window(self._close_time)) is None:
+            return start
+        window, pane = only
+        until = min(pane.stop, self._first_end + self._delay_ms) if self._awaits_closing else pane.stop
+        end = _end_of_range(batch.timestamps, start, pane.start, until)
+        if end - start < BULK_RECORDS_MIN:
+            return start
+        added, updates = self._bulk.update(batch.part(start, end), window.local_keys(keys[start:end]))
+        if not added:
+            return end
+        self._first_end = min(self._first_end, window.end)
+        self._close_time = max(self._close_time, max(added.timestamps) - self._delay_ms)
+        if self._forward is not None:
+            windowed = list(map(Windowed, updates.keys, repeat(window.start), repeat(window.end)))
+            self._forward(updates.with_keys(windowed))
+        return end
 
     def _add_records(self, batch: Batch, keys: list[bytes]) -> None:
         """Add records to their windows, and forward the updates and the final results in the order of their causes."""
@@ -197,3 +243,12 @@ class WindowAggregate(Operator):
         if self._closed.is_running:
             needed_from = min(needed_from, self._closed.needed_from)
         self._entries.expire(needed_from)
+
+
+def _end_of_range(timestamps: list[int], start: int, lowest: int, until: float) -> int:
+    """Return the index of the next timestamp outside a range, at most ``FORWARD_RECORDS_MAX`` after ``start``."""
+    end = min(start + FORWARD_RECORDS_MAX, len(timestamps))
+    for index in range(start, end):
+        if not lowest <= timestamps[index] < until:
+            return index
+    return end

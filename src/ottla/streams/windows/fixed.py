@@ -11,7 +11,7 @@ from ottla.streams.windows.definitions import FixedWindows
 from ottla.streams.windows.windower import Late, StoredWindow, Update, Windower
 
 
-class _Window(Struct, gc=False):
+class FixedWindow(Struct, gc=False):
     """A window, and the bytes that precede and follow an escaped key in its local keys."""
 
     start: int
@@ -20,6 +20,9 @@ class _Window(Struct, gc=False):
     suffix: bytes
     is_observed: bool = False
     """Whether the store knows that this window has an entry, which it needs to be told only once."""
+
+    def local_keys(self, keys: list[bytes]) -> list[bytes]:
+        return [self.prefix + escape(key) + self.suffix for key in keys]
 
 
 class FixedWindower(Windower):
@@ -34,9 +37,9 @@ class FixedWindower(Windower):
         self._entries = entries
         self._store = entries.store
         self._late = late
-        self._current: list[_Window] = []
+        self._current: list[FixedWindow] = []
         """The windows of the last record, oldest first. The next record mostly has the same ones."""
-        self._only: _Window | None = None
+        self._only: FixedWindow | None = None
         """That window, if there is exactly one."""
         self._current_from = 0
         self._current_until = 0
@@ -63,6 +66,13 @@ class FixedWindower(Windower):
             window.is_observed = True
             self._entries.observe(window.start)
         return [Update(window.start, window.end, aggregate, previous, newest)]
+
+    def only_window(self, close_time: int) -> tuple[FixedWindow, range] | None:
+        """Return the last record's window, if it has just one that is open, and the timestamps that have no other."""
+        window = self._only
+        if window is None or not window.is_observed or window.end <= close_time:
+            return None
+        return window, range(self._current_from, self._current_until)
 
     def open_from(self, close_time: int) -> int:
         # The first window that contains the close time is the first that has not ended.
@@ -101,7 +111,7 @@ class FixedWindower(Windower):
         starts, timestamps = self._windows.starts_at(timestamp)
         affixes = self._entries.spec.layout.affixes
         end_of = self._windows.end_of
-        self._current = [_Window(start, end_of(start), *affixes(start, NO_SEQUENCE)) for start in starts]
+        self._current = [FixedWindow(start, end_of(start), *affixes(start, NO_SEQUENCE)) for start in starts]
         self._only = self._current[0] if len(self._current) == 1 else None
         self._current_from = timestamps.start
         self._current_until = timestamps.stop
