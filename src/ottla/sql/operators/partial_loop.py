@@ -7,7 +7,7 @@ For ``SELECT item, SUM(cents) FROM orders WHERE cents > 100 GROUP BY item`` it i
             ...                                                     # the chain
             group = latest.get(item)
             if group is None:
-                group = latest[item] = Partial((item,), pane, timestamp, headers, initial_sum())
+                group = latest[item] = Partial((item,), pane, timestamp, 0, headers, initial_sum())
                 held.append(group)
             elif timestamp > group.timestamp:
                 group.timestamp = timestamp
@@ -44,6 +44,8 @@ class Partial(Struct, gc=False):
     pane: object
     timestamp: int
     """The highest of the rows."""
+    not_before: int
+    """The highest timestamp in the earlier partial states of the key."""
     headers: Headers
     """Those of the last row."""
 
@@ -124,7 +126,8 @@ class PartialLoops:
         lookup = group[0] if len(group) == 1 else key
         source.line(f"group = latest.get({lookup})")
         with source.block("if group is None or group.pane != pane" if self._has_windows else "if group is None"):
-            fields = [key, "pane", "timestamp", "headers", *self.states.initial_code(source)]
+            not_before = "0 if group is None else max(group.timestamp, group.not_before)"
+            fields = [key, "pane", "timestamp", not_before, "headers", *self.states.initial_code(source)]
             source.line(f"group = latest[{lookup}] = {source.bind(self._partial_class)}{tuple_of(fields)}")
             source.line("held.append(group)")
         with source.block("elif timestamp > group.timestamp"):

@@ -1,7 +1,10 @@
 """Partial aggregation: during a backlog, one state for each key and pane takes the place of its rows (decision 0106).
 
-A pane is a range of timestamps that are in the same windows. A row that closes a window has a state of its own, after
-those of all earlier rows, and so has a row that has missed a window. So the same rows are late as without this.
+A pane is a range of timestamps that are in the same windows. Three rules keep the same rows late as without this:
+
+- A row that closes a window has a state of its own, and so has a row that has missed a window.
+- States are forwarded in the order of time, so none follows the row that closes one of its windows.
+- A late row keeps its place, and is never held together with a row that closes a window.
 """
 
 from typing import Any, Final
@@ -57,6 +60,9 @@ class PartialAggregate(Operator):
         """The lowest timestamp that may close a window."""
         self._late_before = 0
         """Rows with lower timestamps have missed a window."""
+        self._holds_closing_row = False
+        self._late_rows_end = 0
+        """The index after the last late row among the held states; 0 if there is none."""
 
     def process(self, batch: Batch) -> None:
         context = self._context
@@ -99,7 +105,7 @@ class PartialAggregate(Operator):
         self._partials.lagging.add(self)
         self._partials.rows += len(rows)
         if self._windows is not None:
-            self._enter_pane(max(rows.timestamps))
+            self._advance(self._windows, max(rows.timestamps))
         self._forward(self._loops.states.single_row_states(self._context, rows))
 
     def _enter_pane(self, timestamp: int) -> tuple[object, int, int]:
@@ -109,12 +115,23 @@ class PartialAggregate(Operator):
         if self._late_before <= timestamp < self._closing_timestamp:
             _, pane = windows.starts_at(timestamp)
             return pane.start, pane.start, min(pane.stop, self._closing_timestamp)
+        if timestamp < self._late_before:
+            if self._holds_closing_row:
+                self._forward_partials()
+            self._late_rows_end = len(self._partials.held) + 1
+        else:
+            if self._late_rows_end:
+                self._forward_partials()
+            self._advance(windows, timestamp)
+            self._holds_closing_row = True
+        return object(), 0, 0
+
+    def _advance(self, windows: FixedWindows, timestamp: int) -> None:
+        """Note which windows a row closes, and when the next one closes."""
         if timestamp >= self._closing_timestamp:
             _, closing_pane = windows.starts_at(max(timestamp - windows.grace_ms, 0))
             self._late_before = closing_pane.start
             self._closing_timestamp = closing_pane.stop + windows.grace_ms
-            self._forward_partials()
-        return object(), 0, 0
 
     def _take_partials(self) -> list[Partial]:
         """Empty the containers in place: a loop may be using them."""
@@ -124,5 +141,18 @@ class PartialAggregate(Operator):
         return partials
 
     def _forward_partials(self) -> None:
-        if partials := self._take_partials():
+        partials = self._take_partials()
+        if self._windows is not None:
+            partials[self._late_rows_end :] = _in_order_of_time(partials[self._late_rows_end :])
+        self._holds_closing_row = False
+        self._late_rows_end = 0
+        if partials:
             self._forward(self._loops.as_batch(partials))
+
+
+def _in_order_of_time(partials: list[Partial]) -> list[Partial]:
+    """Sort partial states by their timestamps, except that those of one key keep their order.
+
+    In a repartition topic, records in this order also need no header (``event_time/stamps``).
+    """
+    return sorted(partials, key=lambda partial: max(partial.timestamp, partial.not_before))
