@@ -3,7 +3,7 @@
 For ``SELECT item, SUM(cents) FROM orders WHERE cents > 100 GROUP BY item`` it is, apart from the names::
 
     def generated(context, batch, held, latest, enter_pane):
-        for index, value, timestamp, headers in zip(count(), batch.values, batch.timestamps, ...):
+        for index, key, value, timestamp, headers in zip(count(), batch.keys, batch.values, ...):
             ...                                                     # the chain
             group = latest.get(item)
             if group is None:

@@ -39,7 +39,8 @@ class PartialAggregate(Operator):
     """Runs the chain before an aggregation, and forwards states in place of its rows.
 
     The tasks of a process commit and rewind together. So before a repartition they may have ``shared`` partial states,
-    which any of them forwards.
+    which any of them forwards. Without a repartition, nothing restores the order of time downstream, so it
+    ``closes_at_once``: a row that closes a window is forwarded by the end of its batch.
     """
 
     def __init__(
@@ -50,12 +51,14 @@ class PartialAggregate(Operator):
         forward: Forward,
         *,
         shared: Partials | None = None,
+        closes_at_once: bool = False,
     ) -> None:
         self._loops = loops
         self._windows = windows
         self._context = context
         self._forward = forward
         self._partials = shared or Partials()
+        self._closes_at_once = closes_at_once
         self._closing_timestamp = 0
         """The lowest timestamp that may close a window."""
         self._late_before = 0
@@ -100,6 +103,8 @@ class PartialAggregate(Operator):
         partials.rows += loop(self._context, batch, partials.held, partials.latest, self._enter_pane)
         if len(partials.held) >= PARTIAL_KEYS_MAX or partials.rows >= PARTIAL_ROWS_MAX:
             self.flush()
+        elif self._holds_closing_row and self._closes_at_once:
+            self._forward_partials()
 
     def _forward_each(self, rows: Batch) -> None:
         self._partials.lagging.add(self)

@@ -211,7 +211,8 @@ class _Builder:
             # With windows, partitions whose times differ would displace each other's panes.
             shared = Partials() if topic is not None and windows is None else None
             loops = PartialLoops(flow.chain, states, self._on_error, has_windows=windows is not None)
-            node = flow.records.node.then("aggregate", partial(PartialAggregate, loops, windows, shared=shared))
+            operator = partial(PartialAggregate, loops, windows, shared=shared, closes_at_once=topic is None)
+            node = flow.records.node.then("aggregate", operator)
             stream = Stream(self._topology, node, key, INTERNAL)
         if topic is not None:
             stream = stream.repartition(name=topic.name)

@@ -112,3 +112,27 @@ def test_the_outcome_is_that_of_single_rows(seed: int, window: str, monkeypatch:
     expected = outcome(seed, window, is_partial=False)
     assert expected["results"]
     assert outcome(seed, window, is_partial=True) == expected
+
+
+def first_outputs(group: str) -> tuple[Task, list[Output]]:
+    """Process three windows of a backlog in the first task of a query, without a commit."""
+    select = f"SELECT {group}, COUNT(*) FROM s {WINDOWS[1].format(30)} GROUP BY {group} EMIT FINAL"
+    (query,) = CommandLog(f"{SOURCE} CREATE TABLE t AS {select};").catalog.queries.values()
+    topology = Topology("q")
+    build_query(query, topology, Environment())
+    task = LocalRun(topology, 1, lambda _: None).tasks[0]
+    numbers = list(range(300))
+    task.add(Input("s", [b"a"] * 300, [b'{"g":%d}' % (number % 7) for number in numbers], numbers, numbers, 300))
+    return task, task.process(lags=True)
+
+
+def test_without_a_repartition_windows_close_before_the_next_commit() -> None:
+    _, (output,) = first_outputs("id")
+    assert output.timestamps == [99, 199]
+
+
+def test_a_repartition_gets_the_states_of_whole_panes_in_the_order_of_time() -> None:
+    task, outputs = first_outputs("g")
+    (output,) = outputs + task.flush()
+    # The rows at 0, 130 and 230 may close a window, which ends the state of their own key only.
+    assert output.timestamps == [0, *range(93, 100), 123, 130, *range(193, 200), 223, 230, *range(293, 300)]
