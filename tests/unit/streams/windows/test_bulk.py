@@ -13,7 +13,7 @@ from ottla.streams.task import Input, Task
 from ottla.streams.windows import aggregate
 
 RECORDS = 800
-COMMIT_RECORDS = 200
+COMMIT_RECORDS = 70
 
 
 def add(total: int, value: bytes) -> Any:
@@ -37,7 +37,7 @@ def effects(windows: Hopping, emits: tuple[Any, ...], records: Input, batch_reco
     app = App("shop", "")
     totals = app.stream("in").group_by_key().window(windows).aggregate(int, add, name="totals", value=int)
     for emit in emits:
-        totals.filter(lambda total: total % 5).to_stream(emit=emit).to(emit)
+        totals.filter(lambda total: total % 5).to_stream(emit=emit).to("out")
     (part,) = app.topology.split()
     store = Store(part.stores[0], MemoryBackend())
     task = Task(part, 0, {"totals": store}, failed=lambda _: None, late_topic="late")
