@@ -2,13 +2,16 @@
 
 Rounds are interleaved: each round measures all nodes of a line, with another one first each time. The table shows
 medians and the ratio to Apache Kafka. `--brokers 3` measures clusters, and `--secure` SASL_SSL with 1,000 ACLs. All
-data directories are on the same file system. JSON and the table are written to `bench/results/`.
+data directories are on the same file system.
+
+The nodes run through all lines. A produce or consume run lasts --seconds, after a warm-up with the same load that is
+repeated until the JIT compilers of the broker and of Java's producer take under 5% of a core. "apache-sync" flushes
+each message, and so has the durability of "ottla-default"; "ottla-never" has that of "apache".
 """
 
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import statistics
 import sys
@@ -24,16 +27,20 @@ for place in (HERE, HERE.parent / "tests", HERE.parent / "tools"):
     sys.path.insert(0, str(place))
 
 import measure  # noqa: E402  # the path above comes first
+import oracle  # noqa: E402
 import secured  # noqa: E402
+from bench_results import Samples, add_save_option, java_version  # noqa: E402
+from runs import add_warm_up_options  # noqa: E402
 
 if TYPE_CHECKING:
     import several
 
-Samples = dict[str, dict[str, dict[str, list[float]]]]
 # The ratio is always Ottla's value divided by Apache Kafka's, also for units where less is better.
 UNITS = {
     "records_per_second": "records/s",
     "cpu_seconds_per_gb": "broker CPU s/GB",
+    "measured_seconds": "s measured",
+    "jit_share": "cores in JIT",
     "commits_per_second": "commits/s",
     "commit_p50_ms": "p50 ms a transaction",
     "join_ms": "ms to first record",
@@ -48,7 +55,7 @@ UNITS = {
     "stop_ms": "ms to stop",
 }
 
-ALL_KINDS = (*measure.KINDS, *measure.EARLIER.values())
+ALL_KINDS = (*measure.PRODUCE_KINDS, *measure.EARLIER.values())
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -58,25 +65,35 @@ def main(arguments: Sequence[str] | None = None) -> int:
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     lines = _lines(options)
     names = [name for name in lines if not options.line or any(part in name for part in options.line)]
-    kinds = options.kind or [*measure.KINDS, *(measure.EARLIER.values() if options.earlier else ())]
-    samples: Samples = {}
+    kinds = options.kind or [*measure.PRODUCE_KINDS, *(measure.EARLIER.values() if options.earlier else ())]
+    samples = Samples()
+    succeeded = True
     with tempfile.TemporaryDirectory(dir=options.scratch, prefix="ottla-bench-") as scratch:
         make_bench = secured.SecuredBench if options.secure else measure.Bench
-        bench = make_bench(scratch=Path(scratch), scale=options.scale, earlier=options.earlier)
+        bench = make_bench(
+            scratch=Path(scratch),
+            scale=options.scale,
+            seconds=options.seconds,
+            warm_up_seconds=options.warm_up,
+            warm_up_seconds_max=options.warm_up_max,
+            earlier=options.earlier,
+        )
         measured = bench if options.brokers == 1 else _clusters(bench)
+        versions = {"librdkafka": bench.native.version}
+        if any(kind.startswith("apache") for kind in kinds):
+            versions |= {"Apache Kafka": oracle.KAFKA_VERSION, "Java": java_version()}
         try:
-            for number in range(options.rounds):
-                for name in names:
-                    run, able = lines[name]
-                    chosen = _in_turns(name, able, kinds, number)
-                    _measure_line(name, partial(run, measured), chosen, samples)
-                print(f"round {number + 1} of {options.rounds} done", file=sys.stderr)
+            for name in names:
+                run, able = lines[name]
+                for number in range(options.rounds):
+                    for kind in _in_turns(name, able, kinds, number):
+                        succeeded &= _measure(name, partial(run, measured), kind, samples)
+                samples.save(options.save, versions)
+                bench.end_line()
         finally:
             measured.close()
-    table = render(samples)
-    print(table)
-    _save(table, samples, options)
-    return 0
+    print(render(samples.values))
+    return 0 if succeeded else 1
 
 
 def _lines(options: argparse.Namespace) -> Mapping[str, tuple[Callable[..., measure.Values], Sequence[str]]]:
@@ -101,9 +118,11 @@ def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--brokers", type=int, choices=(1, 3), default=1, help="measure clusters of three brokers")
     parser.add_argument("--secure", action="store_true", help="produce and consume over SASL_SSL with 1,000 ACLs")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--scale", type=float, default=1.0, help="factor on the number of records of each run")
+    parser.add_argument("--scale", type=float, default=1.0, help="factor on the number of records, where it is fixed")
+    parser.add_argument("--seconds", type=float, default=10.0, help="the length of a produce or consume run")
+    add_warm_up_options(parser, seconds=1.0)
     parser.add_argument("--scratch", type=Path, help="where the data directories go (default: the temporary directory)")
-    parser.add_argument("--name", default=time.strftime("%Y%m%d-%H%M%S", time.gmtime()), help="of the result files")
+    add_save_option(parser)
     parser.add_argument("--list", action="store_true", help="print the names of the lines")
     options = parser.parse_args(arguments)
     if not options.earlier and any(kind in measure.EARLIER.values() for kind in options.kind or ()):
@@ -128,17 +147,18 @@ def _in_turns(name: str, able: Sequence[str], kinds: Sequence[str], number: int)
     return (*chosen[first:], *chosen[:first])
 
 
-def _measure_line(name: str, run: Callable[[str], measure.Values], kinds: Sequence[str], samples: Samples) -> None:
-    for kind in kinds:
-        try:
-            values = run(kind)
-        except Exception as failure:
-            print(f"{name}, {kind}: {type(failure).__name__}: {failure}", file=sys.stderr)
-            continue
-        for key, value in values.items():
-            samples.setdefault(name, {}).setdefault(key, {}).setdefault(kind, []).append(value)
-        shown = ", ".join(f"{value:.4g} {UNITS.get(key, key)}" for key, value in values.items())
-        print(f"{name}, {kind}: {shown}", file=sys.stderr, flush=True)
+def _measure(name: str, run: Callable[[str], measure.Values], kind: str, samples: Samples) -> bool:
+    """Add one run to the samples. Return True if it has succeeded."""
+    began = time.monotonic()
+    try:
+        values = run(kind)
+    except Exception as failure:
+        print(f"{name}, {kind}: {type(failure).__name__}: {failure}", file=sys.stderr)
+        return False
+    samples.add(name, kind, values)
+    shown = ", ".join(f"{value:.4g} {UNITS.get(key, key)}" for key, value in values.items())
+    print(f"{name}, {kind}: {shown} ({time.monotonic() - began:.0f} s in all)", file=sys.stderr, flush=True)
+    return True
 
 
 def render(samples: Mapping[str, Mapping[str, Mapping[str, Sequence[float]]]]) -> str:
@@ -162,15 +182,6 @@ def _cell(kind: str, medians: Mapping[str, float]) -> str:
     reference = next((medians[name] for name in references if name in medians), 0.0)
     ratio = f" ({median / reference:.2f}x)" if reference and kind != "apache" else ""
     return f"{median:,.0f}{ratio}" if median >= 1000 else f"{median:.3g}{ratio}"
-
-
-def _save(table: str, samples: Samples, options: argparse.Namespace) -> None:
-    results = HERE / "results"
-    results.mkdir(exist_ok=True)
-    facts = {"machine": measure.machine(), "rounds": options.rounds, "scale": options.scale, "samples": samples}
-    (results / f"{options.name}.json").write_text(json.dumps(facts, indent=1) + "\n")
-    (results / f"{options.name}.md").write_text(table + "\n")
-    print(f"saved as bench/results/{options.name}.json and .md", file=sys.stderr)
 
 
 if __name__ == "__main__":

@@ -27,7 +27,7 @@ import sys
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from functools import partial
@@ -42,9 +42,10 @@ for directory in (HERE.parent / "tests", HERE.parent / "tools"):
     sys.path.insert(0, str(directory))
 
 import oracle  # noqa: E402  # the path above comes first
+from bench_results import Samples, add_save_option  # noqa: E402
 from harness.clusters import ottla_command  # noqa: E402
 from harness.postgres import Postgres, postgres_server, programs  # noqa: E402
-from harness.processes import end, free_port, usage  # noqa: E402
+from harness.processes import end, free_port  # noqa: E402
 from harness.services import serving  # noqa: E402
 from harness.started import ask  # noqa: E402
 from ottla.client import Admin, Consumer, KafkaError, OffsetAndMetadata, Producer, TopicPartition  # noqa: E402
@@ -57,6 +58,7 @@ from runs import (  # noqa: E402
     Result,
     Run,
     RunFailed,
+    add_warm_up_options,
     digest,
     exit_status,
     java_command,
@@ -115,10 +117,12 @@ class Benchmark:
     database: Postgres
     connection: psycopg.Connection[Row]
     scratch: Path
+    samples: Samples = field(default_factory=Samples)
 
     async def snapshot(self) -> None:
         self._create_table("copied", self.options.rows)
-        report("snapshot", {engine: [await self._capture(engine, "copied")] for engine in self.options.engines})
+        results = {engine: [await self._capture(engine, "copied")] for engine in self.options.engines}
+        report("snapshot", results, self.samples)
 
     async def streaming(self) -> None:
         self._create_table("updated", self.options.rows)
@@ -126,7 +130,7 @@ class Benchmark:
         for first in range(0, self.options.rows, TRANSACTION_ROWS):
             self._sql(f"UPDATE updated SET quantity = 50 WHERE id >= {first} AND id < {first + TRANSACTION_ROWS}")
         results = {engine: [await self._capture(engine, "updated", "no_data")] for engine in self.options.engines}
-        report("streaming", results)
+        report("streaming", results, self.samples)
 
     async def latency(self) -> None:
         print("latency", flush=True)
@@ -139,8 +143,7 @@ class Benchmark:
 
     async def upsert(self) -> None:
         rows = list(_upserted_rows(self.options.rows))
-        self._create_table("merged", 0)
-        self._create_table("upserted", 0)
+        results: dict[str, list[Result]] = {"ottla": [], "COPY and merge": []}
         schema = {"type": "record", "name": "Row", "fields": [{"name": k, "type": v} for k, v in AVRO_TYPES.items()]}
         with serving("registry", self.bootstrap, self.scratch) as registry:
             await self.admin.create_topic("upserted", partitions=1)
@@ -151,15 +154,15 @@ class Benchmark:
                 "value.converter": "io.confluent.connect.avro.AvroConverter",
                 "value.converter.schema.registry.url": registry.url,
             }
-            async with self._worker("ottla", "upsert", {"upsert": config}) as run:
-                run.timeout_seconds += len(rows) // SLOWEST_ROWS_PER_SECOND
-                sink = await self._measure(run, partial(self._consumed, "upsert"))
-                await run.next_commit(partial(self._consumed, "upsert"), len(rows) - 1)
-                sink = replace(sink, peak_megabytes=run.peak_megabytes())  # Memory may grow until the last row.
-        bare = self._copy_and_merge(rows)
-        if self._table_digest("upserted", len(rows)) != self._table_digest("merged", len(rows)):
-            raise RunFailed("the sink's table differs from the merged one")
-        report("upsert", {"ottla": [sink], "COPY and merge": [bare]})
+            for number in range(self.options.rounds):
+                self._create_table("upserted", 0)
+                results["ottla"].append(await self._sink(f"upsert-{number}", config))
+                self._create_table("merged", 0)
+                results["COPY and merge"].append(self._copy_and_merge(rows))
+                if self._table_digest("upserted", len(rows)) != self._table_digest("merged", len(rows)):
+                    raise RunFailed("the sink's table differs from the merged one")
+                self._sql("DROP TABLE upserted, merged, staged")
+        report("upsert", results, self.samples)
 
     async def idle(self) -> None:
         configs = {}
@@ -179,9 +182,17 @@ class Benchmark:
             before = run.progress(0)
             await asyncio.sleep(self.options.seconds)
             period, pids = run.progress(0).since(before), run.pids()
-            megabytes = sum(usage(pid).resident_bytes for pid in pids) / 1e6
+            megabytes = run.resident_megabytes()
         share = period.cpu_seconds / period.seconds
         print(f"idle\n  {len(configs)} connectors: {megabytes:.0f} MB in {len(pids)} processes, {share:.1%} of a core")
+
+    async def _sink(self, name: str, config: dict[str, str]) -> Result:
+        """Measure a sink, and let it write the rest of its input."""
+        async with self._worker("ottla", name, {name: config}) as run:
+            run.timeout_seconds += self.options.rows // SLOWEST_ROWS_PER_SECOND
+            result = await self._measure(run, partial(self._consumed, name))
+            await run.next_commit(partial(self._consumed, name), self.options.rows - 1)
+            return replace(result, peak_megabytes=run.peak_megabytes())  # Memory may grow until the last row.
 
     async def _capture(self, engine: str, table: str, snapshot_mode: str = "initial") -> Result:
         """Measure a connector that writes one event for each row of a table."""
@@ -195,7 +206,7 @@ class Benchmark:
     async def _measure(self, run: Run, committed: Committed) -> Result:
         rows = self.options.rows * 98 // 100  # The last batch may wait for a poll interval.
         first = await run.next_commit(committed, 0)
-        last = warm = await run.warm_up(committed, first, seconds=self.options.warm_up, records=rows)
+        last = warm = await run.warm_up(committed, first, self.options, records=rows)
         while last.records < rows and last.seconds - warm.seconds < self.options.seconds:
             last = await run.next_commit(committed, last.records)
         if last is warm:
@@ -370,8 +381,10 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--workloads", nargs="+", choices=WORKLOADS, default=WORKLOADS)
     parser.add_argument("--engines", nargs="+", choices=ENGINES, default=ENGINES)
     parser.add_argument("--rows", type=int, default=750_000, help="the length of each input")
-    parser.add_argument("--warm-up", type=float, default=3.0, help="the least seconds before a measurement")
-    parser.add_argument("--seconds", type=float, default=6.0, help="the length of a measurement")
+    parser.add_argument("--rounds", type=int, default=1, help="of upsert")
+    add_save_option(parser)
+    add_warm_up_options(parser)
+    parser.add_argument("--seconds", type=float, default=10.0, help="the length of a measurement")
     parser.add_argument("--java-heap", default="1g", help="the -Xmx of Apache Kafka's worker")
     parser.add_argument("--cluster", choices=("ottla", "apache"), default="ottla")
     return parser.parse_args()
@@ -387,6 +400,7 @@ async def measure(benchmark: Benchmark) -> bool:
         except RunFailed as failure:
             print(f"{name} failed: {failure}", file=sys.stderr)
             succeeded = False
+        benchmark.samples.save(benchmark.options.save, {"PostgreSQL": str(benchmark.database.version)})
     return succeeded
 
 

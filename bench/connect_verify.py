@@ -74,7 +74,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rows", type=int, default=750_000, help="the length of the table")
     parser.add_argument("--cluster", choices=("ottla", "apache"), default="ottla")
-    parser.set_defaults(workloads=["verify"])
+    parser.set_defaults(workloads=["verify"], save=None)
     return parser.parse_args()
 
 

@@ -1,6 +1,6 @@
 """Time from `kill -9` of a partition leader that stays dead to the next acknowledged record, with default settings.
 
-python bench/failover.py [--kills 10] [--kind ottla-default]
+python bench/failover.py [--rounds 10] [--kind ottla-default]
 
 Three nodes run on this host. librdkafka sends a record every 5 ms, and Ottla's producer one right after the kill, both
 with acks=all. The leader is either a standby controller or the active one; it is restarted after each measurement.
@@ -17,6 +17,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "tests"), str(HERE.parent / "tools")]
 
+from bench_results import Samples, add_save_option  # noqa: E402
 from harness.several import wait_in_sync  # noqa: E402  # the path above comes first
 from measure import KINDS  # noqa: E402  # the path above comes first
 from ottla.client.sync import Admin, Producer  # noqa: E402  # the path above comes first
@@ -54,9 +55,11 @@ def kill_leader(brokers: Brokers, topic: str, *, is_controller: bool) -> dict[st
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--kills", type=int, default=10, help="for each of the two cases")
+    parser.add_argument("--rounds", type=int, default=10, help="the kills for each of the two cases")
     parser.add_argument("--kind", choices=KINDS, default="ottla-default")
+    add_save_option(parser)
     options = parser.parse_args()
+    samples = Samples()
     logging.getLogger("ottla").setLevel(logging.ERROR)
     with tempfile.TemporaryDirectory() as scratch:
         brokers = Brokers(Path(scratch) / "cluster", options.kind)
@@ -65,13 +68,16 @@ def main() -> None:
             for case, is_controller in (("standby controller", False), ("active controller", True)):
                 outages = [
                     kill_leader(brokers, f"failover-{is_controller}-{kill}", is_controller=is_controller)
-                    for kill in range(options.kills)
+                    for kill in range(options.rounds)
                 ]
                 for client in outages[0]:
                     seconds = [by_client[client] for by_client in outages]
+                    for value in seconds:
+                        samples.add(case, client, {"seconds": value})
                     print(f"{case}, {client}: median {statistics.median(seconds):.2f} s, maximum {max(seconds):.2f} s")
         finally:
             brokers.stop()
+    samples.save(options.save)
 
 
 if __name__ == "__main__":

@@ -61,7 +61,7 @@ class IcebergBenchmark(Benchmark):
         result = Result.of(
             end.since(start), peak_megabytes=megabytes, results_per_record=1, start_up_seconds=0, warm_up_seconds=0
         )
-        report(table, {"ottla": [result]})
+        report(table, {"ottla": [result]}, self.samples)
 
     async def _capture_changes(self, table: str, converters: dict[str, str]) -> int:
         """Fill the table's topic, and return the offset after its last event."""
@@ -102,6 +102,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--workloads", nargs="+", choices=WORKLOADS, default=WORKLOADS)
     parser.add_argument("--rows", type=int, default=6_000_000, help="the size of the table")
     parser.add_argument("--cluster", choices=("ottla", "apache"), default="ottla")
+    parser.set_defaults(save=None)
     return parser.parse_args()
 
 

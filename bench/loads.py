@@ -1,20 +1,27 @@
-"""The load of the benchmark: librdkafka from C, and Apache Kafka's own Java performance tools."""
+"""The load of the benchmark: librdkafka from C and from Python, and Apache Kafka's own Java performance tools."""
 
 from __future__ import annotations
 
 import json
 import re
+import signal
 import subprocess
 import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import oracle
 from harness.clusters import LOG_FLAG, class_path
+from harness.processes import end, first_line, spawn
+from runs import JIT_FLAG
 
 SOURCE = Path(__file__).with_name("rdkafka_load.c")
 # The heap of clients in Apache Kafka's own start script.
-JAVA_FLAGS = ("-Xmx512M", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", LOG_FLAG)
+JAVA_FLAGS = ("-Xmx512M", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", LOG_FLAG, JIT_FLAG)
 TOOLS = "org.apache.kafka.tools."
 
 
@@ -28,6 +35,47 @@ class Throughput:
     @property
     def per_second(self) -> float:
         return self.records / self.seconds
+
+
+Load = Callable[[float], Throughput]
+"""Runs a client for at least this many seconds."""
+
+
+def repeated(once: Callable[[], Throughput], seconds: float) -> Throughput:
+    """Return the sum of as many runs as take `seconds` together."""
+    total = once()
+    while total.seconds < seconds:
+        more = once()
+        total = Throughput(records=total.records + more.records, seconds=total.seconds + more.seconds)
+    return total
+
+
+def spreading_producer(bootstrap: str, topic: str, *, partitions: int, size: int) -> Load:
+    """Return a load from confluent-kafka in which each record goes to another partition than the one before."""
+    from confluent_kafka import Producer
+
+    errors = []
+    queue = {"linger.ms": 5, "queue.buffering.max.messages": 20_000}
+    reports = {"delivery.report.only.error": True, "on_delivery": lambda error, _: errors.append(error)}
+    producer = Producer({"bootstrap.servers": bootstrap, "acks": "all", **queue, **reports})
+    value = b"x" * size
+
+    def load(seconds: float) -> Throughput:
+        began = time.monotonic()
+        records = 0
+        while time.monotonic() - began < seconds:
+            try:
+                for _ in range(50):
+                    producer.produce(topic, value, partition=records * 7919 % partitions)
+                    records += 1
+                producer.poll(0)
+            except BufferError:
+                producer.poll(0.001)
+        if producer.flush(120) or errors:
+            raise RuntimeError(f"some records were not acknowledged: {errors[:1]}")
+        return Throughput(records=records, seconds=time.monotonic() - began)
+
+    return load
 
 
 class NativeClient:
@@ -69,9 +117,9 @@ class NativeClient:
         return self.start("first", bootstrap, topic, linger_ms="0", acks="all", **backoffs)
 
     def produce(
-        self, bootstrap: str, topic: str, *, partitions: int, count: int, size: int, acks: str, **options: str
+        self, bootstrap: str, topic: str, *, partitions: int, count: int | str, size: int, acks: str, **options: str
     ) -> Throughput:
-        """Produce equally many records to all partitions."""
+        """Produce equally many records to all partitions. A `count` such as "10s" is a duration."""
         # acks=1 needs a producer without idempotence. It is off for acks=all too, so that only acks differs.
         result = self.run("produce", bootstrap, topic, partitions, count, size, acks=acks, **options)
         return Throughput(records=int(result["records"]), seconds=result["seconds"])
@@ -85,45 +133,48 @@ class NativeClient:
 class JavaClient:
     """ProducerPerformance and ConsumerPerformance with their defaults (16 KB batches)."""
 
-    def _run(self, tool: str, options: dict[str, str], *arguments: str) -> str:
-        command = [oracle.require_java(), *JAVA_FLAGS, "-cp", class_path(), TOOLS + tool, *arguments]
-        # In a file, because `--command-property` refuses a value with `=`, such as a JAAS entry.
-        with tempfile.NamedTemporaryFile("w", suffix=".properties") as file:
-            file.writelines(f"{key}={value}\n" for key, value in options.items())
-            file.flush()
-            command += ["--command-config", file.name]
-            done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
-        if done.returncode != 0:
-            raise RuntimeError(f"{tool}: {(done.stdout + done.stderr)[-500:]}")
-        return done.stdout
+    @contextmanager
+    def producing(self, bootstrap: str, topic: str, *, size: int, **options: str) -> Iterator[tuple[Load, int]]:
+        """Produce with the default partitioner during a block. Yield a load that follows its reports, and its pid."""
+        arguments = ["--bootstrap-server", bootstrap, "--topic", topic, "--num-records", str(2**31 - 1)]
+        arguments += ["--record-size", str(size), "--throughput", "-1", "--reporting-interval", "500"]
+        with self._running("ProducerPerformance", options, arguments) as (next_match, pid):
 
-    def produce(
-        self, bootstrap: str, topic: str, *, partitions: int, count: int, size: int, acks: str, **options: str
-    ) -> Throughput:
-        """Produce with the default partitioner, after a warm-up with the same number of records.
+            def next_report() -> Throughput:
+                records, per_second = next_match(r"(\d+) records sent, ([\d.]+) records/sec").groups()
+                return Throughput(records=int(records), seconds=int(records) / float(per_second))
 
-        In the first ten seconds of a producer, the Java compiler uses a third of two cores.
-        """
-        del partitions
-        warm = count
-        text = self._run(
-            "ProducerPerformance",
-            options,
-            *("--bootstrap-server", bootstrap, "--topic", topic, "--num-records", str(count + warm)),
-            *("--warmup-records", str(warm), "--record-size", str(size), "--throughput", "-1"),
-            *("--command-property", f"acks={acks}"),
-        )
-        found = re.findall(r"([\d.]+) records/sec", text)
-        return Throughput(records=count, seconds=count / float(found[-1]))
+            yield partial(repeated, next_report), pid
 
     def consume(self, bootstrap: str, topic: str, *, partitions: int, count: int, **options: str) -> Throughput:
         """Read everything. The result of the tool does not contain the rebalance."""
         del partitions
-        text = self._run(
-            "ConsumerPerformance",
-            options,
-            *("--bootstrap-server", bootstrap, "--topic", topic, "--num-records", str(count)),
-            *("--timeout", "60000", "--hide-header"),
-        )
-        row = next(line for line in text.splitlines() if line.count(",") >= 9)
-        return Throughput(records=int(row.split(",")[4]), seconds=int(row.split(",")[7]) / 1000)
+        arguments = ["--bootstrap-server", bootstrap, "--topic", topic, "--num-records", str(count)]
+        arguments += ["--timeout", "60000", "--hide-header"]
+        with self._running("ConsumerPerformance", options, arguments) as (next_match, _):
+            cells = next_match(r"([^,]*,){9}").string.split(",")
+        return Throughput(records=int(cells[4]), seconds=int(cells[7]) / 1000)
+
+    @contextmanager
+    def _running(
+        self, tool: str, options: dict[str, str], arguments: list[str]
+    ) -> Iterator[tuple[Callable[[str], re.Match[str]], int]]:
+        """Yield a function that waits for the tool's next line that matches a pattern, and the tool's pid."""
+        with tempfile.TemporaryDirectory() as scratch:
+            # In a file, because `--command-property` refuses a value with `=`, such as a JAAS entry.
+            config = Path(scratch, "client.properties")
+            config.write_text("".join(f"{key}={value}\n" for key, value in options.items()))
+            log = Path(scratch, "log")
+            command = [oracle.require_java(), *JAVA_FLAGS, "-cp", class_path(), TOOLS + tool, *arguments]
+            process = spawn([*command, "--command-config", str(config)], stderr=log)
+
+            def next_match(pattern: str) -> re.Match[str]:
+                while line := first_line(process, seconds=120):
+                    if match := re.match(pattern, line):
+                        return match
+                raise RuntimeError(f"{tool}: {log.read_text()[-500:]}")
+
+            try:
+                yield next_match, process.pid
+            finally:
+                end(process, signal.SIGKILL)

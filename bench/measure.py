@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import itertools
 import json
 import mmap
@@ -11,18 +12,24 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import groups
 from harness.clusters import BENCH_SERVER_FLAGS, ApacheNode, OttlaNode, ottla_command
+from harness.processes import wait_until
 from harness.raw import build_batch, retry
-from loads import JavaClient, NativeClient
+from loads import JavaClient, Load, NativeClient, Throughput, repeated, spreading_producer
+from runs import JIT_FLAG, PROMPT_DELETION, jit_cpu_seconds, wait_for_jit
 
 PARTITIONS = 6
 # Apache Kafka and two flush policies of Ottla. "never" gives the same durability as Kafka with one replica.
 KINDS = ("apache", "ottla-never", "ottla-default")
+# The node "apache" with `flush.messages=1` on the topic, which gives the durability of Ottla's default.
+APACHE_SYNC = "apache-sync"
+PRODUCE_KINDS = (APACHE_SYNC, *KINDS)
 # The same with an earlier version of Ottla, if the command line names one.
 EARLIER = {"ottla-never": "earlier-never", "ottla-default": "earlier-default"}
 # Equal settings for all kinds: Apache Kafka's defaults, and no delay of the first rebalance.
@@ -31,6 +38,8 @@ INTERNAL_TOPICS = {
     "transaction.state.log.num.partitions": "50",
     "group.initial.rebalance.delay.ms": "0",
 }
+KEPT_PARTITIONS_MIN = 1000
+"""Creating and deleting this many partitions takes longer than a round."""
 IDLE_SECONDS = 5.0
 PAGE_BYTES = 4096
 MEMORY_TOUCHED = 4
@@ -42,14 +51,21 @@ _topics = itertools.count(1)
 
 @dataclass(slots=True)
 class Bench:
-    """The nodes under test and the clients. `scale` multiplies the work of each run; `earlier` is another `ottla`."""
+    """The nodes under test and the clients. `earlier` is another `ottla`."""
 
     scratch: Path
     scale: float
+    """Multiplies the work of the runs that have a number of records."""
+    seconds: float
+    """The length of the other runs."""
+    warm_up_seconds: float
+    warm_up_seconds_max: float
     earlier: Path | None = None
     native: NativeClient = field(init=False)
     java: JavaClient = field(default_factory=JavaClient)
     nodes: dict[str, ApacheNode | OttlaNode] = field(default_factory=dict)
+    _line: ExitStack = field(default_factory=ExitStack)
+    _kept_topics: dict[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.native = NativeClient(self.scratch)
@@ -57,10 +73,11 @@ class Bench:
     def make(self, kind: str, name: str) -> ApacheNode | OttlaNode:
         """Return a node of a kind with its own directory, not started."""
         data = self.scratch / name
+        config = INTERNAL_TOPICS | PROMPT_DELETION
         if kind == "apache":
-            return ApacheNode(data, flags=BENCH_SERVER_FLAGS, config=INTERNAL_TOPICS)
+            return ApacheNode(data, flags=(*BENCH_SERVER_FLAGS, JIT_FLAG), config=config)
         flush = {"ottla.flush": "never"} if kind.endswith("-never") else {}
-        return OttlaNode(data, config={**INTERNAL_TOPICS, **flush}, launcher=self.launcher(kind))
+        return OttlaNode(data, config=config | flush, launcher=self.launcher(kind))
 
     def launcher(self, kind: str) -> list[str]:
         """Return the `ottla` command of a kind."""
@@ -68,6 +85,8 @@ class Bench:
 
     def node(self, kind: str) -> ApacheNode | OttlaNode:
         """Return the long-running node of a kind; start it at the first call."""
+        if kind == APACHE_SYNC:
+            kind = "apache"
         if kind not in self.nodes:
             self.nodes[kind] = self.make(kind, kind)
             self.launch(self.nodes[kind])
@@ -100,13 +119,64 @@ class Bench:
 
         name = f"bench-{next(_topics)}"
         node = self.node(kind)
-        with node.connect() as connection:
-            connection.create_topic(name, partitions, {"file.delete.delay.ms": "1000"})
+        with node.connect(timeout=60) as connection:
+            connection.create_topic(name, partitions, {"flush.messages": "1"} if kind == APACHE_SYNC else {})
             for partition in range(partitions):
                 retry(lambda partition=partition: connection.end_offset(name, partition))
-        yield name
-        admin = AdminClient({"bootstrap.servers": node.bootstrap})
-        admin.delete_topics([name])[name].result(30)
+        try:
+            yield name
+        finally:
+            admin = AdminClient({"bootstrap.servers": node.bootstrap})
+            admin.delete_topics([name])[name].result(60)
+            _discard_deleted(node.data, name)
+
+    def kept_topic(self, kind: str, partitions: int = PARTITIONS, fill: Callable[[str], object] | None = None) -> str:
+        """Return a topic that serves all rounds of a line, because it takes long to create or to `fill`."""
+        if kind not in self._kept_topics:
+            self._kept_topics[kind] = self._line.enter_context(self.topic(kind, partitions))
+            if fill is not None:
+                fill(self._kept_topics[kind])
+        os.sync()  # Otherwise the kernel would write the records of an earlier run during this one.
+        return self._kept_topics[kind]
+
+    def end_line(self) -> None:
+        """Delete the kept topics."""
+        self._kept_topics.clear()
+        self._line.close()
+        wait_until(
+            lambda: not glob.glob("*/bench-*", root_dir=self.scratch),
+            seconds=120,
+            what="the removal of topics",
+            pause=0.2,
+        )
+
+    def measure(self, kind: str, load: Load, *, size: int, client_pid: int | None = None) -> Values:
+        """Warm up with a load. Then return its rate, and the broker's CPU seconds per GB of values."""
+        node = self.node(kind)
+        pids = [node.pid] if client_pid is None else [node.pid, client_pid]
+        wait_for_jit(partial(load, self.warm_up_seconds), pids, self.warm_up_seconds_max)
+        cpu_before = node.usage().cpu_seconds
+        jit_before = sum(map(jit_cpu_seconds, pids))
+        done = load(self.seconds)
+        return {
+            "records_per_second": done.per_second,
+            "cpu_seconds_per_gb": (node.usage().cpu_seconds - cpu_before) / (done.records * size / 1e9),
+            "measured_seconds": done.seconds,
+            "jit_share": (sum(map(jit_cpu_seconds, pids)) - jit_before) / done.seconds,
+        }
+
+
+def _discard_deleted(data: Path, topic: str) -> None:
+    """Empty the segments of a deleted topic. The broker would do that seconds later, during the next run."""
+
+    def is_closed() -> bool:
+        return all(directory.name.endswith("-delete") for directory in data.glob(f"{topic}-*"))
+
+    wait_until(is_closed, seconds=120, what=f"the deletion of {topic}")
+    for segment in glob.glob(f"{topic}-*/*.log", root_dir=data):
+        with suppress(FileNotFoundError):
+            os.truncate(data / segment, 0)
+    os.sync()
 
 
 def touch_memory(record_bytes: int) -> None:
@@ -121,59 +191,53 @@ def touch_memory(record_bytes: int) -> None:
 
 
 def produce(bench: Bench, kind: str, *, client: str, size: int, acks: str) -> Values:
-    """Return records per second, and the broker's CPU seconds per GB of values."""
-    count = int(bench.scale * (2_000_000 if size <= 100 else 500_000))
-    load = bench.native if client == "librdkafka" else bench.java
-    node = bench.node(kind)
+    """Measure a producer with its default batches: 16 KB in Java, and up to 1 MB in librdkafka."""
     address, login = bench.access(kind, client)
     with bench.topic(kind) as topic:
-        touch_memory(count * size)
-        before = node.usage().cpu_seconds
-        done = load.produce(address, topic, partitions=PARTITIONS, count=count, size=size, acks=acks, **login)
-        used = node.usage().cpu_seconds - before
-    return {"records_per_second": done.per_second, "cpu_seconds_per_gb": used / (done.records * size / 1e9)}
+        if client == "java":
+            with bench.java.producing(address, topic, size=size, acks=acks, **login) as (load, pid):
+                return bench.measure(kind, load, size=size, client_pid=pid)
+        options = {"acks": acks, "queue_buffering_max_messages": "100000", **login}
+        run = partial(bench.native.produce, address, topic, partitions=PARTITIONS, size=size, **options)
+        return bench.measure(kind, lambda seconds: run(count=f"{seconds}s"), size=size)
 
 
 def consume(bench: Bench, kind: str, *, client: str, size: int) -> Values:
-    """Return records per second from the page cache, and the broker's CPU seconds per GB of values."""
-    count = int(bench.scale * (2_000_000 if size <= 100 else 500_000))
-    load = bench.native if client == "librdkafka" else bench.java
-    node = bench.node(kind)
+    """Measure consumers that read a topic from the page cache, one after the other."""
+    extent = {"partitions": PARTITIONS, "count": int(bench.scale * (5_000_000 if size <= 100 else 1_000_000))}
+    fill = partial(bench.native.produce, bench.node(kind).bootstrap, size=size, acks="all", **extent)
+    topic = bench.kept_topic(kind, fill=fill)
     address, login = bench.access(kind, client)
-    with bench.topic(kind) as topic:
-        touch_memory(count * size)
-        bench.native.produce(node.bootstrap, topic, partitions=PARTITIONS, count=count, size=size, acks="all")
-        before = node.usage().cpu_seconds
-        done = load.consume(address, topic, partitions=PARTITIONS, count=count, **login)
-        used = node.usage().cpu_seconds - before
-    return {"records_per_second": done.per_second, "cpu_seconds_per_gb": used / (done.records * size / 1e9)}
+    # By default, librdkafka stops fetching for a second whenever its queue is full.
+    read = bench.java.consume if client == "java" else partial(bench.native.consume, fetch_queue_backoff_ms="5")
+    return bench.measure(kind, partial(repeated, lambda: read(address, topic, **extent, **login)), size=size)
 
 
 def produce_spread(bench: Bench, kind: str, *, partitions: int) -> Values:
-    """Return records per second if records of 200 B are spread over many partitions: acks=all, 5 ms of linger time."""
-    count = int(bench.scale * 1_000_000)
-    node = bench.node(kind)
-    queue = {"linger_ms": "5", "queue_buffering_max_messages": "20000"}
-    with bench.topic(kind, partitions) as topic:
-        touch_memory(count * 200)
-        for records in (count // 5, count):  # the first run writes the first batch of each partition
-            done = bench.native.produce(
-                node.bootstrap, topic, partitions=partitions, count=records, size=200, acks="all", **queue
-            )
-    return {"records_per_second": done.per_second}
+    """Measure records of 200 B that are spread over many partitions: acks=all, 5 ms of linger time."""
+    is_kept = partitions >= KEPT_PARTITIONS_MIN
+    with nullcontext(bench.kept_topic(kind, partitions)) if is_kept else bench.topic(kind, partitions) as topic:
+        load = spreading_producer(bench.node(kind).bootstrap, topic, partitions=partitions, size=200)
+        return bench.measure(kind, load, size=200)
 
 
 def produce_one_by_one(bench: Bench, kind: str) -> Values:
     """Return the time from sending a record of 100 B to its answer, in milliseconds, if no other one is on its way."""
-    times = []
+    times: list[float] = []
+    batch = build_batch([b"x" * 100])
     with bench.topic(kind, 1) as topic, bench.node(kind).connect() as connection:
-        batch = build_batch([b"x" * 100])
-        for _ in range(max(1000, int(10_000 * bench.scale))):
-            begin = time.perf_counter()
-            connection.produce(topic, 0, batch)
-            times.append((time.perf_counter() - begin) * 1000)
+
+        def load(seconds: float) -> Throughput:
+            times.clear()
+            began = time.perf_counter()
+            while (sent := time.perf_counter()) - began < seconds:
+                connection.produce(topic, 0, batch)
+                times.append((time.perf_counter() - sent) * 1000)
+            return Throughput(records=len(times), seconds=sent - began)
+
+        values = bench.measure(kind, load, size=100)
     times.sort()
-    return {"p50_ms": times[len(times) // 2], "p99_ms": times[len(times) * 99 // 100]}
+    return values | {"p50_ms": times[len(times) // 2], "p99_ms": times[len(times) * 99 // 100]}
 
 
 def latency(bench: Bench, kind: str) -> Values:
@@ -256,7 +320,7 @@ def _register() -> None:
             for acks in ("1", "all"):
                 LINES[f"produce {size} B, {client}, acks={acks}"] = (
                     lambda bench, kind, c=client, s=size, a=acks: produce(bench, kind, client=c, size=s, acks=a),
-                    KINDS,
+                    PRODUCE_KINDS,
                 )
             LINES[f"consume {size} B, {client}"] = (
                 lambda bench, kind, c=client, s=size: consume(bench, kind, client=c, size=s),
@@ -265,10 +329,10 @@ def _register() -> None:
     for partitions in (12, 100, 1000):
         LINES[f"produce to {partitions:,} partitions"] = (
             lambda bench, kind, p=partitions: produce_spread(bench, kind, partitions=p),
-            KINDS,
+            PRODUCE_KINDS,
         )
-    LINES["produce one by one"] = (produce_one_by_one, KINDS)
-    LINES["end to end at 1,000/s"] = (latency, KINDS)
+    LINES["produce one by one"] = (produce_one_by_one, PRODUCE_KINDS)
+    LINES["end to end at 1,000/s"] = (latency, PRODUCE_KINDS)
     LINES["transactions of 100 x 1 KB"] = (transactions, KINDS)
     LINES["offset commits of 1,000 groups"] = (offset_commits, KINDS)
     for client, protocol in (("aiokafka", "classic"), ("ottla.client", "consumer"), ("librdkafka", "consumer")):
@@ -281,12 +345,3 @@ def _register() -> None:
 
 
 _register()
-
-
-def machine() -> dict[str, str]:
-    """Return a description of the machine."""
-    model = next(
-        (line.split(":")[1].strip() for line in Path("/proc/cpuinfo").read_text().splitlines() if "model name" in line),
-        "",
-    )
-    return {"cpus": str(os.cpu_count()), "cpu": model, "python": sys.version.split()[0]}

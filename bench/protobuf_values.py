@@ -7,13 +7,18 @@ Run: ``python bench/protobuf_values.py [--rounds N]``.
 
 import argparse
 import statistics
+import sys
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import google.protobuf
 from google.protobuf import descriptor_pool, json_format, message_factory
 
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tools"))
+
+from bench_results import Samples, add_save_option
 from ottla.formats.proto.codec import MessageCodec
 from ottla.formats.proto.descriptor_writer import write_descriptor
 from ottla.formats.proto.names import Names
@@ -90,14 +95,19 @@ def microseconds(work: Work) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=7)
-    rounds = parser.parse_args().rounds
+    add_save_option(parser)
+    options = parser.parse_args()
+    samples = Samples()
     print(f"protobuf {google.protobuf.__version__}")
     for label, (message, value) in CASES.items():
         works = contenders(message, value)
-        measured = [{name: microseconds(work) for name, work in works.items()} for _ in range(rounds)]
+        for _ in range(options.rounds):
+            for name, work in works.items():
+                samples.add(label, name, {"microseconds": microseconds(work)})
         print(label)
-        for name in works:
-            print(f"  {name:22} {statistics.median(times[name] for times in measured):8.1f}")
+        for name, rounds in samples.values[label]["microseconds"].items():
+            print(f"  {name:22} {statistics.median(rounds):8.1f}")
+    samples.save(options.save, {"protobuf": google.protobuf.__version__})
 
 
 if __name__ == "__main__":

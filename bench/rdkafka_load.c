@@ -9,6 +9,7 @@
  *   rdkafka_load first   BOOTSTRAP TOPIC                       [key=value ...]
  *   rdkafka_load commit  BOOTSTRAP TOPIC PARTITIONS COUNT SIZE RECORDS [key=value ...]
  *
+ * produce: a COUNT such as 10s is a duration.
  * commit: transactions of RECORDS records each, COUNT of them; transactional.id has to be among the options.
  */
 #include <pthread.h>
@@ -125,7 +126,10 @@ static void send_one(rd_kafka_t *rk, rd_kafka_topic_t *topic, int32_t partition,
 }
 
 static void finish(rd_kafka_t *rk) {
-    rd_kafka_flush(rk, 120000);
+    if (rd_kafka_flush(rk, 120000)) {
+        fprintf(stderr, "some records were not acknowledged in time\n");
+        exit(1);
+    }
     if (failed) {
         fprintf(stderr, "%lld failed: %s\n", (long long)failed, rd_kafka_err2str(first_error));
         exit(1);
@@ -134,7 +138,8 @@ static void finish(rd_kafka_t *rk) {
 
 static int produce(int argc, char **argv) {
     int partitions = atoi(argv[4]);
-    int64_t count = atoll(argv[5]);
+    double seconds = strchr(argv[5], 's') ? atof(argv[5]) : 0;
+    int64_t count = seconds ? INT64_MAX : atoll(argv[5]);
     size_t size = (size_t)atoll(argv[6]);
     rd_kafka_t *rk = client(PRODUCER, argv[2], argc - 7, argv + 7);
     rd_kafka_topic_t *topic = rd_kafka_topic_new(rk, argv[3], NULL);
@@ -146,7 +151,9 @@ static int produce(int argc, char **argv) {
     double begin = now(), used = cpu();
     for (int64_t i = 0; i < count; i++) {
         send_one(rk, topic, (int32_t)(i % partitions), payload, size);
-        if (!(i & 1023)) rd_kafka_poll(rk, 0);
+        if (i & 1023) continue;
+        rd_kafka_poll(rk, 0);
+        if (seconds && now() - begin >= seconds) count = i + 1;
     }
     finish(rk);
     printf("{\"records\": %lld, \"seconds\": %.6f, \"client_cpu\": %.3f}\n", (long long)count, now() - begin, cpu() - used);

@@ -21,6 +21,7 @@ HERE = Path(__file__).resolve().parent
 for place in (HERE, HERE.parent / "tests", HERE.parent / "tools"):
     sys.path.insert(0, str(place))
 
+from bench_results import Samples, add_save_option  # noqa: E402
 from harness.clusters import OttlaNode  # noqa: E402  # the path above comes first
 from harness.services import Service  # noqa: E402  # the path above comes first
 from ottla.client.sync import Admin, Producer  # noqa: E402  # the path above comes first
@@ -36,17 +37,21 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--subjects", type=int, default=10_000)
     parser.add_argument("--versions", type=int, default=10)
     parser.add_argument("--rounds", type=int, default=5)
+    add_save_option(parser)
     options = parser.parse_args(arguments)
+    samples = Samples()
     with tempfile.TemporaryDirectory(prefix="ottla-registry-") as scratch:
         node = OttlaNode(Path(scratch) / "node")
         node.start()
         try:
             _fill(node.bootstrap, options.subjects, options.versions)
-            samples = [_measure(node.bootstrap, Path(scratch), options) for _ in range(options.rounds)]
+            for _ in range(options.rounds):
+                samples.add("registry", "ottla", _measure(node.bootstrap, Path(scratch), options))
         finally:
             node.kill()
-    print("| start s | memory MB | look-up p50 ms | look-up p99 ms |\n|---|---|---|---|")
-    print("| " + " | ".join(f"{statistics.median(column):.2f}" for column in zip(*samples, strict=True)) + " |")
+    for metric, rounds in samples.values["registry"].items():
+        print(f"{metric:16}{statistics.median(rounds['ottla']):10.2f}")
+    samples.save(options.save)
     return 0
 
 
@@ -73,7 +78,7 @@ def _records(subjects: int, versions: int) -> Iterator[TopicRecord]:
             )
 
 
-def _measure(bootstrap: str, home: Path, options: argparse.Namespace) -> tuple[float, float, float, float]:
+def _measure(bootstrap: str, home: Path, options: argparse.Namespace) -> dict[str, float]:
     every = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {min(every)})  # The registry inherits it.
     started = time.perf_counter()
@@ -85,7 +90,13 @@ def _measure(bootstrap: str, home: Path, options: argparse.Namespace) -> tuple[f
         times = sorted(_look_up(service.url, options.subjects * options.versions))
     finally:
         service.kill()
-    return ready, memory, times[len(times) // 2] * 1000, times[len(times) * 99 // 100] * 1000
+    return {
+        "schemas": options.subjects * options.versions,
+        "start_seconds": ready,
+        "megabytes": memory,
+        "lookup_p50_ms": times[len(times) // 2] * 1000,
+        "lookup_p99_ms": times[len(times) * 99 // 100] * 1000,
+    }
 
 
 def _look_up(url: str, highest: int) -> list[float]:

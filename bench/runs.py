@@ -11,16 +11,22 @@ import tempfile
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import astuple, dataclass
+from dataclasses import asdict, astuple, dataclass
+from itertools import pairwise
 from pathlib import Path
 
 import oracle
+from bench_results import Samples
 from harness.clusters import LOG_FLAG, ApacheNode, OttlaNode, make_bench_node
-from harness.processes import children, peak_bytes, spawn, usage
+from harness.processes import descendants, peak_bytes, spawn, usage
 
 HEADER = f"{'':32}records/s  per CPU s  peak MB  results  start-up  warm-up  measured   JIT"
 WARM_JIT_SHARE = 0.05
 WARM_UP_SECONDS_MAX = 30
+JIT_FLAG = "-XX:-UseDynamicNumberOfCompilerThreads"
+"""The CPU time of a thread that has ended cannot be read."""
+PROMPT_DELETION = {"log.segment.delete.delay.ms": "100", "log.initial.task.delay.ms": "100"}
+"""With these settings a deleted topic frees the disk before the next run, and not during a later one."""
 POLL_SECONDS = 0.02
 EARLIER = "earlier"
 """The engine that ``--earlier`` adds."""
@@ -80,30 +86,38 @@ class Run:
         self._launched = time.monotonic()
         self.process = spawn(command, stderr=log)
 
-    def progress(self, records: int) -> Progress:
-        """Return the times since the launch. Raises `RunFailed` if the process has exited or takes too long."""
+    def check(self) -> float:
+        """Return the seconds since the launch. Raises `RunFailed` if the process has exited or takes too long."""
         seconds = time.monotonic() - self._launched
         if self.process.poll() is not None or seconds > self.timeout_seconds:
             raise RunFailed(f"it exited or timed out after {seconds:.0f} s:\n{self._log.read_text()[-1000:]}")
+        return seconds
+
+    def progress(self, records: int) -> Progress:
+        """Return the times since the launch. Raises as ``check`` does."""
+        seconds = self.check()
         cpu_seconds = 0.0
         for pid in self.pids():
             with suppress(FileNotFoundError, ProcessLookupError):  # A short-lived child of the start has ended.
                 cpu_seconds += usage(pid).cpu_seconds
-        return Progress(records, seconds, cpu_seconds, self._jit_cpu_seconds())
+        return Progress(records, seconds, cpu_seconds, jit_cpu_seconds(self.process.pid))
 
     async def next_commit(self, committed: Committed, records: int) -> Progress:
         """Wait until more than ``records`` are committed."""
-        while (progress := self.progress(await committed())).records <= records:
+        while (count := await committed()) <= records:
+            self.check()
             await asyncio.sleep(POLL_SECONDS)
-        return progress
+        return self.progress(count)
 
-    async def warm_up(self, committed: Committed, first: Progress, *, seconds: float, records: int) -> Progress:
+    async def warm_up(
+        self, committed: Committed, first: Progress, options: argparse.Namespace, *, records: int
+    ) -> Progress:
         """Return the commit at which the warm-up ends. ``records`` is the length of the input."""
         start = latest = first
-        while latest.seconds - first.seconds < WARM_UP_SECONDS_MAX and latest.records < records * 2 / 3:
+        while latest.seconds - first.seconds < options.warm_up_max and latest.records < records * 2 / 3:
             latest = await self.next_commit(committed, latest.records)
             period = latest.since(start)
-            if period.seconds >= seconds:
+            if period.seconds >= options.warm_up:
                 if period.jit_cpu_seconds < WARM_JIT_SHARE * period.cpu_seconds:
                     break
                 start = latest
@@ -112,23 +126,48 @@ class Run:
     def peak_megabytes(self) -> float:
         return sum(map(peak_bytes, self.pids())) / 1e6
 
-    def pids(self) -> list[int]:
-        return [self.process.pid, *children(self.process.pid)]
+    def resident_megabytes(self) -> float:
+        return sum(usage(pid).resident_bytes for pid in self.pids()) / 1e6
 
-    def _jit_cpu_seconds(self) -> float:
-        ticks = 0
-        for thread in Path(f"/proc/{self.process.pid}/task").iterdir():
-            with suppress(OSError):  # The thread has ended.
-                name, _, fields = (thread / "stat").read_text().rpartition(")")
-                if "CompilerThre" in name:
-                    ticks += sum(map(int, fields.split()[11:13]))
-        return ticks / os.sysconf("SC_CLK_TCK")
+    def pids(self) -> list[int]:
+        return [self.process.pid, *descendants(self.process.pid)]
+
+
+def periods(commits: Sequence[Progress], count: int) -> list[Progress]:
+    """Divide the time from the first commit to the last into periods with equally many commits."""
+    if len(commits) <= count:
+        raise RunFailed("the input ended too soon after the warm-up: lengthen it, or lower --commit-interval-ms")
+    bounds = [commits[number * (len(commits) - 1) // count] for number in range(count + 1)]
+    return [end.since(start) for start, end in pairwise(bounds)]
+
+
+def jit_cpu_seconds(pid: int) -> float:
+    """Return the CPU time of the compiler threads of a JVM with ``JIT_FLAG``, and 0 for another process."""
+    ticks = 0
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(OSError):  # The thread has ended.
+            name, _, fields = (thread / "stat").read_text().rpartition(")")
+            if "CompilerThre" in name:
+                ticks += sum(map(int, fields.split()[11:13]))
+    return ticks / os.sysconf("SC_CLK_TCK")
+
+
+def wait_for_jit(work: Callable[[], object], pids: Sequence[int], seconds_max: float) -> None:
+    """Call ``work`` once, and again until the compilers of these processes take under ``WARM_JIT_SHARE`` of a core."""
+    deadline = time.monotonic() + seconds_max
+    while True:
+        began = time.monotonic()
+        before = sum(map(jit_cpu_seconds, pids))
+        work()
+        share = (sum(map(jit_cpu_seconds, pids)) - before) / (time.monotonic() - began)
+        if share < WARM_JIT_SHARE or time.monotonic() >= deadline:
+            return
 
 
 @contextmanager
 def running_broker(kind: str, scratch: Path) -> Iterator[OttlaNode | ApacheNode]:
     """Run the broker that all engines share. Its groups form without the initial delay."""
-    node = make_bench_node(kind, scratch / "data", config={"group.initial.rebalance.delay.ms": "0"})
+    node = make_bench_node(kind, scratch / "data", config={"group.initial.rebalance.delay.ms": "0", **PROMPT_DELETION})
     node.start()
     try:
         yield node
@@ -143,6 +182,13 @@ def exit_status(benchmark: Callable[[Path], Coroutine[None, None, bool]]) -> int
             return 0 if asyncio.run(benchmark(Path(scratch))) else 1
         except oracle.OracleMissing as missing:
             raise SystemExit(f"the Java engine cannot run: {missing}") from missing
+
+
+def add_warm_up_options(parser: argparse.ArgumentParser, seconds: float = 3.0) -> None:
+    parser.add_argument("--warm-up", type=float, default=seconds, help="the least seconds before a measurement")
+    parser.add_argument(
+        "--warm-up-max", type=float, default=WARM_UP_SECONDS_MAX, help="the most seconds to wait for a JIT compiler"
+    )
 
 
 def add_earlier_option(parser: argparse.ArgumentParser) -> None:
@@ -167,9 +213,7 @@ def in_checkout(checkout: Path, command: Sequence[str]) -> list[str]:
 
 def java_command(heap: str, scratch: Path) -> list[str]:
     """Return the beginning of the command of a JVM that ``Run`` can measure."""
-    flags = [f"-Xmx{heap}", LOG_FLAG, f"-Djava.io.tmpdir={scratch}"]
-    flags.append("-XX:-UseDynamicNumberOfCompilerThreads")  # The CPU time of a thread that has ended cannot be read.
-    return [oracle.require_java(), *flags]
+    return [oracle.require_java(), f"-Xmx{heap}", LOG_FLAG, JIT_FLAG, f"-Djava.io.tmpdir={scratch}"]
 
 
 def digest(rows: Iterable[Hashable]) -> tuple[int, int]:
@@ -183,8 +227,11 @@ def report_latencies(situation: str, latencies: list[float]) -> None:
     print(f"  {situation:28}p50 {statistics.median(latencies):.1f} ms, p99 {p99:.1f} ms", flush=True)
 
 
-def report(workload: str, results: dict[str, list[Result]]) -> None:
-    """Print the medians of the rounds, and Ottla's ratios to the others."""
+def report(workload: str, results: dict[str, list[Result]], samples: Samples) -> None:
+    """Add the rounds to ``samples``. Print their medians, and Ottla's ratios to the others."""
+    for engine, rounds in results.items():
+        for result in rounds:
+            samples.add(workload, engine, asdict(result))
     medians = {
         engine: Result(*map(statistics.median, zip(*map(astuple, rounds), strict=True)))
         for engine, rounds in results.items()

@@ -12,7 +12,8 @@ Both commit at the same interval. After a run, all its results are compared with
     join                  an inner join of two streams within 10 seconds
     pull                  Ottla: pull queries by key, 200 a second, while a filter and a GROUP BY work off a backlog:
                           on a third table, and on that of the GROUP BY
-    idle                  Ottla: 200 persistent queries without input, half of them aggregations
+    idle                  Ottla: 200 persistent queries without input, half of them aggregations; the rounds are
+                          consecutive periods of one server
 
 A rate is measured from the end of the warm-up, which is that of bench/streams.py, until the input and all repartition
 topics are committed. CPU time and peak resident memory are those of all processes of the engine; the JVM's memory
@@ -42,6 +43,7 @@ for directory in (HERE.parent / "tests", HERE.parent / "tools"):
     sys.path.insert(0, str(directory))
 
 import oracle  # noqa: E402  # the path above comes first
+from bench_results import Samples, add_save_option, java_version  # noqa: E402
 from harness.clusters import ottla_command  # noqa: E402
 from harness.processes import end, first_line, usage  # noqa: E402
 from harness.started import ask  # noqa: E402
@@ -54,10 +56,12 @@ from runs import (  # noqa: E402
     Run,
     RunFailed,
     add_earlier_option,
+    add_warm_up_options,
     digest,
     exit_status,
     in_checkout,
     java_command,
+    periods,
     report,
     report_latencies,
     running_broker,
@@ -80,6 +84,10 @@ PULLED_BIDS = 100_000
 PULL_BACKLOG_REPEATS = 80
 """How often the backlog of the busy queries repeats the input of the pulled table, before ``--scale``."""
 IDLE_QUERIES = 200
+IDLE_REPORT = (
+    "  {queries} queries: {megabytes_per_query:.2f} MB each; "
+    "together {core_percent:.1f}% of a core, and {broker_core_percent:.1f}% in the broker"
+)
 LATE_RESULTS_SECONDS = 5.0
 """How long results may follow the last commit: Flink closes windows on a timer."""
 
@@ -92,6 +100,7 @@ class Benchmark:
     admin: Admin
     producer: Producer
     scratch: Path
+    samples: Samples = field(default_factory=Samples)
     source: Input
     written: set[str] = field(default_factory=set)
 
@@ -110,7 +119,7 @@ class Benchmark:
                 result = f"{engine}-{name}-round{number}"
                 await self.admin.create_topic(result, partitions=workload.partitions)
                 with starts[engine](workload, topics, result) as run:
-                    results[engine].append(await self._measure(run, workload, expected))
+                    results[engine].extend(await self._measure(run, workload, expected))
                 await self._delete_topics_of(result)
         return results
 
@@ -149,47 +158,58 @@ class Benchmark:
     async def idle(self) -> None:
         await self.admin.create_topic("quiet", partitions=1)
         await self._write("quiet", self.source.bid_records(10))
-        names = [f"idle-{number:03}" for number in range(IDLE_QUERIES + 2)]
-        kinds = {name: WORKLOADS["filter" if number % 2 else "group-by"] for number, name in enumerate(names)}
-        samples = []
         with self._server("idle") as (run, url):
-            for created in (names[:2], names[2:]):
-                for name in created:
-                    _execute(url, ottla_statements(kinds[name], {"bids": "quiet"}, name))
-                for name in created:
-                    await run.next_commit(partial(self._committed, name), 9)
+            run.timeout_seconds += self.options.rounds * self.options.seconds
+            await self._start_idle_queries(run, url, range(2))  # These start the worker processes.
+            base_megabytes = run.resident_megabytes()
+            await self._start_idle_queries(run, url, range(2, IDLE_QUERIES))
+            await asyncio.sleep(self.options.seconds)
+            for _ in range(self.options.rounds):
+                before = run.progress(0)
+                broker_before = usage(self.broker_pid).cpu_seconds
                 await asyncio.sleep(self.options.seconds)
-                before, broker_before = run.progress(0), usage(self.broker_pid).cpu_seconds
-                await asyncio.sleep(self.options.seconds)
-                period, broker = run.progress(0).since(before), usage(self.broker_pid).cpu_seconds - broker_before
-                megabytes = sum(usage(pid).resident_bytes for pid in run.pids()) / 1e6
-                samples.append((megabytes, period.cpu_seconds / period.seconds, broker / period.seconds))
-        (base_megabytes, _, _), (megabytes, share, broker_share) = samples
-        print(
-            f"  {IDLE_QUERIES} more queries: {(megabytes - base_megabytes) / IDLE_QUERIES:.2f} MB each; "
-            f"together {share:.1%} of a core, and {broker_share:.1%} in the broker"
-        )
+                period = run.progress(0).since(before)
+                metrics = {
+                    "queries": IDLE_QUERIES,
+                    "core_percent": 100 * period.cpu_seconds / period.seconds,
+                    "broker_core_percent": 100 * (usage(self.broker_pid).cpu_seconds - broker_before) / period.seconds,
+                    "megabytes_per_query": (run.resident_megabytes() - base_megabytes) / (IDLE_QUERIES - 2),
+                }
+                self.samples.add("idle", "ottla", metrics)
+                print(IDLE_REPORT.format(**metrics), flush=True)
 
-    async def _measure(self, run: Run, workload: Workload, expected: tuple[int, int]) -> Result:
+    async def _start_idle_queries(self, run: Run, url: str, numbers: range) -> None:
+        queries = {f"idle-{number:03}": WORKLOADS["filter" if number % 2 else "group-by"] for number in numbers}
+        for name, workload in queries.items():
+            _execute(url, ottla_statements(workload, {"bids": "quiet"}, name))
+        for name in queries:
+            await run.next_commit(partial(self._committed, name), 9)
+
+    async def _measure(self, run: Run, workload: Workload, expected: tuple[int, int]) -> list[Result]:
+        run.timeout_seconds *= max(1, self.options.scale)
         records = self._bids(workload) + workload.reads_auctions * auctions_of(self._bids(workload))
         committed = partial(self._committed, run.name)
         first = await run.next_commit(committed, 0)
-        warm = await run.warm_up(committed, first, seconds=self.options.warm_up, records=records)
-        await run.next_commit(committed, records - 1)
+        warm = await run.warm_up(committed, first, self.options, records=records)
+        commits = [warm]
+        while commits[-1].records < records:
+            commits.append(await run.next_commit(committed, commits[-1].records))
         while await self._lags_on_repartitions(run.name):
-            run.progress(records)
+            run.check()
             await asyncio.sleep(POLL_SECONDS)
-        last, peak_megabytes = run.progress(records), run.peak_megabytes()
+        commits[-1] = run.progress(records)
+        peak_megabytes = run.peak_megabytes()
         written = await self._check_results(run.name, workload, expected)
-        if warm.records == records:
-            raise RunFailed("the input ended during the warm-up: raise --scale or lower --commit-interval-ms")
-        return Result.of(
-            last.since(warm),
-            peak_megabytes=peak_megabytes,
-            results_per_record=written / records,
-            start_up_seconds=first.seconds,
-            warm_up_seconds=warm.seconds - first.seconds,
-        )
+        return [
+            Result.of(
+                period,
+                peak_megabytes=peak_megabytes,
+                results_per_record=written / records,
+                start_up_seconds=first.seconds,
+                warm_up_seconds=warm.seconds - first.seconds,
+            )
+            for period in periods(commits, self.options.periods)
+        ]
 
     async def _check_results(self, topic: str, workload: Workload, expected: tuple[int, int]) -> int:
         """Raise ``RunFailed`` unless a topic has the expected results. Return the number of its records."""
@@ -334,18 +354,20 @@ def _pull_latencies(url: str, table: str, counts: dict[str, range], seconds: flo
 async def measure(benchmark: Benchmark) -> bool:
     """Run the workloads and print them. Return whether all runs succeeded."""
     succeeded = True
+    versions = {"Flink": oracle.FLINK_VERSION, "Java": java_version()} if "flink" in benchmark.options.engines else {}
     print(HEADER)
     # The idle queries come last: they are not dropped.
     for name in sorted(benchmark.options.workloads, key=lambda name: name == "idle"):
         try:
             if name in WORKLOADS:
-                report(name, await benchmark.throughput(name))
+                report(name, await benchmark.throughput(name), benchmark.samples)
             else:
                 print(name, flush=True)
                 await (benchmark.pull() if name == "pull" else benchmark.idle())
         except RunFailed as failure:
             print(f"{name} failed: {failure}", file=sys.stderr)
             succeeded = False
+        benchmark.samples.save(benchmark.options.save, versions)
     return succeeded
 
 
@@ -354,10 +376,12 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--workloads", nargs="+", choices=workloads, default=workloads)
     parser.add_argument("--engines", nargs="+", choices=ENGINES, default=ENGINES)
-    parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--rounds", type=int, default=1, help="how often each engine is started")
+    parser.add_argument("--periods", type=int, default=1, help="the consecutive measurements after each warm-up")
     add_earlier_option(parser)
     parser.add_argument("--scale", type=float, default=1.0, help="a factor for the length of each input")
-    parser.add_argument("--warm-up", type=float, default=3.0, help="the least seconds before a measurement")
+    add_save_option(parser)
+    add_warm_up_options(parser)
     parser.add_argument("--seconds", type=float, default=5.0, help="the length of the measurements of pull and idle")
     parser.add_argument("--commit-interval-ms", type=int, default=1_000)
     parser.add_argument("--java-heap", default="1g", help="the -Xmx of Flink")

@@ -4,9 +4,11 @@
 
 Each application (streams_applications/) is one process with one processing thread. It reads JSON records from four
 partitions and writes its results exactly once. All have the same commit interval and otherwise their default settings.
+After a run, its results are compared with those computed from the input that it has committed (streams_workloads.py).
 
     count, window    a count by key, and by key and 5-minute window; updates may be coalesced
     *-updates        the same with one result for each record (Kafka Streams: with the record cache off)
+    aggregate        a count and a sum by key, through a function that returns a JSON object
     join             a stream-table join (quixstreams: join_asof)
     stateless        a map, and a filter that keeps half of the records
     restore          the changelog of a count into an empty state directory
@@ -24,7 +26,6 @@ are checked, less the same time with a nearly empty changelog.
 from __future__ import annotations
 
 import argparse
-import random
 import subprocess
 import sys
 import tempfile
@@ -32,8 +33,9 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -41,6 +43,7 @@ for directory in (HERE.parent / "tests", HERE.parent / "tools"):
     sys.path.insert(0, str(directory))
 
 import oracle  # noqa: E402  # the path above comes first
+from bench_results import Samples, add_save_option, java_version  # noqa: E402
 from harness.processes import end  # noqa: E402
 from ottla.client import Admin, Consumer, KafkaError, Producer, TopicPartition  # noqa: E402
 from runs import (  # noqa: E402
@@ -51,12 +54,16 @@ from runs import (  # noqa: E402
     Run,
     RunFailed,
     add_earlier_option,
+    add_warm_up_options,
+    digest,
     exit_status,
     in_checkout,
     java_command,
+    periods,
     report,
     running_broker,
 )
+from streams_workloads import EVENT, PARTITIONS, Input, Output  # noqa: E402
 
 APPLICATIONS = HERE / "streams_applications"
 QUIXSTREAMS = "quixstreams==3.28.1"
@@ -64,6 +71,7 @@ ENGINES = ("ottla", "kafka-streams", "quixstreams")
 # quixstreams cannot coalesce updates, and its changelogs have a format of their own.
 WORKLOADS = {
     "count": ENGINES[:2],
+    "aggregate": ENGINES[:2],
     "window": ENGINES[:2],
     "join": ENGINES,
     "count-updates": ENGINES,
@@ -71,10 +79,6 @@ WORKLOADS = {
     "stateless": ENGINES,
     "restore": ENGINES[:2],
 }
-PARTITIONS = 4
-CHUNK_RECORDS = 1_000
-"""The input is written in chunks with one timestamp each. Event time advances by 1 ms for each record."""
-EVENT = b'{"amount":%d,"text":"a few words"}'
 PROBES = 100
 """The number of keys that are counted once more after a restore. They fall into all partitions."""
 STORED_COUNT = 41
@@ -89,42 +93,47 @@ class Benchmark:
     admin: Admin
     producer: Producer
     scratch: Path
+    source: Input
+    samples: Samples = field(default_factory=Samples)
 
     async def write_input(self) -> None:
         """Write a user for each key, and then events with random keys."""
-        rng = random.Random(1)
-        keys = [b"user%d" % number for number in range(self.options.keys)]
-        start_ms = int(time.time() * 1000) - self.options.records
         await self._create("users", "events")
-        users = [(key, b'{"name":"%s"}' % key) for key in keys]
-        deliveries = [await self.producer.send_many("users", users, timestamp_ms=start_ms - 1)]
-        for first in range(0, self.options.records, CHUNK_RECORDS):
-            amounts = range(first, min(first + CHUNK_RECORDS, self.options.records))
-            events = [(rng.choice(keys), EVENT % amount) for amount in amounts]
-            deliveries.append(await self.producer.send_many("events", events, timestamp_ms=start_ms + first))
+        users = [(key, b'{"name":"%s"}' % key) for key in self.source.users]
+        deliveries = [await self.producer.send_many("users", users, timestamp_ms=self.source.start_ms - 1)]
+        for partition in range(PARTITIONS):
+            chunks = self.source.chunks(partition)
+            deliveries += [await self.producer.send_columns("events", *chunk, partition=partition) for chunk in chunks]
         for delivery in deliveries:
             await delivery
 
-    async def throughput(self, engine: str, workload: str, name: str) -> Result:
+    async def throughput(self, engine: str, workload: str, name: str) -> list[Result]:
         await self._create(f"{name}-output")
         with self._running(engine, workload, name, self.options.commit_interval_ms) as run:
             committed = partial(self._committed, name)
             first = await run.next_commit(committed, 0)
-            warm = await run.warm_up(committed, first, seconds=self.options.warm_up, records=self.options.records)
-            latest = last = warm
-            while latest.records < self.options.records and last.seconds - warm.seconds < self.options.seconds:
-                latest = await run.next_commit(committed, latest.records)
-                last = latest if latest.records < self.options.records else last
+            warm = await run.warm_up(committed, first, self.options, records=self.options.records)
+            commits = [warm]
+            # A period ends with a commit, and so may be shorter than the others by one interval.
+            seconds = self.options.periods * (self.options.seconds + self.options.commit_interval_ms / 1000)
+            run.timeout_seconds += seconds
+            while commits[-1].records < self.options.records and commits[-1].seconds - warm.seconds < seconds:
+                commits.append(await run.next_commit(committed, commits[-1].records))
+            if commits[-1].records == self.options.records:
+                commits.pop()
             peak_megabytes = run.peak_megabytes()
-        if last is warm:
-            raise RunFailed("the input ended too early: raise --records or lower --commit-interval-ms")
-        return Result.of(
-            last.since(warm),
-            peak_megabytes=peak_megabytes,
-            results_per_record=await self._written(f"{name}-output") / await self._committed(name),
-            start_up_seconds=first.seconds,
-            warm_up_seconds=warm.seconds - first.seconds,
-        )
+        await self._check_results(workload, name)
+        results_per_record = await self._written(f"{name}-output") / await self._committed(name)
+        return [
+            Result.of(
+                period,
+                peak_megabytes=peak_megabytes,
+                results_per_record=results_per_record,
+                start_up_seconds=first.seconds,
+                warm_up_seconds=warm.seconds - first.seconds,
+            )
+            for period in periods(commits, self.options.periods)
+        ]
 
     async def restore(self, engine: str, name: str) -> Result:
         empty, _ = await self._restored(engine, f"{name}-empty", PROBES)
@@ -144,6 +153,22 @@ class Benchmark:
         """Delete what an application wrote, so that the next one has the same disk space and page cache."""
         await self.admin.delete_topics([topic.name for topic in await self.admin.list_topics() if name in topic.name])
 
+    async def _check_results(self, workload: str, name: str) -> None:
+        """Raise ``RunFailed`` unless a stopped application has written exactly the results of its committed input."""
+        output = Output(workload)
+        async with self._consumer(f"{name}-output") as consumer:
+            while batches := await consumer.poll(2.0):
+                for batch in batches:
+                    output.add(zip(batch.keys, batch.values, strict=True))
+        offsets = await self._offsets(name)
+        results = (self.source.results(workload, partition, offset) for partition, offset in offsets.items())
+        expected = digest(chain.from_iterable(results))
+        if (found := output.digest()) != expected:
+            raise RunFailed(f"the results are wrong: {found[0]:,} rows, and {expected[0]:,} are expected")
+
+    def _consumer(self, topic: str) -> Consumer[bytes, bytes]:
+        return Consumer(self.bootstrap, topics=[topic], auto_offset_reset="earliest", isolation_level="read_committed")
+
     async def _restored(self, engine: str, name: str, keys: int) -> tuple[Progress, float]:
         """Return the time until an application has continued the counts at the end of a changelog, and its memory."""
         changelog, output = f"{name}-counts-changelog", f"{name}-output"
@@ -154,9 +179,7 @@ class Benchmark:
         probes = [(b"user%d" % number, EVENT % number) for number in range(keys - PROBES, keys)]
         await (await self.producer.send_many(f"{name}-input", probes))
         counts: list[int] = []
-        async with Consumer(
-            self.bootstrap, topics=[output], auto_offset_reset="earliest", isolation_level="read_committed"
-        ) as consumer:
+        async with self._consumer(output) as consumer:
             with self._running(engine, "restore", name, RESTORE_COMMIT_INTERVAL_MS) as run:
                 while len(counts) < PROBES:
                     records = await consumer.get_many(PROBES, 1.0)
@@ -177,11 +200,15 @@ class Benchmark:
                 end(run.process)
 
     async def _committed(self, group: str) -> int:
+        return sum((await self._offsets(group)).values())
+
+    async def _offsets(self, group: str) -> dict[int, int]:
+        """Return the committed offsets of the events, by partition."""
         try:
             offsets = await self.admin.group_offsets(group, _partitions("events"))
         except KafkaError:  # The group or its coordinator does not exist yet.
-            return 0
-        return sum(committed.offset for committed in offsets.values() if not isinstance(committed, KafkaError))
+            return {}
+        return {key.partition: found.offset for key, found in offsets.items() if not isinstance(found, KafkaError)}
 
     async def _written(self, topic: str) -> int:
         ends = await self.admin.list_offsets(dict.fromkeys(_partitions(topic), "latest"))
@@ -201,6 +228,9 @@ async def measure(benchmark: Benchmark) -> bool:
     options, succeeded = benchmark.options, True
     if set(options.workloads) != {"restore"}:
         await benchmark.write_input()
+    versions = (
+        {"Apache Kafka": oracle.KAFKA_VERSION, "Java": java_version()} if "kafka-streams" in options.engines else {}
+    )
     print(HEADER)
     for workload in options.workloads:
         engines = [engine for engine in (*WORKLOADS[workload], EARLIER) if engine in benchmark.commands]
@@ -212,12 +242,13 @@ async def measure(benchmark: Benchmark) -> bool:
                     if workload == "restore":
                         results[engine].append(await benchmark.restore(engine, name))
                     else:
-                        results[engine].append(await benchmark.throughput(engine, workload, name))
+                        results[engine].extend(await benchmark.throughput(engine, workload, name))
                 except RunFailed as failure:
                     print(f"{name} failed: {failure}", file=sys.stderr)
                     succeeded = False
                 await benchmark.delete_topics(name)
-        report(workload, results)
+        report(workload, results, benchmark.samples)
+        benchmark.samples.save(options.save, versions)
     return succeeded
 
 
@@ -246,13 +277,15 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--workloads", nargs="+", choices=WORKLOADS, default=list(WORKLOADS))
     parser.add_argument("--engines", nargs="+", choices=ENGINES, default=ENGINES)
-    parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--rounds", type=int, default=1, help="how often each engine is started")
+    parser.add_argument("--periods", type=int, default=1, help="the consecutive measurements after each warm-up")
     add_earlier_option(parser)
     parser.add_argument("--records", type=int, default=15_000_000, help="the length of the input")
     parser.add_argument("--keys", type=int, default=10_000, help="the number of keys in the input")
     parser.add_argument("--restore-keys", type=int, default=5_000_000, help="the number of keys in the changelog")
-    parser.add_argument("--warm-up", type=float, default=3.0, help="the least seconds before a measurement")
-    parser.add_argument("--seconds", type=float, default=6.0, help="the length of a measurement")
+    add_save_option(parser)
+    add_warm_up_options(parser)
+    parser.add_argument("--seconds", type=float, default=10.0, help="the length of a measurement")
     parser.add_argument("--commit-interval-ms", type=int, default=1_000)
     parser.add_argument("--java-heap", default="256m", help="the -Xmx of Kafka Streams")
     parser.add_argument("--quix", help="an interpreter that has quixstreams; by default one is installed in the cache")
@@ -276,6 +309,7 @@ async def run_benchmark(options: argparse.Namespace, scratch: Path) -> bool:
                 admin=admin,
                 producer=producer,
                 scratch=scratch,
+                source=Input(options.records, options.keys, start_ms=int(time.time() * 1000) - options.records),
             )
             return await measure(benchmark)
 

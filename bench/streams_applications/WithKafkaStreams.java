@@ -16,6 +16,8 @@ import org.apache.kafka.streams.kstream.*;
 public final class WithKafkaStreams {
   public record Event(long amount, String text) {}
 
+  public record Total(long count, long amount) {}
+
   public record User(String name) {}
 
   public record Enriched(long amount, String name) {}
@@ -59,6 +61,14 @@ public final class WithKafkaStreams {
       case "count", "count-updates", "restore" -> events
           .groupByKey()
           .count(Materialized.as("counts"))
+          .toStream()
+          .to(output);
+      case "aggregate" -> events
+          .groupByKey()
+          .aggregate(
+              () -> new Total(0, 0),
+              (key, event, total) -> new Total(total.count() + 1, total.amount() + event.amount()),
+              Materialized.with(STRING, json(Total.class)))
           .toStream()
           .to(output);
       case "window", "window-updates" -> events

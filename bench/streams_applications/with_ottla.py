@@ -23,6 +23,15 @@ class Enriched(Struct):
     name: str
 
 
+class Total(Struct):
+    count: int = 0
+    amount: int = 0
+
+
+def add(total: Total, event: Event) -> Total:
+    return Total(total.count + 1, total.amount + event.amount)
+
+
 def define(app: App, workload: str) -> None:
     events = app.stream(f"{app.name}-input" if workload == "restore" else "events", key=str, value=Event)
     output = f"{app.name}-output"
@@ -30,6 +39,8 @@ def define(app: App, workload: str) -> None:
     match workload.removesuffix("-updates"):
         case "count" | "restore":
             events.group_by_key().count(name="counts").to_stream(**emit).to(output, value=int)
+        case "aggregate":
+            events.group_by_key().aggregate(Total, add, name="totals").to_stream().to(output, value=Total)
         case "window":
             from ottla.streams import Tumbling
 

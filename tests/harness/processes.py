@@ -131,6 +131,15 @@ def children(pid: int) -> list[int]:
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
+def descendants(pid: int) -> list[int]:
+    """Return the children of a process, their children, and so on, without those that exit meanwhile (Linux)."""
+    found = []
+    for child in children(pid):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            found += [child, *descendants(child)]
+    return found
+
+
 def child_commands(pid: int) -> dict[int, str]:
     """Return the command line of each child process, without those that exit meanwhile (Linux)."""
     commands = {}

@@ -6,17 +6,13 @@ from contextlib import closing
 from pathlib import Path
 
 from harness.clusters import ottla_command
-from harness.processes import children, end, first_line, is_running, spawn, wait_until
+from harness.processes import descendants, end, first_line, is_running, spawn, wait_until
 from harness.started import NAMES
 
 
 def orders_in(database: str) -> int:
     with closing(sqlite3.connect(database, timeout=60)) as connection:
         return int(connection.execute("SELECT SUM(orders) FROM revenue WHERE revenue_cents >= 200").fetchone()[0])
-
-
-def descendants(pid: int) -> list[int]:
-    return [found for child in children(pid) for found in (child, *descendants(child))]
 
 
 def test_orders_flow_into_the_database_until_the_demo_is_stopped(tmp_path: Path) -> None:

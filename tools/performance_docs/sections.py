@@ -1,0 +1,196 @@
+"""The section of docs/performance.md for each part of bench/publish.py.
+
+The prose describes loads and methods. Every statement about an outcome is computed, so new results cannot refute it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+
+from bench_results import Results
+from performance_docs.figures import Workload, conditions, table, times
+
+RATE = "records_per_second"
+PRODUCERS = {
+    "produce 1000 B, librdkafka, acks=all": "librdkafka, 1 KB, large batches",
+    "produce 100 B, java, acks=all": "Java, 100 B, 16 KB batches",
+}
+PARTITIONS = {f"produce to {count:,} partitions": f"200 B to {count:,} partitions" for count in (12, 100, 1000)}
+CONSUME = "consume 1000 B, librdkafka"
+ONE_BY_ONE = "produce one by one"
+QUERIES = {
+    "filter": "filter",
+    "group-by": "`GROUP BY`",
+    "group-by-6": "`GROUP BY`, six partitions",
+    "window": "tumbling window",
+    "join": "stream-stream join",
+}
+APPLICATIONS = {"count": "`count`", "aggregate": "`aggregate`", "join": "stream-table join"}
+COPY = "COPY and merge"
+BROKERS = {
+    "ottla-default": "Ottla",
+    "ottla-never": "Ottla, `never`",
+    "apache": "Kafka",
+    "apache-sync": "Kafka, flushing",
+}
+PAIRINGS = {
+    "defaults": ("ottla-default", "apache"),
+    "both flush": ("ottla-default", "apache-sync"),
+    "neither flushes": ("ottla-never", "apache"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Section:
+    title: str
+    subject: str
+    """The part's entry among the other benchmarks, if it has no results."""
+    blocks: Callable[[Results], Iterator[str]]
+
+
+def workloads(results: Results, labels: Mapping[str, str]) -> list[Workload]:
+    return [Workload(results, name, label) for name, label in labels.items()]
+
+
+def _broker(results: Results) -> Iterator[str]:
+    yield "Producers write to six partitions. A single record has 100 B, and is timed until its acknowledgement."
+    rows = [_broker_row(f"{load.label}: records/s", load, RATE) for load in workloads(results, PRODUCERS)]
+    single = Workload(results, ONE_BY_ONE)
+    rows += [_broker_row(f"single record: {rank} ms", single, f"{rank}_ms") for rank in ("p50", "p99")]
+    yield table(["produce", *BROKERS.values(), *PAIRINGS], rows)
+    yield defaults_table(results)
+    yield conditions(results)
+
+
+def defaults_table(results: Results, *more: tuple[str, str, str]) -> str:
+    """Return the figures of both brokers at their defaults. A row is a label, a workload and a metric."""
+    rows = []
+    for label, name, metric in (
+        ("start to the first acknowledged record: seconds", "start", "seconds"),
+        ("idle memory: MB", "start", "idle_mb"),
+        ("consume, librdkafka, 1 KB: records/s", CONSUME, RATE),
+        *more,
+    ):
+        load = Workload(results, name)
+        ratio = times(load.ratio(metric, *PAIRINGS["defaults"]), lower_is_better=metric != RATE)
+        rows.append([label, *(load.figure(metric, broker) for broker in PAIRINGS["defaults"]), ratio])
+    return table(["one broker, default settings", "Ottla", "Kafka", "ratio"], rows)
+
+
+def _partitions(results: Results) -> Iterator[str]:
+    yield "confluent-kafka (librdkafka in Python) spreads the records evenly, with `linger.ms=5`."
+    rows = [_broker_row(load.label, load, RATE) for load in workloads(results, PARTITIONS)]
+    yield table(["records/s", *BROKERS.values(), *PAIRINGS], rows)
+    yield conditions(results)
+
+
+def _broker_row(label: str, load: Workload, metric: str) -> list[str]:
+    ratios = (times(load.ratio(metric, *pair), lower_is_better=metric != RATE) for pair in PAIRINGS.values())
+    return [label, *(load.figure(metric, broker) for broker in BROKERS), *ratios]
+
+
+def _sql(results: Results) -> Iterator[str]:
+    yield (
+        "Queries read JSON, and commit every second. Ottla runs exactly once, with its state on disk. Flink runs at "
+        "least once, with one slot and its state on a heap of 1 GB. All output is verified."
+    )
+    yield _engines(workloads(results, QUERIES), "flink", "Flink")
+    yield conditions(results)
+
+
+def _streams(results: Results) -> Iterator[str]:
+    yield (
+        "One thread reads JSON with 10,000 keys, exactly once, and commits every second. `aggregate` calls a function "
+        "for each record. Kafka Streams has a heap of 256 MB. All output is verified."
+    )
+    yield _engines(workloads(results, APPLICATIONS), "kafka-streams", "Kafka Streams")
+    yield conditions(results)
+
+
+def _engines(loads: list[Workload], other: str, name: str) -> str:
+    header = ["records/s", "Ottla", name, "ratio", "ratio per CPU second", "peak MB: Ottla", f"peak MB: {name}"]
+    rows = [
+        [
+            load.label,
+            *(load.figure("per_second", engine) for engine in ("ottla", other)),
+            *(times(load.ratio(metric, "ottla", other)) for metric in ("per_second", "per_cpu_second")),
+            *(load.figure("peak_megabytes", engine) for engine in ("ottla", other)),
+        ]
+        for load in loads
+    ]
+    return table(header, rows)
+
+
+def _connect(results: Results) -> Iterator[str]:
+    load = Workload(results, "upsert")
+    yield (
+        f"The sink upserts {load.figure('per_second')} Avro records/s into PostgreSQL with `fsync=off`, and takes "
+        f"{load.figure('peak_megabytes')} MB. That is {times(load.ratio('per_second', 'ottla', COPY))} the "
+        f"{load.figure('per_second', COPY)} rows/s of a bare `COPY` and merge from psycopg."
+    )
+    yield conditions(results)
+
+
+def _idle(results: Results) -> Iterator[str]:
+    figure = Workload(results, "idle").figure
+    yield (
+        f"{figure('queries')} persistent queries without input take {figure('core_percent')}% of a core together, and "
+        f"{figure('megabytes_per_query')} MB each. Their broker takes another {figure('broker_core_percent')}%."
+    )
+
+
+def _demo(results: Results) -> Iterator[str]:
+    figure = Workload(results, "demo").figure
+    yield f"All processes of `ottla demo` take {figure('core_percent')}% of a core and {figure('megabytes')} MB."
+
+
+def _failover(results: Results) -> Iterator[str]:
+    clients = ("Ottla's producer", "librdkafka")
+    cases = {"standby controller": "the leader", "active controller": "a leader that is the active controller"}
+    rows = [[case.label, *(case.figure("seconds", client) for client in clients)] for case in workloads(results, cases)]
+    yield "Seconds from a kill to the next acknowledged record. librdkafka looks for a new leader once a second."
+    yield table(["killed", *clients], rows)
+
+
+def _registry(results: Results) -> Iterator[str]:
+    figure = Workload(results, "registry").figure
+    yield (
+        f"With {figure('schemas')} schemas of 1 KB, on one core, the registry takes {figure('megabytes')} MB, starts "
+        f"in {figure('start_seconds')} s, and answers a lookup in {figure('lookup_p50_ms')} ms."
+    )
+
+
+def _protobuf(results: Results) -> Iterator[str]:
+    columns = {
+        "write: Ottla": "write: Ottla",
+        "write: library": "write: generated class",
+        "read: Ottla": "read: Ottla",
+        "read: MessageToDict": "read: `MessageToDict`",
+        "read: object": "read: generated class",
+    }
+    messages = [Workload(results, name) for name in results.samples]
+    rows = [[message.name, *(message.figure("microseconds", column) for column in columns)] for message in messages]
+    yield "Microseconds of CPU time per message. Ottla writes and reads dictionaries."
+    yield table(["message", *columns.values()], rows)
+
+
+def _command(results: Results) -> Iterator[str]:
+    help_ms = Workload(results, "--help").figure("ms")
+    list_ms = Workload(results, "topic list").figure("ms")
+    yield f"`ottla --help` takes {help_ms} ms, and `ottla topic list` {list_ms} ms."
+
+
+SECTIONS = {
+    "broker": Section("One broker", "throughput, latency, start and memory, compared with Apache Kafka", _broker),
+    "partitions": Section("Many partitions", "producing to many partitions", _partitions),
+    "failover": Section("Three brokers", "the failover of a partition's leader", _failover),
+    "streams": Section("Streams", "applications, compared with Kafka Streams", _streams),
+    "sql": Section("SQL", "queries, compared with Flink SQL", _sql),
+    "idle": Section("Idle queries", "queries without input", _idle),
+    "connect": Section("JDBC sink", "the JDBC sink, compared with `COPY`", _connect),
+    "demo": Section("Demo", "`ottla demo`", _demo),
+    "registry": Section("Schema registry", "a registry with many schemas", _registry),
+    "protobuf": Section("Protobuf values", "Protobuf dictionaries, compared with generated classes", _protobuf),
+    "command": Section("Command line", "the duration of commands", _command),
+}
