@@ -29,7 +29,7 @@ _MODULES: Final = {
         "client_arguments",
         "client_options",
     ),
-    "ottla.client._consumer.consumer": ("skipped_offsets",),
+    "ottla.client._consumer.consumer": ("set_idle", "skipped_offsets"),
     "ottla.client._group.consumer_protocol": ("decode_assignment_user_data",),
     "ottla.client._probe.probe": ("ClusterProbe", "ClusterSnapshot"),
     "ottla.client._probe.timestamps": ("Position",),
@@ -58,7 +58,7 @@ if TYPE_CHECKING:
         client_arguments,
         client_options,
     )
-    from ottla.client._consumer.consumer import skipped_offsets
+    from ottla.client._consumer.consumer import set_idle, skipped_offsets
     from ottla.client._group.consumer_protocol import decode_assignment_user_data
     from ottla.client._probe.probe import ClusterProbe, ClusterSnapshot
     from ottla.client._probe.timestamps import Position

@@ -1,10 +1,15 @@
-"""End a future from a callback, and wait for an event with a time limit."""
+"""End a future from a callback, wait for an event with a time limit, and coalesce periodic waits."""
 
 import asyncio
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from ottla.wire.errors import KafkaError
+
+SLACK: Final = 0.25
+"""The share of an interval by which one wait may be shortened."""
+EARLY_SECONDS: Final = 0.005
+"""How early a timer may fire, because event loops and brokers round to milliseconds."""
 
 Resolve = Callable[[KafkaError | None], None]
 """A callback that receives the end of a wait: None for success, or the error."""
@@ -30,3 +35,17 @@ async def wait_for(event: asyncio.Event, seconds: float) -> None:
             await event.wait()
     except TimeoutError:
         return
+
+
+def coalesced(seconds: float) -> float:
+    """Return the next wait of work that repeats every ``seconds``. It is never longer than that.
+
+    After a few waits, they end at multiples of ``seconds`` on the loop's clock. So work with the same interval shares
+    one wake-up of the process, which costs more than a heartbeat does (decision 0107).
+    """
+    if seconds <= EARLY_SECONDS:
+        return seconds
+    late_seconds = asyncio.get_running_loop().time() % seconds
+    if late_seconds > seconds - EARLY_SECONDS:
+        return seconds
+    return seconds - min(late_seconds, SLACK * seconds)

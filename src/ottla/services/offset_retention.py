@@ -28,6 +28,7 @@ from ottla.client import (
     OffsetAndMetadata,
     TopicPartition,
 )
+from ottla.runtime.futures import coalesced
 from ottla.runtime.logging import get_logger
 from ottla.services.errors import describe
 
@@ -54,7 +55,7 @@ async def keep_offsets(
     """
     keeper = OffsetKeeper()
     while True:
-        await asyncio.sleep(RENEW_SECONDS)
+        await asyncio.sleep(coalesced(RENEW_SECONDS))
         async with renewing or nullcontext():
             if keeper.is_due() and (names := groups()):
                 await keeper.renew(new_admin, names)

@@ -26,8 +26,9 @@ from ottla.client import (
     Producer,
     TopicPartition,
 )
+from ottla.client._internal import set_idle
 from ottla.model.machine import Decision
-from ottla.runtime.futures import wait_for
+from ottla.runtime.futures import coalesced, wait_for
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 from ottla.services.quotas.client_ids import own_clients
@@ -94,6 +95,8 @@ class TopicDriver:
         self._supervisor = Supervisor()
         self._supervisor.spawn(self._read(), f"reader of {self._topic.name}")
         await self.catch_up()
+        if count == 1:  # Of several, a partition that gets a new leader would wait for the fetch in flight there.
+            set_idle(self._consumer, is_idle=True)
 
     async def stop(self) -> None:
         if self._supervisor is not None:
@@ -153,7 +156,7 @@ class TopicDriver:
 
     async def _read(self) -> None:
         while True:
-            for batch in await self._consumer.poll(POLL_SECONDS):
+            for batch in await self._consumer.poll(coalesced(POLL_SECONDS)):
                 for record in batch:
                     self._apply(TopicRecord(record.key or b"", record.value, record.timestamp), record.offset)
             self._applied = {place: max(at, self._consumer.position(place)) for place, at in self._applied.items()}

@@ -89,6 +89,8 @@ class Worker(RebalanceListener):
         """Of each input, the first record that was consumed: where to rewind to if nothing is committed."""
         self._queue_budget = QueueBudget(self._settings.queued_bytes_max)
         self._joined = False
+        self._observes_idleness = asyncio.Event()
+        """Set once a task has run that reacts to idle input."""
         self._stopping = asyncio.Event()
         self._connecting: asyncio.Timeout | None = None
         """Until the cluster is reached: what ``stop`` ends the wait with."""
@@ -199,7 +201,9 @@ class Worker(RebalanceListener):
             if not await self._load_global_tables(supervisor):
                 return
             async with self._consumer:
-                supervisor.spawn(confirm_end_offsets(self._running, self._consumer), "confirm end offsets")
+                supervisor.spawn(
+                    confirm_end_offsets(self._running, self._consumer, self._observes_idleness), "confirm end offsets"
+                )
                 if self._tasks.ordering.writers:
                     supervisor.spawn(self._observer.run(), "observe upstream tasks")
                 await self._run(supervisor)
@@ -331,6 +335,8 @@ class Worker(RebalanceListener):
                 await self._rewind()
             self._committer.forget(await self._tasks.start_restored())
             self._update_standbys()
+        if any(intake.task.observes_idleness for intake in self._running.values()):
+            self._observes_idleness.set()
         if time.monotonic() >= self._topics_due:
             await self._check_topics()
         if not self._pacing.paused:  # The inputs of a new task are paused until they are regulated.
@@ -357,9 +363,12 @@ class Worker(RebalanceListener):
             self._consumer.enforce_rebalance()
 
     async def _poll(self) -> list[RecordBatch]:
-        is_busy = self._writer.open or self._rewind_due or not self.is_restored
-        is_busy = is_busy or any(intake.needs_turns() for intake in self._running.values())
-        return await self._poller.poll(self._poll_seconds(), may_sleep=self._pacing.sleeps_when_idle and not is_busy)
+        needs_turns = not self._pacing.sleeps_when_idle or self._rewind_due or not self.is_restored
+        needs_turns = needs_turns or any(intake.needs_turns() for intake in self._running.values())
+        seconds = self._poll_seconds()
+        if seconds == POLL_SECONDS and not needs_turns:  # Without new records, nothing happens until the commit.
+            seconds = max(seconds, min(TURN_SECONDS, self._seconds_to_commit()))
+        return await self._poller.poll(seconds, may_sleep=not needs_turns and not self._writer.open)
 
     def _update_standbys(self) -> None:
         assigned = self.assignment.own

@@ -44,6 +44,8 @@ CREATE TABLE revenue WITH (KAFKA_TOPIC='revenue') AS
   FROM orders WINDOW TUMBLING (SIZE 10 SECONDS, RETENTION 1 HOUR, GRACE PERIOD 10 SECONDS)
   GROUP BY product EMIT CHANGES;
 """
+QUERY_SETTINGS: Final = {"auto.offset.reset": "earliest", "commit.interval.ms": "2000"}
+"""Transactions take most of the demo's CPU time (decision 0107)."""
 
 
 def create_pipeline(addresses: Mapping[str, str], database: Path) -> None:
@@ -57,7 +59,7 @@ def create_pipeline(addresses: Mapping[str, str], database: Path) -> None:
         "kafka.topic": "orders",
         "schema.string": json.dumps(ORDER),
         "schema.keyfield": "customer",
-        "max.interval": "200",
+        "max.interval": "2000",
         "topic.creation.default.partitions": "3",
         "topic.creation.default.replication.factor": "1",
         "key.converter": "org.apache.kafka.connect.storage.StringConverter",
@@ -74,7 +76,7 @@ def create_pipeline(addresses: Mapping[str, str], database: Path) -> None:
     }
     connect = ConnectClient(addresses["connect"])
     connect.create("orders-generator", source | avro, None)
-    SqlClient(addresses["sql"]).run(STATEMENTS, {"auto.offset.reset": "earliest"}, {}, waits=True)
+    SqlClient(addresses["sql"]).run(STATEMENTS, QUERY_SETTINGS, {}, waits=True)
     connect.create("revenue-to-sqlite", sink | avro, None)
 
 

@@ -36,7 +36,7 @@ def running_platform(port: int | None, directory: Path) -> Iterator[Platform]:
     elif port == DEFAULT_PORT:
         _check_service_ports()
     options = ("--port", str(port), "--data", str(directory / "data"), "--services", "all", "--ends-with-stdin")
-    # The data is deleted at the end, so no flush has to wait for the disk, and one worker is enough for ten orders a
+    # The data is deleted at the end, so no flush has to wait for the disk, and one worker is enough for an order a
     # second.
     settings = ("-c", "ottla.flush=never", "-c", "ottla.services.worker.processes=1")
     # In a session of its own, Ctrl-C does not reach it: it stops in order when its standard input is closed.

@@ -20,7 +20,7 @@ from ottla.client._consumer.positions import Reading
 from ottla.client._errors import error_of
 from ottla.model import Uuid
 from ottla.net.peer import Peer
-from ottla.runtime.futures import wait_for
+from ottla.runtime.futures import coalesced, wait_for
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.fetch_response import FetchResponse
@@ -122,6 +122,8 @@ class BrokerFetcher:
         request = self._session.request(wanted, fetcher.settings, version)
         if cluster.meter is not None and cluster.meter.fetch_bytes_max is not None:
             request.max_bytes = min(request.max_bytes, cluster.meter.fetch_bytes_max)
+        if fetcher.extra_wait_ms:
+            request.max_wait_ms = round(1000 * coalesced(request.max_wait_ms / 1000))
         self._round = round_ = _Round(
             peer,
             version,

@@ -44,6 +44,8 @@ if TYPE_CHECKING:
 OffsetReset = Literal["earliest", "latest", "none"] | timedelta
 """The position of a partition without an offset. A ``timedelta`` means: so long ago (KIP-1106)."""
 
+IDLE_FETCH_EXTRA_MS: Final = 2500
+"""What an idle consumer adds to ``fetch.max.wait.ms``: empty fetches are most of its cost."""
 CLOSE_SECONDS: Final = 3.0
 """How long ``close`` waits for an answer of the group's coordinator."""
 STRIDE: Final = 100
@@ -636,6 +638,11 @@ def _milliseconds(when: datetime | int) -> int:
     if when.tzinfo is None:
         raise ValueError("a datetime needs a time zone here")
     return int(when.timestamp() * 1000)
+
+
+def set_idle(consumer: "Consumer[Any, Any]", *, is_idle: bool) -> None:
+    """Let brokers hold the fetches of a started consumer for longer while it is idle. That delays no record."""
+    consumer._fetcher.extend_wait(IDLE_FETCH_EXTRA_MS if is_idle else 0)  # noqa: SLF001 - not public
 
 
 def skipped_offsets(consumer: "Consumer[Any, Any]") -> Mapping[str, int]:

@@ -26,6 +26,8 @@ class Subscription:
         self.pattern = pattern
         self.changed: Callable[[], None] | None = None
         """Called after each refresh: topics or partitions may have been created or deleted."""
+        self.wake = asyncio.Event()
+        """Set when a topic may have gone missing, or the consumer closes."""
 
     def __bool__(self) -> bool:
         return bool(self.names) or self.pattern is not None
@@ -50,6 +52,7 @@ class Subscription:
         """Refresh the metadata of the subscribed topics. Raises ``KafkaError`` for a topic that the consumer may not
         read.
         """
+        self.wake.set()  # The names may be new.
         errors = await self._cluster.refresh(None if self.pattern is not None else self.names)
         for name, code in errors.items():
             if name in self.names and not code.retriable:
@@ -85,7 +88,12 @@ class Subscription:
 
     async def watch_missing(self, closing: asyncio.Event) -> None:
         """Look for missing topics more often than metadata is refreshed, until ``closing``."""
+        self._cluster.listeners.append(self.wake.set)
         while not closing.is_set():
+            if not self.missing():
+                self.wake.clear()
+                await self.wake.wait()
+                continue
             await wait_for(closing, MISSING_SECONDS)
             if self.missing():
                 try:

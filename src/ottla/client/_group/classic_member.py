@@ -36,6 +36,7 @@ from ottla.client._group.consumer_protocol import (
 )
 from ottla.client._group.coordinator import GROUP_CONNECTION, GroupCoordinator
 from ottla.model import TopicPartition
+from ottla.runtime.futures import coalesced
 from ottla.wire import DecodeError
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -321,7 +322,7 @@ class ClassicMembership:
 
     async def _beat(self) -> None:
         while not self._stopping:
-            await asyncio.sleep(self._settings.heartbeat_seconds)
+            await asyncio.sleep(coalesced(self._settings.heartbeat_seconds))
             if not self._stable:
                 continue
             if self._activity.idle_seconds() > self._settings.rebalance_seconds:

@@ -124,6 +124,7 @@ class ConsumerCoordinator:
     def stop(self) -> None:
         """End the tasks that wait for their next run."""
         self._closing.set()
+        self._subscription.wake.set()
 
     async def leave(self, seconds: float) -> None:
         """Commit the finished offsets, give the partitions back and leave the group. Each request may take

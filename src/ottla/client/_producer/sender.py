@@ -448,7 +448,8 @@ class Sender:
         """Give up batches that have waited too long. A batch in flight ends by the deadline of its request."""
         pause = min(EXPIRY_PAUSE_MAX, max(0.01, self.settings.delivery_seconds / 10))
         while True:
-            await asyncio.sleep(pause)
+            # A batch that is opened during this sleep cannot expire before its end.
+            await asyncio.sleep(pause if self.accumulator.open else max(pause, self.settings.delivery_seconds))
             oldest = self.loop.time() - self.settings.delivery_seconds
             for batch in list(self.accumulator.open):
                 if batch.created_at >= oldest:

@@ -15,8 +15,9 @@ from ottla.streams.runtime.intake import CONFIRMATION_SECONDS, Intake
 INTERVAL_SECONDS: Final = CONFIRMATION_SECONDS / 3
 
 
-async def confirm_end_offsets(running: Mapping[Any, Intake], consumer: Consumer) -> None:
-    """Look up the end offsets for the ``running`` tasks that need them, for as long as the application runs."""
+async def confirm_end_offsets(running: Mapping[Any, Intake], consumer: Consumer, needed: asyncio.Event) -> None:
+    """Look up the end offsets for the ``running`` tasks that need them, from when ``needed`` is set."""
+    await needed.wait()
     while True:
         await asyncio.sleep(INTERVAL_SECONDS)
         intakes = [intake for intake in running.values() if intake.task.observes_idleness]

@@ -5,13 +5,14 @@ import time
 from typing import Final
 
 from ottla.client import Consumer, RecordBatch
+from ottla.client._internal import set_idle
+from ottla.runtime.futures import coalesced
 
 IDLE_AFTER_SECONDS: Final = 3.0
 """How long after its last records or its last event a worker may sleep."""
-IDLE_POLL_SECONDS: Final = 3.0
-"""How long a sleeping worker waits for records."""
-IDLE_FETCH_EXTRA_MS: Final = 2500
-"""What a sleeping worker adds to ``fetch.max.wait.ms``: empty fetches are most of its cost."""
+IDLE_POLL_SECONDS: Final = 6.0
+"""How long a sleeping worker waits for records. With a heartbeat interval it is less than the session timeout, so the
+lease that each turn of a query renews does not expire."""
 
 
 class Poller:
@@ -28,9 +29,9 @@ class Poller:
         if not may_sleep:
             self._active_at = time.monotonic()
         sleeps = time.monotonic() - self._active_at >= IDLE_AFTER_SECONDS
-        self._consumer._fetcher.extend_wait(IDLE_FETCH_EXTRA_MS if sleeps else 0)  # noqa: SLF001 - not public API
+        set_idle(self._consumer, is_idle=sleeps)
         if sleeps:
-            seconds = IDLE_POLL_SECONDS
+            seconds = coalesced(IDLE_POLL_SECONDS)
         elif self._is_woken:
             seconds = 0.0
         self._is_woken = False

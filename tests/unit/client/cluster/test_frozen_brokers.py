@@ -128,7 +128,11 @@ def test_a_consumer_fetches_from_the_new_leader() -> None:
 
 
 @pytest.mark.parametrize(("min_bytes", "wait_ms"), [(1, 60_500), (2, 500)])
-def test_a_broker_that_holds_an_extended_fetch_is_not_silent(min_bytes: int, wait_ms: int) -> None:
+def test_a_broker_that_holds_an_extended_fetch_is_not_silent(
+    min_bytes: int, wait_ms: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ottla.runtime.futures.SLACK", 0)
+
     async def main(brokers: ScriptedCluster) -> None:
         brokers.handlers[ApiKey.FETCH] = lambda *_: asyncio.Event().wait()
         async with Consumer(brokers.bootstrap, fetch_min_bytes=min_bytes) as consumer:

@@ -10,10 +10,11 @@ from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
+from ottla.client._consumer.consumer import IDLE_FETCH_EXTRA_MS
 from ottla.runtime.supervisor import Supervisor
 from ottla.streams.app import App
 from ottla.streams.embedding import Pacing
-from ottla.streams.runtime.poller import IDLE_FETCH_EXTRA_MS, IDLE_POLL_SECONDS, Poller
+from ottla.streams.runtime.poller import IDLE_POLL_SECONDS, Poller
 from ottla.streams.worker import POLL_SECONDS, Worker
 
 
@@ -58,12 +59,23 @@ async def test_an_idle_worker_waits_long_until_it_is_woken(wake: Callable[[Worke
         await asyncio.Event().wait()
 
     consumer.poll.side_effect = wait_for_ever
-    with patch("ottla.streams.runtime.poller.time", Mock(monotonic=lambda: 50.0)):
+    with patch.multiple("ottla.streams.runtime.poller", time=Mock(monotonic=lambda: 50.0), coalesced=float):
         assert await worker._poll() == []
         consumer.poll.side_effect = None
         await worker._poll()
     assert [call.args for call in consumer.poll.call_args_list] == [(IDLE_POLL_SECONDS,), (POLL_SECONDS,)]
     assert [call.args for call in consumer._fetcher.extend_wait.call_args_list] == [(IDLE_FETCH_EXTRA_MS,), (0,)]
+
+
+@pytest.mark.parametrize(("needs_turns", "seconds"), [(False, 0.8), (True, POLL_SECONDS)])
+async def test_a_worker_without_work_waits_until_its_commit(needs_turns: bool, seconds: float) -> None:
+    worker, consumer = joined_worker(Pacing(sleeps_when_idle=True))
+    worker._writer = AsyncMock(open=True)
+    worker._commits = Mock(seconds_left=lambda _: 0.8)
+    worker._tasks.stores[0, 0] = {}
+    worker._running[0, 0] = Mock(needs_turns=lambda: needs_turns, is_ready=lambda _: False)
+    await worker._poll()
+    consumer.poll.assert_called_once_with(seconds)
 
 
 async def test_by_default_a_worker_keeps_turning_for_its_wall_clock_timers() -> None:
