@@ -163,7 +163,7 @@ class Benchmark:
             await self._start_idle_queries(run, url, range(2))  # These start the worker processes.
             base_megabytes = run.resident_megabytes()
             await self._start_idle_queries(run, url, range(2, IDLE_QUERIES))
-            await asyncio.sleep(self.options.seconds)
+            await asyncio.sleep(2 * self.options.seconds)  # After 30 s, the queries purge their repartition topics.
             for _ in range(self.options.rounds):
                 before = run.progress(0)
                 broker_before = usage(self.broker_pid).cpu_seconds
