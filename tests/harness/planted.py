@@ -99,7 +99,7 @@ def trust_what_recovery_found() -> None:
     @wraps(original)
     def opened(*arguments: Any, **named: Any) -> Any:
         log = original(*arguments, **named)
-        log.mark_flushed(log.log_end_offset)
+        log.recovery_point = log.log_end_offset
         return log
 
     Log.open = opened

@@ -22,7 +22,7 @@ from simulation.world import SimulatedClock, World
 
 if TYPE_CHECKING:
     from ottla.runtime.turn import Turn
-    from ottla.storage.flush.requests import FlushRequest
+    from ottla.storage.flush.group_commit import FlushRequest
 
 
 @contextmanager

@@ -306,11 +306,7 @@ class Node:
     def _make_storage(self) -> None:
         """Make the parts that manage the logs."""
         store = self._store
-        self._flushes = GroupCommit(
-            on_failed=store.fail_directory,
-            open_kernel=self._disk.kernel_sync,
-            journal_bytes=self.config.storage.journal_bytes,
-        )
+        self._flushes = GroupCommit(on_failed=store.fail_directory, open_kernel=self._disk.kernel_sync)
         store.on_rolled = self._flushes.flush_soon
         if self.config.storage.flush != FlushPolicy.NEVER:
             new_logs = DirectorySync(self._flushes.wait_settled)

@@ -85,7 +85,6 @@ class StorageConfig(Struct, frozen=True, kw_only=True):
 
     flush: str
     """The value of ottla.flush: ``auto``, ``always`` or ``never``."""
-    journal_bytes: int
     retention_check_interval_ms: int
     recovery_point_checkpoint_interval_ms: int
     start_offset_checkpoint_interval_ms: int
@@ -387,7 +386,6 @@ def _quorum(read: _Reader) -> QuorumConfig:
 def _storage(read: _Reader) -> StorageConfig:
     return StorageConfig(
         flush=read["ottla.flush"],
-        journal_bytes=read["ottla.flush.journal.bytes"],
         retention_check_interval_ms=read["log.retention.check.interval.ms"],
         recovery_point_checkpoint_interval_ms=read["log.flush.offset.checkpoint.interval.ms"],
         start_offset_checkpoint_interval_ms=read["log.flush.start.offset.checkpoint.interval.ms"],

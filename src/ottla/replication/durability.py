@@ -36,7 +36,7 @@ class LogEnds(Protocol):
     def log_end_offset(self) -> int: ...
 
     @property
-    def flushed_offset(self) -> int:
+    def recovery_point(self) -> int:
         """All records below are flushed. A log that was truncated may end before it."""
 
     @property
@@ -50,13 +50,13 @@ def counted_offset(policy: FlushPolicy, log: LogEnds, copies: int) -> int:
     ``copies`` is the number of in-sync replicas, in which those on the leader's host count as one.
     """
     must_be_flushed = policy is _ALWAYS or (policy is _AUTO and copies == 1) or log.flush_messages_due
-    return min(log.flushed_offset, log.log_end_offset) if must_be_flushed else log.log_end_offset
+    return min(log.recovery_point, log.log_end_offset) if must_be_flushed else log.log_end_offset
 
 
 def follower_flushes(policy: FlushPolicy, log: LogEnds, *, on_leaders_host: bool) -> bool:
     """Return True if a follower must flush its log before the next fetch, by which the leader counts its records."""
     by_policy = policy is _ALWAYS or (policy is _AUTO and on_leaders_host)
-    return (by_policy or log.flush_messages_due) and log.flushed_offset < log.log_end_offset
+    return (by_policy or log.flush_messages_due) and log.recovery_point < log.log_end_offset
 
 
 def is_acknowledged(
@@ -67,4 +67,4 @@ def is_acknowledged(
         return high_watermark > last_offset
     if policy is not _ALWAYS and not log.flush_messages_due:
         return True
-    return log.flushed_offset > last_offset
+    return log.recovery_point > last_offset

@@ -34,7 +34,6 @@ META_PROPERTIES: Final = "meta.properties"
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
 RUNNING: Final = ".ottla_running"
 FORMAT_2: Final = ".ottla_format_2"
-JOURNAL_FILES: Final = (".ottla_journal_0", ".ottla_journal_1")
 SQL_STATE: Final = "sql-state"
 """The SQL server's state under `ottla start`. It is inside the directory of the metadata log: Apache Kafka ignores
 directories there, but refuses to start with any in a log directory that is not a partition's."""

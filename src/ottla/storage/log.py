@@ -5,7 +5,7 @@ All methods belong to the event loop's thread. They do not wait until the disk h
 and stamped with offsets. It writes them, updates indexes, leader epochs and producer state, and begins a new segment if
 the present one is full or old enough.
 
-Invariants: ``log_start_offset <= log_end_offset``; ``recovery_point <= flushed_offset <= log_end_offset``;
+Invariants: ``log_start_offset <= log_end_offset``; ``recovery_point <= log_end_offset`` and all below it is durable;
 segments are sorted and only the last one is active. With tiered storage the log may start below its first segment.
 """
 
@@ -17,26 +17,25 @@ from pathlib import Path
 from threading import Lock
 from typing import Protocol, Self
 
+from msgspec import Struct
+
 from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import BatchHeader
 from ottla.records.control import read_end_transaction
 from ottla.runtime.logging import get_logger
-from ottla.storage.compaction.cleaning import Cleaning
 from ottla.storage.deleted_files import DeletedFiles
 from ottla.storage.disk import Disk
 from ottla.storage.errors import SHORTAGES, storage_error
 from ottla.storage.file_names import SWAP_SUFFIX
-from ottla.storage.flush.pending import PendingFlush, UnsyncedPaths
 from ottla.storage.flush.preallocation import FillAhead
-from ottla.storage.journal.link import JournalLink
 from ottla.storage.leader_epochs import LeaderEpochCache
 from ottla.storage.recovery.log_loader import LoadedLog, LogHints, load_log, replay_up_to
 from ottla.storage.recovery.producer_history import earlier_batches
 from ottla.storage.recovery.producer_snapshots import ProducerSnapshots
 from ottla.storage.remote_history import RemoteHistory
 from ottla.storage.retention import expired_segments
-from ottla.storage.segments.file_region import FileRegion
+from ottla.storage.segments.file_region import FileHandle, FileRegion
 from ottla.storage.segments.lookup import TimestampOffset, find_region, first_from, latest_of
 from ottla.storage.segments.rolling import RollPolicy
 from ottla.storage.segments.segment import Segment
@@ -60,6 +59,28 @@ class LogEvents(Protocol):
         """Take the whole log directory offline, because its disk has failed."""
 
 
+class PendingFlush(Struct, frozen=True):
+    """A sync that has begun. The log is durable below ``end_offset`` when the file has been synced."""
+
+    handle: FileHandle
+    end_offset: int
+    truncations: int
+    """The log's count of truncations at the beginning: if it has changed at the end, the sync proves nothing."""
+
+
+class Cleaning:
+    """A cleaning (compaction) of a log that has begun. It is aborted if the log is truncated, moved or closed."""
+
+    def __init__(self, on_aborted: Callable[[], None]) -> None:
+        self.aborted = False
+        self._on_aborted = on_aborted
+
+    def abort(self) -> None:
+        if not self.aborted:
+            self.aborted = True
+            self._on_aborted()
+
+
 class Log:
     """A partition's log. Open one with ``Log.open``."""
 
@@ -73,17 +94,13 @@ class Log:
         self.topic_id: Uuid | None = None
         self.config = config
         self.disk = disk
-        self._unsynced = UnsyncedPaths(loaded.unsynced)
         self.epochs: LeaderEpochCache = loaded.epochs
-        self.epochs.on_written = self._unsynced.add
+        self.epochs.on_written = self._note_unsynced
         self.producers: ProducerStateTable = loaded.producers
         self.log_start_offset = loaded.log_start_offset
         self.log_end_offset = loaded.log_end_offset
         self.recovery_point = loaded.recovery_point
-        """All records below it are durable in the log's own files. Advanced by ``flush`` from its thread."""
-        self.flushed_offset = loaded.recovery_point
-        """All records below it are durable, in those files or in the journal of the log directory."""
-        self.journal_link: JournalLink | None = None
+        """All records below it are durable. Advanced by ``flush`` from its thread."""
         self.bytes_cut = loaded.bytes_cut
         """Bytes that recovery removed from the end of the log when it was opened."""
         self.truncations = 0
@@ -100,6 +117,7 @@ class Log:
         self._active = loaded.segments[-1]
         self.snapshots: ProducerSnapshots = loaded.snapshots
         self._deleted_files = DeletedFiles(disk)
+        self._unsynced: dict[str, None] = dict.fromkeys(loaded.unsynced)
         self.fill_ahead = FillAhead()
         self._flush_lock = Lock()
         self._recovery_point_lock = Lock()
@@ -143,7 +161,7 @@ class Log:
         )
         log = cls(path, topic_partition, config, disk, load_log(disk, path, config, hints))
         if created:
-            log._unsynced.add(os.path.dirname(path))
+            log._note_unsynced(os.path.dirname(path))
         return log
 
     # Appending -------------------------------------------------------------------------------------------------------
@@ -162,7 +180,7 @@ class Log:
         first = headers[0][1]
         last = headers[-1][1]
         last_offset = last.base_offset + last.last_offset_delta
-        if self.flushed_offset == self.log_end_offset:
+        if self.recovery_point == self.log_end_offset:
             self.unflushed_since_ms = now_ms
         assert first.base_offset >= self.log_end_offset, "offsets must grow"
         if self.failure is not None:
@@ -173,8 +191,6 @@ class Log:
                 active = self.roll(now_ms, first.base_offset)
             active.append(batches, headers)
         except OSError as error:
-            # The journal cannot make it durable that the written part was cut off again.
-            self._unsynced.add(active.log_path)
             raise self._fail_write(error) from error
         for position, header in headers:
             if header.partition_leader_epoch > self.epochs.latest_epoch:
@@ -209,7 +225,7 @@ class Log:
             index.append(aborted)
         except OSError as error:
             raise self._fail_write(error, recoverable=False) from error
-        self._unsynced.add(index.path)
+        self._note_unsynced(index.path)
 
     def _fail_write(self, error: OSError, *, recoverable: bool = True) -> KafkaError:
         """Take the log offline after a failed write, and return the error for the producer.
@@ -264,7 +280,8 @@ class Log:
         new.created_ms = now_ms
         self._take_snapshot(base)
         # If the cut is lost with the power, the segment has filler bytes at its end although other segments follow.
-        self._unsynced.add(*old.paths[0 if cut else 1 :], self.directory)
+        for path in (*old.paths[0 if cut else 1 :], self.directory):
+            self._note_unsynced(path)
         self.segments.append(new)
         self._bases.append(base)
         self._active = new
@@ -278,7 +295,7 @@ class Log:
         for path in new.paths:
             self.disk.unlink_if_exists(path)
         # Otherwise a power cut could bring the new segment back, and hide later records of the old one.
-        self._unsynced.add(self.directory)
+        self._note_unsynced(self.directory)
         if not old.active:
             old.activate(self.config.segment_index_bytes)
             old.begin_tail(self.log_end_offset)
@@ -287,7 +304,7 @@ class Log:
         if offset <= max(self.snapshots.last, 0):
             return
         try:
-            self._unsynced.add(self.snapshots.write(offset, self.producers))
+            self._note_unsynced(self.snapshots.write(offset, self.producers))
         except OSError as error:
             # Without this snapshot, recovery begins at an older one.
             _log.warning("producer snapshot not written", directory=self.directory, offset=offset, reason=error)
@@ -376,7 +393,6 @@ class Log:
             self.truncate_fully_and_start_at(min(offset, self.log_start_offset), now_ms)
             return
         self.abort_cleaning()
-        self._leave_journal(self.segments)
         self.truncations += 1
         with self._flush_lock:
             self._lower_recovery_point(offset)
@@ -397,7 +413,6 @@ class Log:
         """Delete all records, and let the log end at ``offset``. It begins there too, unless it has a ``history`` in
         remote storage. Raises ``OSError``."""
         self.abort_cleaning()
-        self._leave_journal(self.segments)
         self.truncations += 1
         with self._flush_lock:
             # Not only to ``offset``: after a crash in the next steps, the log may have no segment at all.
@@ -427,10 +442,9 @@ class Log:
             self._bases[:] = [offset]
             self.log_start_offset = offset if history is None else history.log_start_offset
             self.log_end_offset = offset
-            self._unsynced.add(self.directory)
+            self._note_unsynced(self.directory)
 
     def _lower_recovery_point(self, offset: int) -> None:
-        self.flushed_offset = min(self.flushed_offset, offset)
         if self.recovery_point > offset:
             self.recovery_point = offset
             if self.events is not None:
@@ -480,7 +494,6 @@ class Log:
         )
         if not count:
             return 0
-        self._leave_journal(self.segments[:count])
         if count == len(self.segments):
             self.roll(now_ms)
         if not self.config.remote_storage_enable:
@@ -488,7 +501,7 @@ class Log:
             self.advance_log_start(self._bases[count])
         self._delete_files(self.segments[:count], now_ms)
         del self.segments[:count], self._bases[:count]
-        self._unsynced.add(self.directory)
+        self._note_unsynced(self.directory)
         return count
 
     def replace_segments(self, replaced: Sequence[Segment], cleaned: Segment, now_ms: int) -> None:
@@ -502,7 +515,6 @@ class Log:
         end = slot + len(replaced)
         assert self.segments[slot:end] == list(replaced), "the segments have changed"
         assert self.segments[end].base_offset <= self.recovery_point, "cleaned beyond what is durable"
-        self._leave_journal(replaced)
         cleaned.rename(SWAP_SUFFIX)
         self._delete_files(replaced, now_ms, snapshot_kept=cleaned.base_offset)
         cleaned.rename("")
@@ -523,7 +535,7 @@ class Log:
                 self.snapshots.forget(segment.base_offset)
                 paths = (*paths, self.snapshots.path(segment.base_offset))
             for path in self._deleted_files.add(paths, now_ms + self.config.file_delete_delay_ms):
-                self._unsynced.discard(path)
+                self._unsynced.pop(path, None)
 
     def purge(self, now_ms: int) -> int:
         """Remove the files of deleted segments whose delay has passed; return how many.
@@ -534,9 +546,13 @@ class Log:
 
     # Durability ------------------------------------------------------------------------------------------------------
 
+    def _note_unsynced(self, path: str) -> None:
+        self._unsynced[path] = None
+
     def note_created(self, *files: str) -> None:
         """Have the next flush make the new directory, its name and these files in it durable."""
-        self._unsynced.add(*files, self.directory, os.path.dirname(self.directory))
+        for path in (*files, self.directory, os.path.dirname(self.directory)):
+            self._note_unsynced(path)
 
     def flush(self, through: int | None = None) -> int:
         """Make all records below ``through`` durable, by default all records; return the new ``recovery_point``.
@@ -548,14 +564,21 @@ class Log:
             if self._released or (through is not None and through <= self.recovery_point):
                 return self.recovery_point
             end = self.log_end_offset
-            unsynced = list(self._unsynced.paths)
+            unsynced = list(self._unsynced)
             segments = self.segments[:]
             for segment in reversed(segments):
                 segment.sync()
                 # A segment that ends at the recovery point counts too: it may have been cut since its last sync.
                 if segment.base_offset < self.recovery_point:
                     break
-            self._unsynced.sync(self.disk, unsynced)
+            for path in unsynced:
+                # Remove the path before the sync: if the file is changed during the sync, its path is added again.
+                self._unsynced.pop(path, None)
+                try:
+                    self.disk.sync_path(path)
+                except OSError:
+                    self._unsynced[path] = None
+                    raise
             if not self._released:
                 self._raise_recovery_point(end)
             return self.recovery_point
@@ -571,8 +594,7 @@ class Log:
             return None
         try:
             handle = self._active.open_handle
-            needs_more = self._unsynced.paths or self._active.base_offset > self.recovery_point
-            if needs_more or self._released or handle is None:
+            if self._unsynced or self._released or handle is None or self._active.base_offset > self.recovery_point:
                 return None
             return PendingFlush(handle, self.log_end_offset, self.truncations)
         finally:
@@ -589,17 +611,16 @@ class Log:
     def _raise_recovery_point(self, offset: int) -> None:
         # Called on the loop and in the thread of ``flush``, perhaps at the same time.
         with self._recovery_point_lock:
-            self.flushed_offset = max(self.flushed_offset, offset)
             self.recovery_point = max(self.recovery_point, offset)
 
     @property
     def flush_messages_due(self) -> bool:
         """True if at least ``flush.messages`` records are not flushed."""
-        return self.log_end_offset - self.flushed_offset >= self.config.flush_messages
+        return self.log_end_offset - self.recovery_point >= self.config.flush_messages
 
     def flush_ms_due(self, now_ms: int) -> bool:
         """Return True if a record has not been flushed for at least ``flush.ms``."""
-        return self.log_end_offset > self.flushed_offset and now_ms - self.unflushed_since_ms >= self.config.flush_ms
+        return self.log_end_offset > self.recovery_point and now_ms - self.unflushed_since_ms >= self.config.flush_ms
 
     def mark_flushed(self, offset: int) -> None:
         """Raise the recovery point: the caller has made all records below ``offset`` durable."""
@@ -619,45 +640,17 @@ class Log:
     def active_segment(self) -> Segment:
         return self._active
 
-    # The journal -----------------------------------------------------------------------------------------------------
-
-    @property
-    def depends_on_journal(self) -> bool:
-        """True if some records are durable only in the journal."""
-        return self.flushed_offset > self.recovery_point
-
-    def link_to_journal(self) -> None:
-        """Let the journal hold batches of the active segment, after the next ``flush``. Raises ``OSError``."""
-        assert self._active.base_offset <= self.recovery_point, "an earlier segment may need its link"
-        self._remove_link()
-        self.journal_link = JournalLink.create(self.disk, self.directory, self._active.base_offset)
-        self._unsynced.add(self.journal_link.path(self.directory), self.directory)
-
-    def end_journal_flush(self, pending: PendingFlush) -> None:
-        """Like ``end_flush``, if the new batches were synced in the journal instead."""
-        if pending.truncations == self.truncations and not self._released:
-            with self._recovery_point_lock:
-                self.flushed_offset = max(self.flushed_offset, pending.end_offset)
-
-    def _leave_journal(self, changing: Sequence[Segment]) -> None:
-        """Make sure that the journal is neither needed for these segments, nor ever replayed over them. May block."""
-        link = self.journal_link
-        if link is not None and any(segment.base_offset == link.base_offset for segment in changing):
-            self.flush(self.log_end_offset)
-            self._remove_link()
-            self.disk.sync_directory(self.directory)
-
-    def _remove_link(self) -> None:
-        if self.journal_link is not None:
-            self.disk.unlink_if_exists(self.journal_link.path(self.directory))
-            self.journal_link = None
-
     # Moving and closing ----------------------------------------------------------------------------------------------
 
     def moved(self, directory: str) -> None:
         """Use the new path of the partition's directory, which has been renamed."""
         self.abort_cleaning()
-        self._unsynced.moved(self.directory, directory)
+        self._unsynced = {
+            os.path.join(directory, os.path.basename(path)) if os.path.dirname(path) == self.directory else path: None
+            for path in self._unsynced
+            if path != self.directory
+        }
+        self._note_unsynced(directory)
         self.directory = directory
         self.log_directory = os.path.dirname(directory)
         self.snapshots.directory = directory
@@ -677,14 +670,15 @@ class Log:
             self._take_snapshot(self.log_end_offset)
             for path in self._active.paths[1:]:
                 if self.disk.exists(path):
-                    self._unsynced.add(path)
+                    self._note_unsynced(path)
             self.flush()
-            self._remove_link()
         self.release()
 
     def release(self) -> None:
         """Close all files without writing to them. Later calls of ``flush`` return the old recovery point."""
         self._released = True
+        # This ends a reference cycle: the memory of a deleted log comes back at once.
+        self.epochs.on_written = None
         self.abort_cleaning()
         for segment in self.segments:
             segment.close()

@@ -38,7 +38,6 @@ from ottla.storage.file_names import (
     parse_marked_directory,
     parse_partition_directory,
 )
-from ottla.storage.journal.replay import remove_journal, replay_journal
 from ottla.storage.log import Log
 from ottla.wire.errors import KafkaError
 
@@ -163,7 +162,6 @@ class LogStore:
             self.fail_directory(path, failure)
 
     def _load_directory(self, directory: LogDirectory, config_of: Callable[[str], LogConfig], now_ms: int) -> None:
-        replay_journal(self.disk, directory.path)
         partition_paths: list[tuple[str, TopicPartition]] = []
         for entry in self.disk.entries(directory.path):
             path = os.path.join(directory.path, entry.name)
@@ -518,7 +516,7 @@ class LogStore:
     def close(self, *, clean: bool = True, broker_epoch: int = -1) -> None:
         """Close all logs and unlock the directories. Blocking.
 
-        A clean close flushes the logs, removes the journal, writes the checkpoints and then marks the shutdown.
+        A clean close flushes the logs, writes the checkpoints and then the mark of a clean shutdown.
         """
         for directory in self.directories:
             # A directory with a log that could not be opened gets no mark: the next start has to check that log.
@@ -527,7 +525,6 @@ class LogStore:
             directory_clean = self._close_logs(logs, directory_clean)
             if directory_clean:
                 try:
-                    remove_journal(self.disk, directory.path)
                     self._checkpoints.write(directory)
                     directory.mark_clean_shutdown(broker_epoch)
                 except OSError as error:

@@ -11,7 +11,7 @@ AUTO, ALWAYS, NEVER = FlushPolicy.AUTO, FlushPolicy.ALWAYS, FlushPolicy.NEVER
 
 class Ends(NamedTuple):
     log_end_offset: int
-    flushed_offset: int
+    recovery_point: int
     flush_messages_due: bool = False
 
 

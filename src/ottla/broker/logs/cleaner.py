@@ -34,9 +34,8 @@ from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 from ottla.storage.compaction.cleanable_range import Cleanable, cleanable, cleaning_job, swap_in
 from ottla.storage.compaction.cleaner_protocol import Cleaned, CleaningOrder, Failed, Finished
-from ottla.storage.compaction.cleaning import Cleaning
 from ottla.storage.errors import SHORTAGES
-from ottla.storage.log import Log
+from ottla.storage.log import Cleaning, Log
 from ottla.storage.log_store import LogStore
 from ottla.wire.errors import KafkaError
 

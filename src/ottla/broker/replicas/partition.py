@@ -244,13 +244,13 @@ class Partition:
         # End the delay of a pending flush of the old log.
         self._hurry()
         assert log.log_end_offset == self.log.log_end_offset
-        assert log.flushed_offset >= min(self.log.flushed_offset, log.log_end_offset)
+        assert log.recovery_point >= min(self.log.recovery_point, log.log_end_offset)
         self.idle_watchers.wake()
         self.log = log
         log.on_start_advanced = self.idle_watchers.wake
         log.producers.record_high_watermark(self.high_watermark)
         if self._ledger is not None:
-            self._flush_waiters.advance(log.flushed_offset)
+            self._flush_waiters.advance(log.recovery_point)
             self._appended(self._ledger)
 
     def set_config(self, config: LogConfig) -> None:
@@ -660,7 +660,7 @@ class Partition:
         if error is not None:
             self.set_offline(f"flush of {self.topic_partition}: {error}")
         elif self._ledger is not None:
-            self._flush_waiters.advance(self.log.flushed_offset)
+            self._flush_waiters.advance(self.log.recovery_point)
             self._appended(self._ledger)
 
     def _end_service(self, code: ErrorCode, reason: str) -> None:

@@ -18,8 +18,6 @@ from ottla.records.batch import BATCH_OVERHEAD, MAGIC, read_header
 from ottla.settings.properties import parse_properties
 from ottla.storage import file_names
 from ottla.storage.directories.checkpoint_files import UNFINISHED_RESTORE, MalformedFile
-from ottla.storage.disk import Disk
-from ottla.storage.journal.replay import incomplete_segments
 from ottla.storage.recovery.log_loader import finds_good_batch
 from ottla.transactions.producer_state import CorruptSnapshot
 
@@ -41,8 +39,6 @@ def judge_directory(directory: Path) -> list[HealthRow]:
     use = _use(directory)
     shutdown = _shutdown(directory) if use.severity == "ok" else ok("shutdown", "not applicable: a broker is running")
     rows = [_identity(directory), use, shutdown, *_disk(directory), *_rights(directory)]
-    if use.severity == "ok":
-        rows += _journal(directory)
     partitions = data_files.partitions(directory)
     judged = list(_judged(partitions))
     bad = [row for row in judged if row.severity != "ok"]
@@ -105,22 +101,6 @@ def _shutdown(directory: Path) -> HealthRow:
         return ok("shutdown", "clean")
     fix = "no action needed: the next start runs log recovery and takes longer."
     return warning("shutdown", "not clean", fix)
-
-
-def _journal(directory: Path) -> Iterator[HealthRow]:
-    """Find records that a power cut has left only in the journal."""
-    try:
-        segments = incomplete_segments(Disk(), str(directory))
-    except OSError as error:
-        yield problem("journal", f"cannot be checked: {error}", "correct the owner and permissions.")
-        return
-    if segments:
-        names = [Path(segment).parent.name for segment in segments]
-        fix = (
-            "start this release of Ottla here, before any other repair: it restores them. Apache Kafka and earlier "
-            "releases would lose them."
-        )
-        yield problem("journal", f"acknowledged records are only in the journal: {shown_names(names)}", fix)
 
 
 def _disk(directory: Path) -> Iterator[HealthRow]:

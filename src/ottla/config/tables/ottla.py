@@ -24,9 +24,6 @@ ottla.fast.failover.enable | boolean | true | medium | read-only | any | active
     broker.session.timeout.ms and controller.quorum.fetch.timeout.ms.
 ottla.flush | string | auto | high | read-only | one auto always never | active
     Whether acknowledgements wait for a flush to disk (fsync); docs/durability.md gives the guarantees of each value.
-ottla.flush.journal.bytes | long | 268435456 | low | read-only | 0.. | active
-    Maximum size of the journal in each log directory, with which one flush serves many partitions. With 0 there is no
-    journal, and each partition's own file is flushed.
 ottla.growing.topics | list | _schemas,connect-configs,connect-offsets,connect-status,_confluent-ksql-*,*-changelog,*-repartition | medium | read-only | any | active
     Topics whose replication factor grows when brokers join, up to 3 or a lower default.replication.factor; * is a
     wildcard. Topics created with an explicit replication factor, or with their own min.insync.replicas, are excluded.

@@ -1,11 +1,9 @@
 """Make appends durable without blocking the event loop. One flush serves all appends before it.
 
-Appends that arrive while a flush runs share the next flush. A flush takes one of three ways:
+Appends that arrive while a flush runs share the next flush. A flush takes one of two ways:
 
-- While several logs are flushed at the same time, their new batches are copied to the journal of the log directory, and
-  only that file is synced (``storage/journal``). Large flushes are left out.
-- The kernel syncs the files (``aio_fsync``), with one system call for all logs of a round. This works if only
-  the file of the active segment has to be synced.
+- The kernel syncs the files (``aio_fsync``), with one system call for all logs of a round. This is the usual way. It
+  works if only the file of the active segment has to be synced.
 - A thread of the log directory flushes the log. This is needed for a new segment or a new directory, and for all logs
   on systems without such a call. The thread takes all queued requests, flushes each of their logs once, and wakes the
   loop once.
@@ -29,14 +27,13 @@ from threading import Lock, Thread
 from time import monotonic, sleep
 from typing import Final
 
+from msgspec import Struct
+
 from ottla.runtime.futures import Resolve, settle
 from ottla.runtime.turn import Turn, of_running_loop
-from ottla.storage.errors import SHORTAGES, storage_error
+from ottla.storage.errors import storage_error
 from ottla.storage.flush.aio_fsync import KernelSync, Synced
-from ottla.storage.flush.pending import PendingFlush
-from ottla.storage.flush.requests import Finish, FlushRequest
-from ottla.storage.journal.writer import JournalWriter
-from ottla.storage.log import Log
+from ottla.storage.log import Log, PendingFlush
 from ottla.wire.errors import ErrorCode, KafkaError
 
 SERIAL_FLUSHES_MAX: Final = 8
@@ -44,28 +41,29 @@ SERIAL_FLUSHES_MAX: Final = 8
 0.68 ms and twice the CPU time, because the threads pass the interpreter lock on for each file."""
 PARALLEL_FLUSHES: Final = 4
 """Files of one directory that are synced at the same time. Several small ones take little longer than one."""
-JOURNAL_FLUSHES_MIN: Final = 3
-"""The journal is used from this many concurrent flushes on. With fewer, it has hardly a sync to save."""
 DELAY_SECONDS: Final = 0.005
 """Pause between two rounds of flushes that are not urgent (decision 0010)."""
 DESCRIPTORS_WAIT_SECONDS: Final = 30.0
 DESCRIPTORS_RETRY_SECONDS: Final = 0.05
 
 
+class FlushRequest(Struct, frozen=True):
+    """A request to make ``log`` durable below ``offset``. ``resolve`` is None if only the flush matters."""
+
+    log: Log
+    offset: int
+    resolve: Resolve | None
+
+
 class GroupCommit:
     """Flushes the logs of all log directories. Created on the event loop that it serves; ``close`` ends its threads."""
 
     def __init__(
-        self,
-        *,
-        on_failed: Callable[[str, OSError], None],
-        open_kernel: Callable[[], KernelSync | None] | None = None,
-        journal_bytes: int = 0,
+        self, *, on_failed: Callable[[str, OSError], None], open_kernel: Callable[[], KernelSync | None] | None = None
     ) -> None:
         """Call ``on_failed(log directory, error)`` on the loop if a flush fails.
 
-        ``open_kernel`` is called at the first flush. ``close`` closes the queue that it returns. ``journal_bytes``
-        limits the journal of each log directory; with 0 there is none.
+        ``open_kernel`` is called at the first flush. ``close`` closes the queue that it returns.
         """
         self._turn = of_running_loop()
         self._on_failed = on_failed
@@ -73,10 +71,6 @@ class GroupCommit:
         self._failed: set[str] = set()
         self._open_kernel = open_kernel
         self._kernel: _KernelRounds | None = None
-        self._journal_bytes = journal_bytes
-        self._journals: dict[str, JournalWriter] = {}
-        self._unfinished = 0
-        """Flushes for ``when_flushed`` that have begun and not ended."""
         self._delayed: dict[Log, list[tuple[int, Resolve]]] = {}
         self._delayed_until = 0.0
         """Loop time before which no flush begins that is not urgent."""
@@ -108,7 +102,7 @@ class GroupCommit:
         """
         if urgent and self._delayed:
             self.make_urgent(log)
-        if urgent or self._has_failed(log) or log.flushed_offset >= offset or self._may_begin():
+        if urgent or self._has_failed(log) or log.recovery_point >= offset or self._may_begin():
             self._flush(log, offset, resolve)
         else:
             self._delayed.setdefault(log, []).append((offset, resolve))
@@ -120,51 +114,19 @@ class GroupCommit:
 
     def _flush(self, log: Log, offset: int, resolve: Resolve) -> None:
         """Request a flush, unless ``log`` has failed or is durable below ``offset`` already."""
-        if self._has_failed(log) or log.flushed_offset >= offset:
+        if self._has_failed(log) or log.recovery_point >= offset:
             self._turn.at_end(partial(resolve, self._verdict(log, offset)))
-            return
-        self._unfinished += 1
-        request = FlushRequest(log, offset, partial(self._resolve, resolve))
-        journal = self._journal_for(log)
-        if journal is not None:
-            journal.add(request)
         else:
-            log.fill_ahead.before_flush(log.active_segment, log.config.segment_bytes)
-            self._flush_segments(request)
-
-    def _resolve(self, resolve: Resolve, error: KafkaError | None) -> None:
-        self._unfinished -= 1
-        resolve(error)
-
-    def _journal_for(self, log: Log) -> JournalWriter | None:
-        """Return the journal that should serve a flush of ``log``, or None. Create it on first use."""
-        # A sync of the segment would also have to write all that only the journal has, so such a log stays with it.
-        is_useful = self._unfinished >= JOURNAL_FLUSHES_MIN or log.depends_on_journal
-        if not is_useful or not self._journal_bytes or self._draining:
-            return None
-        directory = log.log_directory
-        if directory not in self._journals:
-            try:
-                self._journals[directory] = JournalWriter(
-                    log.disk, directory, self._journal_bytes, flush_segments=self._flush_segments, finish=self._finish
-                )
-            except OSError as error:
-                if error.errno not in SHORTAGES:
-                    self._turn.at_end(partial(self._finish, directory, [], error))
-                return None
-        return self._journals[directory]
+            self._add(FlushRequest(log, offset, resolve))
 
     def flush_soon(self, log: Log) -> None:
         """Flush ``log`` after one of its segments was sealed. No callback reports the result."""
         if not self._has_failed(log):
-            self._flush_segments(FlushRequest(log, log.log_end_offset, None))
+            self._add(FlushRequest(log, log.log_end_offset, None))
 
     def drain(self) -> None:
-        """Begin all delayed flushes, and use no delay or journal from now on. On the loop, before ``close``."""
+        """Begin all delayed flushes, and delay none from now on. On the loop, before ``close``."""
         self._draining = True
-        for journal in self._journals.values():
-            journal.close()
-        self._journals.clear()
         self._flush_delayed()
 
     def close(self) -> None:
@@ -206,8 +168,9 @@ class GroupCommit:
         for log in tuple(self._delayed):
             self.make_urgent(log)
 
-    def _flush_segments(self, request: FlushRequest) -> None:
-        """Serve a request by syncing the log's own files."""
+    def _add(self, request: FlushRequest) -> None:
+        log = request.log
+        log.fill_ahead.before_flush(log.active_segment, log.config.segment_bytes)
         if self._open_kernel is not None:
             self._set_up_kernel(self._open_kernel)
         if self._kernel is not None:
@@ -250,7 +213,7 @@ class GroupCommit:
         """Return None if ``log`` is durable below ``offset``, else the reason why it is not."""
         if self._has_failed(log):
             return storage_error(f"{log.log_directory} is offline")
-        if log.flushed_offset < offset:
+        if log.recovery_point < offset:
             return KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "the records were truncated")
         return None
 
@@ -266,7 +229,7 @@ class _KernelRounds:
         kernel: KernelSync,
         turn: Turn,
         queue: Callable[[FlushRequest], None],
-        finish: Finish,
+        finish: Callable[[str, list[FlushRequest], Exception | None], None],
     ) -> None:
         """``queue`` hands a request that the kernel cannot serve to a thread. ``finish`` reports the end of a flush."""
         self._kernel = kernel
@@ -361,7 +324,7 @@ class _FlushThread:
         self,
         directory: str,
         turn: Turn,
-        finish: Finish,
+        finish: Callable[[str, list[FlushRequest], Exception | None], None],
     ) -> None:
         self.directory = directory
         self.queue: SimpleQueue[FlushRequest | None] = SimpleQueue()
