@@ -25,6 +25,10 @@ PENDING_SECONDS_MIN = 1.0
 """Time that a connection has to authenticate before it may be closed to make room for a new one."""
 THROTTLED_CONNECTIONS_MAX = 256
 """Beyond this number, a connection above the quota of its address is closed without a delay."""
+TCP_SEGMENT_BYTES_MAX = 15_000
+"""Linux sizes a client's send buffer in segments. With loopback's 64 KB, megabytes of small Produce requests wait
+there, whose records the client would otherwise batch (decision 0104). This size fits in 16 KiB with the kernel's
+overhead, and is above that of Ethernet's jumbo frames."""
 NOT_ON_THIS_HOST = frozenset((errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL))
 """Errors for the address of all interfaces, on a host without IPv6 or without IPv4."""
 OUT_OF_DESCRIPTORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
@@ -125,6 +129,8 @@ class Listener:
                 sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
             if self._limits.receive_buffer_bytes > 0:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, self._limits.receive_buffer_bytes)
+            with suppress(OSError):  # Some systems refuse this before a socket is connected.
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, TCP_SEGMENT_BYTES_MAX)
             sock.setblocking(False)
             sock.bind((address[0], self.port, *address[2:]))
         except OSError:

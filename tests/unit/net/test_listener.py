@@ -3,13 +3,14 @@
 import asyncio
 import errno
 import socket
+import sys
 from typing import Any
 
 import pytest
 
 from harness.listening import Server, frame
 from ottla.net.connection import Answer, ConnectionLimits
-from ottla.net.listener import Listener, ListenerLimits
+from ottla.net.listener import TCP_SEGMENT_BYTES_MAX, Listener, ListenerLimits
 
 LIMITS = ListenerLimits(
     connection=ConnectionLimits(
@@ -95,3 +96,15 @@ async def test_the_handler_of_the_last_request_starts_before_stop_returns() -> N
         await server.listener.stop(0)
         writer.close()
         assert started.is_set()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems may refuse the option")
+async def test_a_client_on_loopback_is_told_to_send_small_segments() -> None:
+    listener = Listener(serve=lambda *_: None, spawn=lambda *_: None, limits=LIMITS)
+    listener.bind("127.0.0.1", 0)
+    listener.start()
+    try:
+        with socket.create_connection(("127.0.0.1", listener.port)) as client:
+            assert client.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG) <= TCP_SEGMENT_BYTES_MAX
+    finally:
+        await listener.stop(0)
