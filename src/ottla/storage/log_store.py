@@ -248,10 +248,24 @@ class LogStore:
             served, unused = (other, one) if other.log_end_offset > one.log_end_offset else (one, other)
         _log.warning("a partition lies in two log directories", used=served.directory, set_aside=unused.directory)
         try:
+            if one.topic_id == other.topic_id:
+                self._inherit_log_start(served, unused)
             self._removal.set_aside(unused)
         except KafkaError as error:
             _log.error("a log could not be set aside", path=unused.directory, reason=error.message)
         return served
+
+    def _inherit_log_start(self, served: Log, unused: Log) -> None:
+        """Keep deleted records hidden: the copy of a move gets its log start offset only when the move ends."""
+        checkpointed = self._held.directory_at(unused.log_directory).log_starts.get(unused.topic_partition, 0)
+        start = min(checkpointed, served.log_end_offset)
+        if start <= served.log_start_offset:
+            return
+        served.advance_log_start(start)
+        try:
+            self._checkpoints.add_log_start(served)
+        except OSError as error:
+            _log.error("checkpoint not written", path=served.log_directory, reason=error)
 
     def _topic_id(self, directory: LogDirectory, path: str, topic_partition: TopicPartition) -> Uuid | None:
         """Return the partition's topic id, or None if it was never made durable. Raises ``CorruptLogError``."""

@@ -94,6 +94,13 @@ class Checkpointing:
                 directory.write_log_starts(starts)
                 self._with_log_start[directory.path] = set(starts)
 
+    def add_log_start(self, log: Log) -> None:
+        """Write the start offset of one log, while others may not be loaded yet. Raises ``OSError``."""
+        directory = self._held.directory_at(log.log_directory)
+        with directory.checkpointing:
+            directory.write_log_starts(directory.read_log_starts() | {log.topic_partition: log.log_start_offset})
+            self._with_log_start[directory.path].add(log.topic_partition)
+
     def _sync_deleted_segments(self, directory: LogDirectory, starts: Mapping[TopicPartition, int]) -> None:
         """Make the deletion of segments durable for each log that loses its entry because they are gone.
 

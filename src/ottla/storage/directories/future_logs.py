@@ -113,13 +113,14 @@ class FutureLogs:
         before = self._held.logs[log.topic_partition]
         log.events = before.events
         self._held.logs[log.topic_partition] = log
+        # First the checkpoints of the new directory: until then only the old one has the log start offset.
+        self._removal.forget(log.log_directory)
         try:
             self._removal.delete(before, now_ms=now_ms)
             self._removal.forget(before.log_directory)
         except KafkaError as error:
             # The directory keeps its name. The next start finds two logs and keeps the longer one.
             _log.error("the log of a moved partition could not be removed", path=before.directory, reason=error.message)
-        self._removal.forget(log.log_directory)
 
     def discard(self, log: Log, *, now_ms: int) -> None:
         """Delete a future log that is no longer being filled, as logs of deleted topics are."""

@@ -122,7 +122,7 @@ class LogDirectory:
         recovery_points = self._offsets(RECOVERY_POINT_CHECKPOINT)
         self.recovery_points_known = recovery_points is not None
         self.recovery_points = recovery_points or {}
-        self.log_starts = self._offsets(LOG_START_CHECKPOINT) or {}
+        self.log_starts = self.read_log_starts()
         self.high_watermarks = self._offsets(HIGH_WATERMARK_CHECKPOINT) or {}
         self.clean_points = self._offsets(CLEANER_CHECKPOINT) or {}
 
@@ -142,6 +142,9 @@ class LogDirectory:
 
     def write_recovery_points(self, offsets: Mapping[TopicPartition, int]) -> None:
         write_offsets(self.disk, self._file(RECOVERY_POINT_CHECKPOINT), offsets)
+
+    def read_log_starts(self) -> dict[TopicPartition, int]:
+        return self._offsets(LOG_START_CHECKPOINT) or {}
 
     def write_log_starts(self, offsets: Mapping[TopicPartition, int]) -> None:
         write_offsets(self.disk, self._file(LOG_START_CHECKPOINT), offsets)

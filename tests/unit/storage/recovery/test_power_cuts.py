@@ -267,6 +267,38 @@ def test_deleted_records_stay_deleted_when_retention_removes_their_segment(tmp_p
     assert recovered.logs[PARTITIONS[0]].log_start_offset == 3
 
 
+@pytest.mark.parametrize(("source", "target"), [(0, 1), (1, 0)])
+def test_deleted_records_stay_deleted_during_a_move_between_directories(scratch, new_batches, source, target):
+    def open_both(root: Path, disk) -> LogStore:
+        store = LogStore.open([root / "a", root / "b"], cluster_id="c", node_id=1, disk=disk, rng=Random(5))
+        store.load(lambda _: CONFIG, now_ms=0)
+        return store
+
+    (scratch / "data").mkdir()
+    disk = RecordingDisk(str(scratch / "data"))
+    store = open_both(scratch / "data", disk)
+    home = store.directories[source].directory_id
+    log = store.create(PARTITIONS[0], Uuid.random(Random(1)), CONFIG, now_ms=0, directory_id=home)
+    future = store.future_logs.create(log, store.directories[target], 0, now_ms=0)
+    for copy in (log, future):
+        new_batches().append(copy, 3)
+        copy.flush()
+    log.advance_log_start(2)
+    store.checkpoint_log_starts()
+    before = len(disk.record)
+    store.future_logs.move_in(future)
+    future.advance_log_start(2)
+    store.future_logs.replace(future, now_ms=0)
+    kill(store)
+    for moment in range(before, len(disk.record) + 1):
+        image = scratch / f"image-{moment}"
+        PowerCut(disk.record[:moment]).write_image(str(image), Random(0), keep=0.0)
+        for _ in range(2):
+            recovered = open_both(image, unsynced())
+            recovered.close(clean=False)
+            assert recovered.logs[PARTITIONS[0]].log_start_offset == 2
+
+
 def test_the_segment_of_a_failed_roll_does_not_come_back(tmp_path, batches):
     (tmp_path / "data").mkdir()
     disk = RecordingDisk(str(tmp_path / "data"))
