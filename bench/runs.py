@@ -52,6 +52,16 @@ class Progress:
     def since(self, earlier: Progress) -> Progress:
         return Progress(*(now - then for now, then in zip(astuple(self), astuple(earlier), strict=True)))
 
+    def with_share_of(self, extra: Progress, records: int) -> Progress:
+        """Return this period with its share of the times that were spent later on so many ``records``."""
+        share = self.records / records
+        return Progress(
+            self.records,
+            self.seconds + share * extra.seconds,
+            self.cpu_seconds + share * extra.cpu_seconds,
+            self.jit_cpu_seconds + share * extra.jit_cpu_seconds,
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class Result:

@@ -197,12 +197,13 @@ class Benchmark:
         while await self._lags_on_repartitions(run.name):
             run.check()
             await asyncio.sleep(POLL_SECONDS)
-        commits[-1] = run.progress(records)
+        # All periods pay for the backlog in the repartition topics: a median would ignore it in the last one.
+        draining = run.progress(records).since(commits[-1])
         peak_megabytes = run.peak_megabytes()
         written = await self._check_results(run.name, workload, expected)
         return [
             Result.of(
-                period,
+                period.with_share_of(draining, records - warm.records),
                 peak_megabytes=peak_megabytes,
                 results_per_record=written / records,
                 start_up_seconds=first.seconds,
