@@ -74,6 +74,7 @@ def compile_module(name: str, root: Path, directory: Path) -> Path:
         built = Path(scratch) / extension.name
         command = [
             *shlex.split(sysconfig.get_config_var("LDSHARED") or "cc -shared"),
+            "-Wl,-x",  # Local symbols are a tenth of the file.
             *("-O2", "-fPIC", "-I", sysconfig.get_path("include"), str(c_file), "-o", str(built)),
         ]
         try:
