@@ -79,7 +79,11 @@ def defaults_table(results: Results, *more: tuple[str, str, str]) -> str:
 
 
 def _partitions(results: Results) -> Iterator[str]:
-    yield "confluent-kafka (librdkafka in Python) spreads the records evenly, with `linger.ms=5`."
+    yield (
+        "confluent-kafka (librdkafka in Python) spreads the records evenly, with `linger.ms=5`. "
+        "Ottla [tunes TCP for loopback](decisions/0104-small-tcp-segments-instead-of-a-journal.md), so remote "
+        "producers may see other ratios."
+    )
     rows = [_broker_row(load.label, load, RATE) for load in workloads(results, PARTITIONS)]
     yield table(["records/s", *BROKERS.values(), *PAIRINGS], rows)
     yield conditions(results)
@@ -93,7 +97,8 @@ def _broker_row(label: str, load: Workload, metric: str) -> list[str]:
 def _sql(results: Results) -> Iterator[str]:
     yield (
         "Queries read JSON, and commit every second. Ottla runs exactly once, with its state on disk. Flink runs at "
-        "least once, with one slot and its state on a heap of 1 GB. All output is verified."
+        "least once, with one slot and its state on a heap of 1 GB. All output is verified. The engines run one "
+        "after the other, so a ratio includes any drift in the machine's speed."
     )
     yield _engines(workloads(results, QUERIES), "flink", "Flink")
     yield conditions(results)
