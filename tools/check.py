@@ -78,6 +78,9 @@ def checks() -> tuple[Check, ...]:
             command=(python, "tools/generate_sync_client.py", "--check"),
             needs="tools/generate_sync_client.py",
         ),
+        Check(
+            name="generated figures", command=(python, "tools/generate_performance_docs.py", "--check"), needs="bench"
+        ),
         Check(name="generated web types", command=(python, "tools/generate_console_types.py", "--check"), needs="web"),
         Check(name="types", command=(mypy,), slow=True),
     )
