@@ -19,7 +19,7 @@ from harness.processes import wait_until
 from harness.several import wait_in_sync
 from harness.started import started
 from harness.tiering import QUICK, TIERED
-from ottla.client import TopicPartition
+from ottla.client import ConfigResource, TopicPartition
 from ottla.client.sync import Admin, Producer
 
 SEEDS = [seeds.seed(), *(pytest.param(seeds.seed(more), marks=pytest.mark.soak) for more in range(1, 6))]
@@ -91,6 +91,13 @@ def test_the_copy_equals_the_source_and_leaves_its_bucket_alone(source: Source, 
     assert state_of(source.bucket) | state_of(Path(source.backup)) == before
 
 
+def has_grown(admin: Admin, topic: str) -> bool:
+    """Return True after the last step of a topic's growth. Until then the controller adds removed replicas again."""
+    resource = ConfigResource("topic", topic)
+    (min_isr,) = admin.describe_configs([resource], names=["min.insync.replicas"])[resource]
+    return min_isr.source_name == "topic" and min_isr.value == "2"
+
+
 def test_the_directory_grows_into_a_cluster(source: Source, ottla: Ottla, tmp_path: Path) -> None:
     ottla("backup", "restore", source.backup, "--data", str(tmp_path / "data"))
     settings = [part for key, value in AUTHORIZER.items() for part in ("-c", f"{key}={value}")]
@@ -100,6 +107,7 @@ def test_the_directory_grows_into_a_cluster(source: Source, ottla: Ottla, tmp_pa
         with Admin(bootstrap) as admin:
             for topic in (*source.contents["settings"], "__consumer_offsets"):
                 wait_in_sync(admin, topic)
+            wait_until(lambda: has_grown(admin, "__consumer_offsets"), seconds=60, what="the end of the topic's growth")
         # Now only the copies of the other brokers are read.
         ottla("partition", "move", "--topic", "*", "--to", "2,3", "--yes", "-b", bootstrap)
         assert contents(bootstrap) == source.contents
