@@ -25,7 +25,8 @@ PLATFORM = ("cli", "backup", *SERVICES, "streams", "monitoring", "services", "fo
 """The packages above the client. A change to one of them needs only some suites."""
 CORE = (
     "broker", "client", "config", "groups", "masking", "metadata", "model", "net", "quorum", "re2", "records",
-    "replication", "runtime", "security", "settings", "storage", "testing", "tiering", "transactions", "wire",
+    "replication", "runtime", "security", "settings", "shares", "storage", "testing", "tiering", "transactions",
+    "wire",
 )  # fmt: skip
 """The broker, the client and what they are made of. Nearly every suite runs them."""
 

@@ -29,6 +29,7 @@ PURE_PACKAGES = frozenset(
         "groups",
         "transactions",
         "replication",
+        "shares",
         "tiering",
         "metadata",
         "quorum",

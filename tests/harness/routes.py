@@ -3,8 +3,9 @@
 from typing import Any, cast
 
 from ottla.broker.handlers.controller_table import ControllerParts, controller_routes
-from ottla.broker.handlers.table import Parts, routes_of
+from ottla.broker.handlers.table import routes_of
 from ottla.broker.kraft.quorum_handlers import quorum_handlers
+from ottla.broker.parts import Parts
 
 # Only the construction of a handler, at its first request, reads the parts.
 BROKER_ROUTES = routes_of(cast(Parts, None))

@@ -31,7 +31,7 @@ from ottla.broker.coordinators.transaction.coordinator import TransactionCoordin
 from ottla.broker.coordinators.transaction.markers import LocalMarkers, MarkerSender, remote_markers
 from ottla.broker.coordinators.transaction.producer_ids import ProducerIds
 from ottla.broker.coordinators.transaction.verification import TransactionVerification, other_coordinators
-from ottla.broker.handlers.table import Parts, Routes, routes_of
+from ottla.broker.handlers.table import Routes, routes_of
 from ottla.broker.kraft.bootstrap import Incarnation, make_raft_driver, make_voters_changeable, open_metadata
 from ottla.broker.kraft.metadata_loader import MetadataLoader
 from ottla.broker.kraft.metadata_log import MetadataLog
@@ -46,6 +46,7 @@ from ottla.broker.logs.upgrade import upgrade_directories
 from ottla.broker.metrics.counters import BrokerCounters
 from ottla.broker.metrics.endpoint import MetricsEndpoint
 from ottla.broker.metrics.sources import MetricSources
+from ottla.broker.parts import Parts
 from ottla.broker.replicas.hosted_partitions import Partitions, log_config
 from ottla.broker.replicas.isr_proposals import isr_proposals
 from ottla.broker.replicas.leader_hints import LeaderHints
@@ -54,6 +55,7 @@ from ottla.broker.replicas.throttles import ReplicationThrottles
 from ottla.broker.server.authorization import Authorization
 from ottla.broker.server.listeners import Listeners
 from ottla.broker.server.quotas import QuotaEnforcement
+from ottla.broker.shares.service import ShareParts, Shares
 from ottla.config.broker import BrokerConfig
 from ottla.config.cleaner import CleanerConfig
 from ottla.config.log import LogConfig
@@ -118,6 +120,7 @@ class Node:
         self._driver: RaftDriver
         self._lifecycle: BrokerLifecycle
         self._groups: GroupCoordinator
+        self._shares: Shares
         self._producer_ids: ProducerIds
         self._markers: LocalMarkers
         self._transactions: TransactionCoordinator
@@ -181,6 +184,7 @@ class Node:
             await self._fetchers.stop()
         self._transactions.close()
         self._groups.close()
+        self._shares.close()
         for brokers in self._other_brokers:
             brokers.close()
         await self._driver.stop()
@@ -422,6 +426,8 @@ class Node:
         """Start the coordinators of groups and transactions. Return the object that creates their topics."""
         config, partitions = self.config, self.partitions
         creator = self._topic_creator()
+        self._shares = self._make_shares(creator)
+        loader.add_listener(lambda delta, _image: self._shares.on_image(delta, self._client_image()))
         self._groups = GroupCoordinator(
             node_id=config.node_id,
             config=config.groups,
@@ -436,6 +442,21 @@ class Node:
         self._transactions = self._make_transactions(creator)
         loader.add_listener(lambda _delta, _image: self._transactions.on_image(self._client_image()))
         return creator
+
+    def _make_shares(self, creator: TopicCreator) -> Shares:
+        parts = ShareParts(
+            config=lambda: self._dynamic.current,
+            partitions=self.partitions,
+            client_image=self._client_image,
+            channel=self._new_other_brokers,
+            creator=creator,
+            checkpoint=lambda: self._housekeeping.checkpoint_log_starts(),  # noqa: PLW0108 - it is made later
+            counters=self._counters,
+            clock=self._clock,
+            supervisor=self._supervisor,
+            tiered=self.tiered,
+        )
+        return Shares(parts)
 
     def _start_self_fencing(self, routes: Routes) -> Routes:
         """Begin to watch for a network partition, if this node is part of a cluster. Return the routes to serve."""
@@ -462,6 +483,7 @@ class Node:
         if not self._stopped:
             self._groups.topic.on_image(image)
             self._transactions.topic.on_image(image)
+            self._shares.on_image(ImageDelta(image), image)
 
     def _topic_creator(self) -> TopicCreator:
         return TopicCreator(
@@ -600,6 +622,7 @@ class Node:
             fetch_sessions=FetchSessionCache(rng=self._rng, slots=self.config.fetch.sessions_max),
             producer_ids=self._producer_ids,
             groups=self._groups,
+            shares=self._shares,
             transactions=self._transactions,
             markers=self._markers,
             verification=TransactionVerification(

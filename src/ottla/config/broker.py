@@ -164,6 +164,8 @@ class GroupsConfig(Struct, frozen=True, kw_only=True):
     consumer_size_max: int
     consumer_migration_policy: str
     consumer_regex_refresh_interval_ms: int
+    properties: Mapping[str, str]
+    """All settings of the broker, from which ``ottla.config.groups`` resolves those of share and streams groups."""
 
     def rebalance_delay_ms(self, brokers: int) -> int:
         """Return the time for which a new group waits for members in a cluster of ``brokers``."""
@@ -453,6 +455,7 @@ def _groups(read: _Reader) -> GroupsConfig:
         consumer_size_max=read["group.consumer.max.size"],
         consumer_migration_policy=read["group.consumer.migration.policy"],
         consumer_regex_refresh_interval_ms=read["group.consumer.regex.refresh.interval.ms"],
+        properties=read.properties,
     )
 
 

@@ -2,43 +2,20 @@
 
 The first request for an API imports its module and builds the handler, so that a start does not pay for unused APIs. An
 API that is not listed is neither advertised nor answered. Each row also names the API's authorization rule
-(``Route.rule``). The rows that a controller has too are in ``shared_table``.
+(``Route.rule``). The rows that a controller has too are in ``shared_table``. Share groups and streams groups
+have tables of their own.
 """
 
-import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
-from msgspec import Struct
-
-from ottla.broker.cluster.topic_creation import TopicCreator
 from ottla.broker.configs.config_changes import BrokerSettings
-from ottla.broker.coordinators.group.coordinator import GroupCoordinator
-from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
-from ottla.broker.coordinators.transaction.markers import LocalMarkers
 from ottla.broker.coordinators.transaction.produce_verification import ProduceVerification
-from ottla.broker.coordinators.transaction.producer_ids import ProducerIds
-from ottla.broker.coordinators.transaction.verification import TransactionVerification
+from ottla.broker.handlers import share_fetch_table, share_group_table, share_state_table, streams_group_table
 from ottla.broker.handlers.shared_table import SHARED_ROWS
-from ottla.broker.kraft.raft_driver import RaftDriver
-from ottla.broker.logs.housekeeping import Housekeeping
-from ottla.broker.logs.log_dir_moves import ReplicaMoves
-from ottla.broker.metrics.counters import BrokerCounters
-from ottla.broker.replicas.hosted_partitions import Partitions
-from ottla.broker.replicas.leader_hints import LeaderHints
-from ottla.broker.replicas.throttles import ReplicationThrottles
+from ottla.broker.parts import Build, Parts
 from ottla.broker.server.dispatch import OPEN, Handler, Route
-from ottla.config.broker import BrokerConfig
-from ottla.metadata.image import ClusterImage
-from ottla.replication.fetch_session import FetchSessionCache
-from ottla.runtime.clock import Clock
-from ottla.storage.directories.describe import LogDirectoryDescription, describe_directories
-from ottla.storage.log_store import LogStore
 from ottla.wire.apis import ApiKey
-
-if TYPE_CHECKING:
-    from ottla.broker.tiered.service import TieredStorage
 
 GROUP_KEY = 0
 TRANSACTION_KEY = 1
@@ -47,46 +24,6 @@ OVERLAPPING = frozenset((ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT))
 ``Route.overlaps``."""
 
 
-class Parts(Struct, frozen=True, kw_only=True):
-    """The parts of a node that handlers use. Each handler is given only those that it names."""
-
-    config: BrokerConfig
-    clock: Clock
-    cluster_id: str
-    partitions: Partitions
-    leader_hints: LeaderHints
-    fetch_sessions: FetchSessionCache
-    producer_ids: ProducerIds
-    groups: GroupCoordinator
-    transactions: TransactionCoordinator
-    markers: LocalMarkers
-    verification: TransactionVerification
-    housekeeping: Housekeeping
-    store: LogStore
-    driver: RaftDriver
-    creator: TopicCreator
-    moves: ReplicaMoves
-    throttles: ReplicationThrottles
-    check_listeners: Callable[[BrokerConfig], None]
-    counters: BrokerCounters
-    client_image: Callable[[], ClusterImage]
-    """The image from which clients learn the leaders: a self-fenced partition has none."""
-    tiered: "TieredStorage | None" = None
-
-    def image(self) -> ClusterImage:
-        return self.partitions.image
-
-    def has_consumer_groups(self) -> bool:
-        """Return True if the cluster has finalized the protocol and this broker is configured to serve it."""
-        return (
-            "consumer" in self.config.groups.rebalance_protocols and self.image().features.get("group.version", 0) > 0
-        )
-
-    async def describe_dirs(self) -> list[LogDirectoryDescription]:
-        return await asyncio.to_thread(describe_directories, self.store)
-
-
-Build = Callable[[Parts], Handler]
 Routes = Mapping[int, Route]
 
 
@@ -419,6 +356,10 @@ def _describe_delegation_token(parts: Parts) -> Handler:
 
 ROWS: Mapping[ApiKey, tuple[Build, str]] = {
     **SHARED_ROWS,
+    **share_fetch_table.ROWS,
+    **share_group_table.ROWS,
+    **share_state_table.ROWS,
+    **streams_group_table.ROWS,
     ApiKey.PRODUCE: (_produce, "records.produce"),
     ApiKey.FETCH: (_fetch, "records.fetch"),
     ApiKey.LIST_OFFSETS: (_list_offsets, "records.list_offsets"),

@@ -1,0 +1,75 @@
+"""The parts of a broker from which the handler tables build the handlers."""
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+
+from ottla.broker.cluster.topic_creation import TopicCreator
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
+from ottla.broker.coordinators.transaction.markers import LocalMarkers
+from ottla.broker.coordinators.transaction.producer_ids import ProducerIds
+from ottla.broker.coordinators.transaction.verification import TransactionVerification
+from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.logs.housekeeping import Housekeeping
+from ottla.broker.logs.log_dir_moves import ReplicaMoves
+from ottla.broker.metrics.counters import BrokerCounters
+from ottla.broker.replicas.hosted_partitions import Partitions
+from ottla.broker.replicas.leader_hints import LeaderHints
+from ottla.broker.replicas.throttles import ReplicationThrottles
+from ottla.broker.server.dispatch import Handler
+from ottla.broker.shares.service import Shares
+from ottla.config.broker import BrokerConfig
+from ottla.metadata.image import ClusterImage
+from ottla.replication.fetch_session import FetchSessionCache
+from ottla.runtime.clock import Clock
+from ottla.storage.directories.describe import LogDirectoryDescription, describe_directories
+from ottla.storage.log_store import LogStore
+
+if TYPE_CHECKING:
+    from ottla.broker.tiered.service import TieredStorage
+
+
+class Parts(Struct, frozen=True, kw_only=True):
+    """The parts of a node that handlers use. Each handler is given only those that it names."""
+
+    config: BrokerConfig
+    clock: Clock
+    cluster_id: str
+    partitions: Partitions
+    leader_hints: LeaderHints
+    fetch_sessions: FetchSessionCache
+    producer_ids: ProducerIds
+    groups: GroupCoordinator
+    shares: Shares
+    transactions: TransactionCoordinator
+    markers: LocalMarkers
+    verification: TransactionVerification
+    housekeeping: Housekeeping
+    store: LogStore
+    driver: RaftDriver
+    creator: TopicCreator
+    moves: ReplicaMoves
+    throttles: ReplicationThrottles
+    check_listeners: Callable[[BrokerConfig], None]
+    counters: BrokerCounters
+    client_image: Callable[[], ClusterImage]
+    """The image from which clients learn the leaders: a self-fenced partition has none."""
+    tiered: "TieredStorage | None" = None
+
+    def image(self) -> ClusterImage:
+        return self.partitions.image
+
+    def has_consumer_groups(self) -> bool:
+        """Return True if the cluster has finalized the protocol and this broker is configured to serve it."""
+        return (
+            "consumer" in self.config.groups.rebalance_protocols and self.image().features.get("group.version", 0) > 0
+        )
+
+    async def describe_dirs(self) -> list[LogDirectoryDescription]:
+        return await asyncio.to_thread(describe_directories, self.store)
+
+
+Build = Callable[[Parts], Handler]
