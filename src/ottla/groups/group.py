@@ -1,14 +1,15 @@
 """The interface that all kinds of groups share, and ``Step``, the state of a command while it is decided."""
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import Protocol, TypeAlias
 
 from msgspec import Struct, field
 
 from ottla.groups.commands import ConsumerHeartbeat
 from ottla.groups.records import GroupKind, ShardRecord
-from ottla.model import Reply, Uuid
+from ottla.model import Decision, Reply, Uuid
 
+ShardDecision: TypeAlias = Decision[ShardRecord, object]
 PartitionCheck = Callable[[str, Uuid, int], None]
 """Called with a topic, its id and a partition; raises ``KafkaError`` unless its offset may be committed."""
 
@@ -51,6 +52,10 @@ class Group(Protocol):
         """
         ...
 
+    def check_fetch(self, member_id: str | None, member_epoch: int) -> None:
+        """Raise ``KafkaError`` unless this member may fetch the committed offsets."""
+        ...
+
     def check_offset_delete(self) -> None:
         """Raise ``KafkaError`` unless offsets of unsubscribed topics may be deleted."""
         ...
@@ -78,3 +83,6 @@ class Step(Struct):
 
     def reply(self, token: int, response: object) -> None:
         self.replies.append(Reply(token=token, response=response))
+
+    def decision(self, response: object = None) -> ShardDecision:
+        return Decision(records=tuple(self.records), response=response, replies=tuple(self.replies))

@@ -1,13 +1,14 @@
 """The records of ``__consumer_offsets`` as values, and their bytes as Apache Kafka 4.3.1 writes them.
 
 A key is ``int16 type`` and its body, a value ``int16 version`` and its body, a tombstone a null value. Types: 0 and 1
-committed offsets, 2 classic groups, 3 to 8 and 16 consumer groups (``consumer.records``). Records of share and streams
-groups are kept as bytes: the shard does not serve these groups, but it knows their names and never drops their records.
+committed offsets, 2 classic groups, 3 to 8 and 16 consumer groups (``consumer.records``). Types 10 to 15 belong to
+share groups, 17 and 19 to 23 to streams groups; their messages are imported with the first such record.
 """
 
 import struct
+from collections.abc import Mapping
 from enum import StrEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from msgspec import Struct
 
@@ -105,14 +106,20 @@ class ClassicGroupRecord(NamedTuple):
     value: StoredGroup | None
 
 
-class ForeignGroupRecord(NamedTuple):
-    """A record of a share or streams group, which is kept unchanged."""
+class MessageRecord(NamedTuple):
+    """A record of a share or streams group, as its generated key and value messages. A tombstone has no value."""
 
-    kind: GroupKind
-    type: int
-    group_id: str
-    key: bytes
-    value: bytes | None
+    key: Any
+    value: Any
+
+    @property
+    def group_id(self) -> str:
+        group_id: str = self.key.group_id
+        return group_id
+
+    @property
+    def kind(self) -> GroupKind:
+        return _MESSAGE_KINDS[self.key.API_KEY]
 
 
 class TransactionMarker(NamedTuple):
@@ -122,9 +129,7 @@ class TransactionMarker(NamedTuple):
     committed: bool
 
 
-ShardRecord: TypeAlias = (
-    OffsetRecord | ClassicGroupRecord | ConsumerGroupRecord | ForeignGroupRecord | TransactionMarker
-)
+ShardRecord: TypeAlias = OffsetRecord | ClassicGroupRecord | ConsumerGroupRecord | MessageRecord | TransactionMarker
 CONSUMER_GROUP_RECORDS: Final = (
     ConsumerGroupMetadata,
     ConsumerGroupPartitionMetadata,
@@ -135,12 +140,10 @@ CONSUMER_GROUP_RECORDS: Final = (
     ConsumerGroupRegularExpression,
 )
 
-_FOREIGN_KINDS: Final = {
+_MESSAGE_KINDS: Final = {
     **dict.fromkeys((10, 11, 12, 13, 14, 15), GroupKind.SHARE),
     **dict.fromkeys((17, 19, 20, 21, 22, 23), GroupKind.STREAMS),
 }
-FOREIGN_MEMBER_TYPES: Final = frozenset({10, 19})
-"""The record types that describe one member of a share or streams group."""
 
 
 def encode_record(record: ShardRecord) -> tuple[bytes, bytes | None]:
@@ -150,8 +153,8 @@ def encode_record(record: ShardRecord) -> tuple[bytes, bytes | None]:
             return _encode_offset(record)
         case ClassicGroupRecord():
             return _encode_group(record)
-        case ForeignGroupRecord():
-            return record.key, record.value
+        case MessageRecord():
+            return _encode_messages(record)
         case TransactionMarker():
             raise AssertionError("a transaction marker is a control batch")
         case _:
@@ -167,10 +170,9 @@ def decode_record(key: bytes, value: bytes | None, producer_id: int = NO_PRODUCE
         return _decode_offset(key, value, producer_id)
     if kind == _GROUP_METADATA:
         return _decode_group(key, value)
-    foreign = _FOREIGN_KINDS.get(kind)
-    if foreign is None:
-        return decode_consumer_record(kind, key, value)
-    return ForeignGroupRecord(foreign, kind, _leading_string(key), key, value)
+    if kind in _MESSAGE_KINDS:
+        return _decode_messages(kind, key, value)
+    return decode_consumer_record(kind, key, value)
 
 
 def _encode_offset(record: OffsetRecord) -> tuple[bytes, bytes | None]:
@@ -277,22 +279,31 @@ def _stored_member(member: MemberMetadata) -> StoredMember:
     )
 
 
+def _encode_messages(record: MessageRecord) -> tuple[bytes, bytes | None]:
+    key = _TYPE.pack(record.key.API_KEY) + encode(record.key, 0)
+    return key, None if record.value is None else _TYPE.pack(0) + encode(record.value, 0)
+
+
+def _decode_messages(record_type: int, key: bytes, value: bytes | None) -> MessageRecord:
+    key_type, value_type = _messages_of(_MESSAGE_KINDS[record_type])[record_type]
+    return MessageRecord(
+        decode(key_type, memoryview(key)[2:], 0),
+        None if value is None else decode(value_type, memoryview(value)[2:], _version(value)),
+    )
+
+
+def _messages_of(kind: GroupKind) -> Mapping[int, tuple[Any, Any]]:
+    if kind is GroupKind.SHARE:
+        from ottla.groups.share import messages as share  # noqa: PLC0415
+
+        return share.MESSAGES
+    from ottla.groups.streams import messages as streams  # noqa: PLC0415
+
+    return streams.MESSAGES
+
+
 def _version(value: bytes) -> int:
     if len(value) < 2:
         raise DecodeError("a coordinator record's value begins with its version")
     version: int = _TYPE.unpack_from(value)[0]
     return version
-
-
-def _leading_string(key: bytes) -> str:
-    """Return the group id, which is the first field in the key of all group records."""
-    if len(key) < 4:
-        raise DecodeError("group id missing in a coordinator record's key")
-    (length,) = _TYPE.unpack_from(key, 2)
-    raw = key[4 : 4 + length]
-    if length < 0 or len(raw) != length:
-        raise DecodeError("group id cut short in a coordinator record's key")
-    try:
-        return raw.decode("utf-8")
-    except UnicodeDecodeError as error:
-        raise DecodeError("group id is not UTF-8") from error

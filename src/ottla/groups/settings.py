@@ -60,3 +60,7 @@ class GroupSettings(Struct, frozen=True, kw_only=True):
     new_member_join_timeout_ms: int = 300_000
     """How long the join of a new member may wait. As in Apache Kafka, this is not configurable."""
     consumer: ConsumerGroupSettings = ConsumerGroupSettings()
+    properties: Mapping[str, str] = {}
+    """All settings of the broker. Share and streams groups resolve theirs from these and from ``overrides``."""
+    overrides: Mapping[str, Mapping[str, str]] = {}
+    """The settings of the groups that have their own, by group id."""

@@ -4,11 +4,13 @@ A command returns the records to append and the answer; ``apply`` changes the st
 is one exception: the membership of classic groups lives in memory only and changes while a command is decided. If the
 records of such a command cannot be written, ``on_append_failed`` undoes the change. Replaying the log through ``apply``
 and then ``on_loaded`` gives the same offsets and stored groups.
+
+Share and streams groups have their own packages and commands: see ``share``, ``streams`` and ``kinds``.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from random import Random
-from typing import TypeAlias, assert_never
+from typing import TYPE_CHECKING, assert_never, cast
 
 from ottla.groups.classic.group import ClassicGroup, ClassicState
 from ottla.groups.classic.membership import Membership
@@ -43,16 +45,16 @@ from ottla.groups.consumer.rebalance import ConsumerRebalance
 from ottla.groups.consumer.regexes import RegexResolution
 from ottla.groups.consumer.topics import Topics
 from ottla.groups.deadlines import Deadlines
-from ottla.groups.foreign import ForeignGroup
-from ottla.groups.group import Group, PartitionCheck, Step
+from ottla.groups.group import Group, PartitionCheck, ShardDecision, Step
+from ottla.groups.kinds import GroupsOfKind, ShardContext, may_replace
 from ottla.groups.offsets import OffsetTable
 from ottla.groups.records import (
     CONSUMER_GROUP_RECORDS,
     NO_EXPIRY,
     ClassicGroupRecord,
     CommittedOffset,
-    ForeignGroupRecord,
     GroupKind,
+    MessageRecord,
     OffsetKey,
     OffsetRecord,
     ShardRecord,
@@ -62,7 +64,11 @@ from ottla.groups.settings import GroupSettings
 from ottla.model import Decision, Uuid
 from ottla.wire.errors import ErrorCode, KafkaError
 
-ShardDecision: TypeAlias = Decision[ShardRecord, object]
+if TYPE_CHECKING:
+    from ottla.groups.share.groups import ShareGroups
+    from ottla.groups.streams.groups import StreamsGroups
+
+__all__ = ["GroupShard", "ShardDecision"]
 
 
 class GroupShard:
@@ -75,8 +81,8 @@ class GroupShard:
         "_consumers",
         "_context",
         "_deadlines",
-        "_foreign",
         "_is_live",
+        "_kinds",
         "_membership",
         "_offsets",
         "_settings",
@@ -86,23 +92,22 @@ class GroupShard:
         self._settings = settings
         self._deadlines: Deadlines[DeadlineKey] = Deadlines()
         self._classic: dict[str, ClassicGroup] = {}
-        self._foreign: dict[str, ForeignGroup] = {}
+        self._kinds: dict[GroupKind, GroupsOfKind] = {}
         self._offsets = OffsetTable()
         self._membership = Membership(groups=self._classic, settings=settings, deadlines=self._deadlines, random=random)
         self._consumer: dict[str, ConsumerGroup] = {}
-        self._context = ConsumerContext(settings=settings, deadlines=self._deadlines, random=random)
+        self._context = ShardContext(settings=settings, random=random, find=self._group)
         self._consumers, self._classic_members = self._build_consumers()
         self._is_live = False
 
     def _build_consumers(self) -> tuple[ConsumerMembership, ClassicMembers]:
-        context = self._context
+        context = ConsumerContext(self._context, self._deadlines)
         regexes = RegexResolution(context)
         rebalance = ConsumerRebalance(context, regexes)
         migration = Migration(
             context=context,
             consumer=self._consumer,
             classic=self._classic,
-            foreign=self._foreign.keys(),
             rebalance=self._membership.rebalance,
         )
         consumers = ConsumerMembership(
@@ -115,12 +120,32 @@ class GroupShard:
         """Use other limits and times from the next command on."""
         self._settings = settings
         self._membership.reconfigure(settings)
-        self._context.settings = settings
+        self._context.reconfigure(settings)
 
-    def see_topics(self, topics: Topics, changed: Iterable[str]) -> None:
+    def see_topics(self, topics: Topics, changed: Collection[str]) -> None:
         """Use these topics from the next command on. ``changed`` names the new, changed and deleted ones."""
         self._context.topics = topics
         self._consumers.on_topics_changed(changed)
+        for of_kind in self._kinds.values():
+            of_kind.on_topics_changed(changed)
+
+    @property
+    def share(self) -> "ShareGroups":
+        """The share groups and their commands. The package is imported on first use."""
+        if GroupKind.SHARE not in self._kinds:
+            from ottla.groups.share.groups import ShareGroups  # noqa: PLC0415
+
+            self._kinds[GroupKind.SHARE] = ShareGroups(self._context)
+        return cast("ShareGroups", self._kinds[GroupKind.SHARE])
+
+    @property
+    def streams(self) -> "StreamsGroups":
+        """The streams groups and their commands. The package is imported on first use."""
+        if GroupKind.STREAMS not in self._kinds:
+            from ottla.groups.streams.groups import StreamsGroups  # noqa: PLC0415
+
+            self._kinds[GroupKind.STREAMS] = StreamsGroups(self._context)
+        return cast("StreamsGroups", self._kinds[GroupKind.STREAMS])
 
     # -- membership commands
 
@@ -131,31 +156,30 @@ class GroupShard:
         group, refuses it. An empty group of another kind is replaced by a classic group.
         """
         step = Step(now_ms)
-        foreign = self._foreign.get(command.group_id)
-        consumer = self._consumer.get(command.group_id)
-        if foreign is None and consumer is not None and not consumer.is_empty:
-            return self._join_consumer_group(consumer, command, step, token)
-        other = foreign or consumer
-        if other is not None and (not other.is_empty or other.kind is GroupKind.SHARE):
+        group = self._group(command.group_id)
+        if isinstance(group, ConsumerGroup) and not group.is_empty:
+            return self._join_consumer_group(group, command, step, token)
+        other = None if isinstance(group, ClassicGroup) else group
+        if other is not None and not may_replace(GroupKind.CLASSIC, other):
             step.reply(token, JoinResult(error=ErrorCode.INCONSISTENT_GROUP_PROTOCOL))
         else:
             self._membership.join(command, token, step)
             if other is not None and command.group_id in self._classic:
                 # The join created the classic group: delete the empty group of the other kind before it is written.
                 step.records[:0] = other.tombstones()
-        return _decision(step)
+        return step.decision()
 
     def _join_consumer_group(self, group: ConsumerGroup, command: Join, step: Step, token: int) -> ShardDecision:
         error = self._membership.join_error(command)
         if error is not None:
             step.reply(token, JoinResult(error=error, member_id=command.member_id))
-            return _decision(step)
+            return step.decision()
         try:
             self._classic_members.join(group, command, token, step)
         except KafkaError as refused:
             step = Step(step.now_ms)
             step.reply(token, JoinResult(error=refused.code))
-        return _decision(step)
+        return step.decision()
 
     def sync(self, command: Sync, now_ms: int, token: int) -> ShardDecision:
         """Answer with a ``SyncResult`` for ``token``, in this step or when the leader has sent the assignment."""
@@ -165,7 +189,7 @@ class GroupShard:
             self._membership.sync(command, token, step)
         else:
             self._classic_members.sync(consumer, command, token, step)
-        return _decision(step)
+        return step.decision()
 
     def heartbeat(self, command: Heartbeat, now_ms: int) -> ShardDecision:
         """Answer with an ``ErrorCode``."""
@@ -174,13 +198,13 @@ class GroupShard:
         step = Step(now_ms)
         consumer = self._consumer.get(command.group_id)
         if consumer is not None:
-            return _decision(step, self._classic_members.heartbeat(consumer, command, step))
-        return _decision(step, self._membership.heartbeat(command, step))
+            return step.decision(self._classic_members.heartbeat(consumer, command, step))
+        return step.decision(self._membership.heartbeat(command, step))
 
     def consumer_heartbeat(self, command: ConsumerHeartbeat, now_ms: int) -> ShardDecision:
         """Answer with a ``ConsumerHeartbeatResult``. Raises ``KafkaError`` if the heartbeat is refused."""
         step = Step(now_ms, heartbeat=command)
-        return _decision(step, self._consumers.heartbeat(command, step))
+        return step.decision(self._consumers.heartbeat(command, step))
 
     def leave(self, command: Leave, now_ms: int) -> ShardDecision:
         """Answer with a ``LeaveResult``."""
@@ -189,8 +213,8 @@ class GroupShard:
         step = Step(now_ms)
         consumer = self._consumer.get(command.group_id)
         if consumer is not None:
-            return _decision(step, self._classic_members.leave(consumer, command, step))
-        return _decision(step, self._membership.leave(command, step))
+            return step.decision(self._classic_members.leave(consumer, command, step))
+        return step.decision(self._membership.leave(command, step))
 
     # -- offsets
 
@@ -263,11 +287,9 @@ class GroupShard:
 
     def fetch_offsets(self, command: FetchOffsets) -> ShardDecision:
         """Answer with a ``FetchResult``. An unknown group is answered like a group without committed offsets."""
-        if command.group_id in self._foreign and command.member_id and command.member_epoch >= 0:
-            raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
-        consumer = self._consumer.get(command.group_id)
-        if consumer is not None:
-            consumer.check_fetch(command.member_id, command.member_epoch)
+        group = self._group(command.group_id)
+        if group is not None:
+            group.check_fetch(command.member_id, command.member_epoch)
         result: FetchResult = self._offsets.fetch(command)
         return Decision(response=result)
 
@@ -333,15 +355,13 @@ class GroupShard:
         return Decision(records=tuple(records), response=results, atomic=False)
 
     def _describe(self, group_id: str) -> DescribedGroup:
-        group = self._classic.get(group_id)
-        is_other = group_id in self._foreign or group_id in self._consumer
-        if group is None or is_other:
-            reason = f"Group {group_id} is not a classic group." if is_other else None
+        group = self._group(group_id)
+        if not isinstance(group, ClassicGroup):
             return DescribedGroup(
                 group_id=group_id,
                 state=ClassicState.DEAD.value,
                 error=ErrorCode.GROUP_ID_NOT_FOUND,
-                error_message=reason or f"Group {group_id} not found.",
+                error_message=self._context.not_found(group_id, GroupKind.CLASSIC).message,
             )
         is_stable = group.state is ClassicState.STABLE
         return DescribedGroup(
@@ -370,22 +390,27 @@ class GroupShard:
         group = self._consumer.get(group_id)
         if group is not None:
             return describe_group(group, self._context.topics, self._settings.consumer.assignors[0])
-        reason = f"Group {group_id} not found."
-        if self._group(group_id) is not None:
-            reason = f"Group {group_id} is not a consumer group."
+        reason = self._context.not_found(group_id, GroupKind.CONSUMER).message
         return DescribedConsumerGroup(group_id=group_id, error=ErrorCode.GROUP_ID_NOT_FOUND, error_message=reason)
 
     # -- time
 
     def next_deadline(self) -> int | None:
-        return self._deadlines.next()
+        earliest = self._deadlines.next()
+        for of_kind in self._kinds.values():
+            at_ms = of_kind.next_deadline()
+            if at_ms is not None and (earliest is None or at_ms < earliest):
+                earliest = at_ms
+        return earliest
 
     def on_deadline(self, now_ms: int) -> ShardDecision:
         """Handle one deadline that has passed. The caller repeats this while ``next_deadline()`` is in the past."""
         step = Step(now_ms)
         key = self._deadlines.pop(now_ms)
         if key is None:
-            return _decision(step)
+            for of_kind in self._kinds.values():
+                of_kind.on_deadline(step)
+            return step.decision()
         match key.purpose:
             case Purpose.EXPIRY:
                 return self._expire(step)
@@ -405,7 +430,7 @@ class GroupShard:
                 self._consumers.on_deadline(key, step)
             case _:
                 assert_never(key.purpose)
-        return _decision(step)
+        return step.decision()
 
     def _expire(self, step: Step) -> ShardDecision:
         """Delete expired offsets, and empty groups without offsets."""
@@ -431,8 +456,10 @@ class GroupShard:
                     self._add_simple_group(record.key.group_id)
             case ClassicGroupRecord():
                 self._membership.fold(record, live=self._is_live)
-            case ForeignGroupRecord():
-                self._fold_foreign(record)
+            case MessageRecord():
+                self._kind_of(record).apply(record)
+                if record.value is not None:
+                    self._drop_simple_group(record.group_id)
             case TransactionMarker():
                 self._offsets.end_transaction(record)
             case _:
@@ -444,10 +471,12 @@ class GroupShard:
         step = Step(now_ms)
         self._membership.on_loaded(step)
         self._consumers.on_loaded(step)
+        for of_kind in self._kinds.values():
+            of_kind.on_loaded(step)
         self._deadlines.schedule(
             DeadlineKey(Purpose.EXPIRY), now_ms + self._settings.offsets_retention_check_interval_ms
         )
-        return _decision(step)
+        return step.decision()
 
     def on_append_failed(self, records: Iterable[ShardRecord], now_ms: int) -> ShardDecision:
         """Undo the changes in memory that belong to these records, which could not be written."""
@@ -457,7 +486,9 @@ class GroupShard:
                 self._membership.revert(record, step)
             elif isinstance(record, CONSUMER_GROUP_RECORDS):
                 self._consumers.revert(record, step)
-        return _decision(step)
+            elif isinstance(record, MessageRecord):
+                self._kind_of(record).revert(record, step)
+        return step.decision()
 
     def _add_simple_group(self, group_id: str) -> None:
         """Add a group that has offsets but never had members. It exists as long as its offsets."""
@@ -475,21 +506,16 @@ class GroupShard:
         group = self._consumer[group_id] = ConsumerGroup(group_id)
         return group
 
-    def _fold_foreign(self, record: ForeignGroupRecord) -> None:
-        group = self._foreign.get(record.group_id)
-        if group is None:
-            if record.value is None:
-                return
-            group = self._foreign[record.group_id] = ForeignGroup(record.group_id, record.kind)
-            self._drop_simple_group(record.group_id)
-        group.fold(record)
-        if group.is_gone:
-            del self._foreign[record.group_id]
-
     # -- lookups
 
+    def _kind_of(self, record: MessageRecord) -> GroupsOfKind:
+        return self.share if record.kind is GroupKind.SHARE else self.streams
+
     def _group(self, group_id: str) -> Group | None:
-        return self._foreign.get(group_id) or self._consumer.get(group_id) or self._classic.get(group_id)
+        for of_kind in self._kinds.values():
+            if group_id in of_kind.groups:
+                return of_kind.groups[group_id]
+        return self._consumer.get(group_id) or self._classic.get(group_id)
 
     def _existing(self, group_id: str) -> Group:
         group = self._group(group_id)
@@ -498,9 +524,7 @@ class GroupShard:
         return group
 
     def _all_groups(self) -> list[Group]:
-        classic = [group for group_id, group in self._classic.items() if group_id not in self._foreign]
-        return [*classic, *self._consumer.values(), *self._foreign.values()]
-
-
-def _decision(step: Step, response: object = None) -> ShardDecision:
-    return Decision(records=tuple(step.records), response=response, replies=tuple(step.replies))
+        groups: dict[str, Group] = {**self._classic, **self._consumer}
+        for of_kind in self._kinds.values():
+            groups.update(of_kind.groups)
+        return list(groups.values())

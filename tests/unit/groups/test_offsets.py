@@ -8,14 +8,15 @@ from ottla.groups.commands import CommitOffsets, DeleteOffsets, FetchOffsets, Jo
 from ottla.groups.records import (
     ClassicGroupRecord,
     CommittedOffset,
-    ForeignGroupRecord,
-    GroupKind,
+    MessageRecord,
     OffsetKey,
     OffsetRecord,
     TransactionMarker,
 )
 from ottla.groups.settings import GroupSettings
 from ottla.groups.shard import GroupShard
+from ottla.groups.share import messages as share
+from ottla.groups.streams import messages as streams
 from ottla.model import Uuid
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -153,9 +154,13 @@ def test_metadata_has_a_limit(bench):
 # -- groups of other kinds, as an Apache log brings them
 
 
-def foreign(kind, type_, value, suffix=b""):
-    key = type_.to_bytes(2, "big") + b"\x00\x01g" + suffix
-    return ForeignGroupRecord(kind, type_, "g", key, value)
+def stored(type_, **key):
+    key_type, value_type = {**share.MESSAGES, **streams.MESSAGES}[type_]
+    return MessageRecord(key_type(group_id="g", **key), value_type())
+
+
+def tombstone(type_, **key):
+    return MessageRecord(stored(type_, **key).key, None)
 
 
 def join():
@@ -174,7 +179,7 @@ def join():
 
 def test_a_streams_group_with_members_is_listed_and_protected(bench):
     bench.commit(5)
-    bench.apply(foreign(GroupKind.STREAMS, 17, b"v"), foreign(GroupKind.STREAMS, 19, b"v", b"m"))
+    bench.apply(stored(17), stored(19, member_id="m"))
     [listed] = bench.shard.list_groups(frozenset(), frozenset()).response
     assert (listed.kind, listed.state) == ("streams", "Stable")
     assert bench.shard.describe_groups(["g"]).response[0].error is ErrorCode.GROUP_ID_NOT_FOUND
@@ -192,8 +197,8 @@ def test_a_streams_group_with_members_is_listed_and_protected(bench):
 
 def test_an_empty_streams_group_is_deleted_key_by_key(bench):
     bench.commit(5)
-    records = [foreign(GroupKind.STREAMS, 17, b"v"), foreign(GroupKind.STREAMS, 20, b"v")]
-    bench.apply(*records, foreign(GroupKind.STREAMS, 19, b"v", b"m"), foreign(GroupKind.STREAMS, 19, None, b"m"))
+    records = [stored(17), stored(20)]
+    bench.apply(*records, stored(19, member_id="m"), tombstone(19, member_id="m"))
     decision = bench.shard.delete_groups(["g"])
     assert [record.key for record in decision.records[1:]] == [record.key for record in records]
     bench.carry_out(decision)
@@ -201,15 +206,15 @@ def test_an_empty_streams_group_is_deleted_key_by_key(bench):
 
 
 def test_a_classic_member_takes_over_an_empty_streams_group(bench):
-    bench.apply(foreign(GroupKind.STREAMS, 17, b"v"))
+    bench.apply(stored(17))
     decision = bench.shard.join(join(), 0, 1)
-    assert decision.records[0] == foreign(GroupKind.STREAMS, 17, None)
+    assert tombstone(17) in decision.records
     bench.carry_out(decision)
     [listed] = bench.shard.list_groups(frozenset(), frozenset()).response
     assert listed.kind == "classic"
 
 
 def test_share_groups_are_never_taken_over(bench):
-    bench.apply(foreign(GroupKind.SHARE, 11, b"v"))
+    bench.apply(stored(11))
     [reply] = bench.shard.join(join(), 0, 1).replies
     assert reply.response.error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL

@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 from ottla.groups.records import (
     ClassicGroupRecord,
     CommittedOffset,
-    ForeignGroupRecord,
     GroupKind,
+    MessageRecord,
     OffsetKey,
     OffsetRecord,
     StoredGroup,
@@ -17,6 +17,8 @@ from ottla.groups.records import (
     decode_record,
     encode_record,
 )
+from ottla.groups.share import messages as share
+from ottla.groups.streams import messages as streams
 from ottla.model import Uuid
 from ottla.wire import DecodeError
 
@@ -119,11 +121,13 @@ def test_a_group_of_version_0_takes_its_session_timeout_for_the_rebalance():
         *((GroupKind.STREAMS, type_) for type_ in (17, 19, 20, 21, 22, 23)),
     ],
 )
-def test_other_kinds_of_groups_are_carried_unread(kind, type_):
-    key = type_.to_bytes(2, "big") + b"\x00\x01gand more"
-    record = decode_record(key, b"\x00\x00whatever")
-    assert record == ForeignGroupRecord(kind, type_, "g", key, b"\x00\x00whatever")
-    assert encode_record(record) == (key, b"\x00\x00whatever")
+def test_records_of_share_and_streams_groups_are_their_messages(kind, type_):
+    key_type, value_type = {**share.MESSAGES, **streams.MESSAGES}[type_]
+    for value in (value_type(), None):
+        record = MessageRecord(key_type(group_id="g"), value)
+        assert (record.kind, record.group_id) == (kind, "g")
+        assert encode_record(record)[0].startswith(type_.to_bytes(2, "big") + b"\x00\x01g")
+        assert decode_record(*encode_record(record)) == record
 
 
 def test_types_from_the_future_are_none():

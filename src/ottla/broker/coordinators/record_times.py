@@ -12,7 +12,9 @@ from msgspec.structs import replace
 
 RecordT = TypeVar("RecordT")
 
-_PAST_TIMES: Final = frozenset(("commit_timestamp", "state_timestamp", "timestamp_ms", "updated_ms", "started_ms"))
+_PAST_TIMES: Final = frozenset(
+    ("assignment_timestamp", "commit_timestamp", "state_timestamp", "timestamp_ms", "updated_ms", "started_ms")
+)
 _EXPIRY: Final = "expire_timestamp"
 
 

@@ -277,7 +277,7 @@ def _record(position: int, record: Record, topic: str) -> StoredRecord:
 
 
 def _group_record(key: bytes, value: bytes | None) -> tuple[str, Any, Any]:
-    from ottla.groups.records import ClassicGroupRecord, ForeignGroupRecord, OffsetRecord, decode_record
+    from ottla.groups.records import ClassicGroupRecord, MessageRecord, OffsetRecord, decode_record
 
     decoded = decode_record(key, value)
     match decoded:
@@ -289,8 +289,8 @@ def _group_record(key: bytes, value: bytes | None) -> tuple[str, Any, Any]:
             )
         case ClassicGroupRecord():
             return "group", decoded.group_id, _plain(decoded.value)
-        case ForeignGroupRecord():
-            return f"{decoded.kind}-{decoded.type}", decoded.group_id, _text(value)
+        case MessageRecord():
+            return type(decoded.key).__name__.removesuffix("Key"), _plain(decoded.key), _plain(decoded.value)
         case None:
             return "unknown", _text(key), _text(value)
         case _:

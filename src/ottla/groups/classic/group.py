@@ -262,6 +262,9 @@ class ClassicGroup:
         if generation != self.generation:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
 
+    def check_fetch(self, member_id: str | None, member_epoch: int) -> None:
+        """Allow every fetch: the classic protocol does not fence them."""
+
     def check_offset_delete(self) -> None:
         if self.state is not ClassicState.EMPTY and not self.uses_consumer_protocol:
             raise KafkaError(ErrorCode.NON_EMPTY_GROUP)

@@ -14,13 +14,14 @@ from ottla.groups.classic.rebalance import Purpose
 from ottla.groups.commands import Heartbeat, Join, JoinResult, Leave, LeaveResult, LeavingMember, Sync, SyncResult
 from ottla.groups.consumer.context import ConsumerContext
 from ottla.groups.consumer.group import CONSUMER_PROTOCOL_TYPE, ConsumerGroup, ConsumerMember
-from ottla.groups.consumer.membership import ConsumerMembership, owner_of
+from ottla.groups.consumer.membership import ConsumerMembership
 from ottla.groups.consumer.migration import Migration
 from ottla.groups.consumer.protocol import owned_partitions, read_subscription, write_assignment
 from ottla.groups.consumer.rebalance import Change, ConsumerRebalance
 from ottla.groups.consumer.reconciliation import Reported
 from ottla.groups.consumer.records import ClassicMembership, MemberMetadata, MemberState, ascending_names
 from ottla.groups.group import Step
+from ottla.groups.heartbeats import owner_of
 from ottla.groups.settings import MigrationPolicy
 from ottla.wire import DecodeError
 from ottla.wire.errors import ErrorCode, KafkaError

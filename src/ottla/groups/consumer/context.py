@@ -1,34 +1,39 @@
 """The settings, topics, deadlines and random generator that the classes for consumer groups share."""
 
-from random import Random
-
 from ottla.groups.classic.rebalance import DeadlineKey, Purpose
-from ottla.groups.consumer.topics import NoTopics, Topics
+from ottla.groups.consumer.topics import Topics
 from ottla.groups.deadlines import Deadlines
+from ottla.groups.kinds import ShardContext
 from ottla.groups.settings import ConsumerGroupSettings, ConsumerGroupTimes, GroupSettings
 from ottla.model import Uuid
 
 
 class ConsumerContext:
-    """One object per shard. ``settings`` and ``topics`` are replaced when the cluster changes."""
+    """One object per shard."""
 
-    __slots__ = ("deadlines", "random", "settings", "topics")
+    __slots__ = ("deadlines", "shard")
 
-    def __init__(self, *, settings: GroupSettings, deadlines: Deadlines[DeadlineKey], random: Random) -> None:
-        self.settings = settings
-        self.topics: Topics = NoTopics()
+    def __init__(self, shard: ShardContext, deadlines: Deadlines[DeadlineKey]) -> None:
+        self.shard = shard
         self.deadlines = deadlines
-        self.random = random
+
+    @property
+    def settings(self) -> GroupSettings:
+        return self.shard.settings
+
+    @property
+    def topics(self) -> Topics:
+        return self.shard.topics
 
     @property
     def consumer(self) -> ConsumerGroupSettings:
-        return self.settings.consumer
+        return self.shard.settings.consumer
 
     def times_of(self, group_id: str) -> ConsumerGroupTimes:
         return self.settings.consumer.times_of(group_id)
 
     def new_member_id(self) -> str:
-        return str(Uuid.random(self.random))
+        return str(Uuid.random(self.shard.random))
 
     # -- deadlines of members
 

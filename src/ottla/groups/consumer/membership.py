@@ -28,7 +28,8 @@ from ottla.groups.consumer.records import (
 )
 from ottla.groups.consumer.regexes import RegexResolution
 from ottla.groups.group import Step
-from ottla.wire.errors import ErrorCode, KafkaError
+from ottla.groups.heartbeats import fenced_epoch, owner_of, unreleased_instance
+from ottla.groups.records import GroupKind
 
 
 class ConsumerMembership:
@@ -95,11 +96,7 @@ class ConsumerMembership:
         if existing is None:
             return group.members.get(member_id, ConsumerMember(member_id=member_id))
         if existing.epoch != STATIC_LEAVE_EPOCH and not existing.speaks_classic:
-            raise KafkaError(
-                ErrorCode.UNRELEASED_INSTANCE_ID,
-                f"Static member {member_id} with instance id {command.group_instance_id} cannot join the group"
-                f" because the instance id is owned by {existing.member_id} member.",
-            )
+            raise unreleased_instance(command.group_instance_id, member_id, existing.member_id)
         return self._rebalance.replace_static(group, existing, member_id, step)
 
     def _leave(self, command: ConsumerHeartbeat, step: Step) -> ConsumerHeartbeatResult:
@@ -123,7 +120,7 @@ class ConsumerMembership:
     def _existing(self, group_id: str) -> ConsumerGroup:
         group = self._groups.get(group_id)
         if group is None:
-            raise self._migration.not_a_consumer_group(group_id)
+            raise self._context.shard.not_found(group_id, GroupKind.CONSUMER)
         return group
 
     def _remove(self, group: ConsumerGroup, members: list[ConsumerMember], step: Step) -> None:
@@ -191,18 +188,6 @@ class ConsumerMembership:
                 self._context.extend_session(record.group_id, record.member_id, step.now_ms)
 
 
-def owner_of(existing: ConsumerMember | None, instance_id: str, member_id: str) -> ConsumerMember:
-    """Return the static member if it has this member id. Raises UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID."""
-    if existing is None:
-        raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID, f"Instance id {instance_id} is unknown.")
-    if existing.member_id != member_id:
-        raise KafkaError(
-            ErrorCode.FENCED_INSTANCE_ID,
-            f"Static member {member_id} with instance id {instance_id} was fenced by member {existing.member_id}.",
-        )
-    return existing
-
-
 def _must_revoke(member: ConsumerMember) -> bool:
     """Return True if the member has partitions to revoke. A static member has revoked them when it leaves."""
     return member.current.state is MemberState.UNREVOKED_PARTITIONS and member.epoch != STATIC_LEAVE_EPOCH
@@ -213,17 +198,9 @@ def _check_epoch(member: ConsumerMember, command: ConsumerHeartbeat) -> None:
     received = command.member_epoch
     if received in (0, member.epoch):
         return
-    if received > member.epoch:
-        how = "greater"
-    elif received == member.current.previous_epoch and _is_within(command.owned, member.current.assigned):
-        return
-    else:
-        how = "smaller"
-    raise KafkaError(
-        ErrorCode.FENCED_MEMBER_EPOCH,
-        f"The consumer group member has a {how} member epoch ({received}) than the one known by the group coordinator"
-        f" ({member.epoch}). The member must abandon all its partitions and rejoin.",
-    )
+    is_previous = received < member.epoch and received == member.current.previous_epoch
+    if not (is_previous and _is_within(command.owned, member.current.assigned)):
+        raise fenced_epoch(GroupKind.CONSUMER, received=received, known=member.epoch)
 
 
 def _is_within(owned: Reported | None, assigned: OwnedPartitions) -> bool:

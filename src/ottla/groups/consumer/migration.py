@@ -32,15 +32,15 @@ from ottla.groups.consumer.records import (
 )
 from ottla.groups.consumer.topics import group_hash
 from ottla.groups.group import Step
-from ottla.groups.records import ShardRecord
+from ottla.groups.records import GroupKind, ShardRecord
 from ottla.wire import DecodeError
 from ottla.wire.errors import ErrorCode, KafkaError
 
 
 class Migration:
-    """Moves groups between the classic and the consumer groups of a shard. ``foreign``: the ids of all other groups."""
+    """Moves groups between the classic and the consumer groups of a shard."""
 
-    __slots__ = ("_classic", "_consumer", "_context", "_foreign", "_rebalance")
+    __slots__ = ("_classic", "_consumer", "_context", "_rebalance")
 
     def __init__(
         self,
@@ -48,13 +48,11 @@ class Migration:
         context: ConsumerContext,
         consumer: dict[str, ConsumerGroup],
         classic: dict[str, ClassicGroup],
-        foreign: Iterable[str],
         rebalance: Rebalance,
     ) -> None:
         self._context = context
         self._consumer = consumer
         self._classic = classic
-        self._foreign = foreign
         self._rebalance = rebalance
 
     def consumer_group(self, group_id: str, step: Step, *, joining: bool) -> ConsumerGroup:
@@ -65,22 +63,16 @@ class Migration:
         group = self._consumer.get(group_id)
         if group is not None:
             return group
-        classic = self._classic.get(group_id)
-        if group_id in self._foreign or (not joining and classic is not None):
-            raise self.not_a_consumer_group(group_id)
+        shard = self._context.shard
         if not joining:
-            raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"Consumer group {group_id} not found.")
-        if classic is None:
-            return ConsumerGroup(group_id)
-        if classic.state is ClassicState.EMPTY:
-            step.records += classic.tombstones()
-            return ConsumerGroup(group_id)
-        return self._upgrade(classic, step)
-
-    def not_a_consumer_group(self, group_id: str) -> KafkaError:
-        if group_id in self._classic or group_id in self._foreign:
-            return KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a consumer group.")
-        return KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
+            if shard.find(group_id) is None:
+                raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"Consumer group {group_id} not found.")
+            raise shard.not_found(group_id, GroupKind.CONSUMER)
+        classic = self._classic.get(group_id)
+        if classic is not None and classic.state is not ClassicState.EMPTY:
+            return self._upgrade(classic, step)
+        shard.claim(group_id, GroupKind.CONSUMER, step)
+        return ConsumerGroup(group_id)
 
     # -- classic group to consumer group
 

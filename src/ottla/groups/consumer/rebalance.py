@@ -34,8 +34,9 @@ from ottla.groups.consumer.regexes import RegexResolution
 from ottla.groups.consumer.subscriptions import Subscriptions
 from ottla.groups.consumer.topics import Topic, group_hash
 from ottla.groups.group import Step
+from ottla.groups.heartbeats import group_full, may_assign
+from ottla.groups.records import GroupKind
 from ottla.model import Uuid
-from ottla.wire.errors import ErrorCode, KafkaError
 
 
 class Change(NamedTuple):
@@ -60,10 +61,7 @@ class ConsumerRebalance:
         """Raise GROUP_MAX_SIZE_REACHED if the group has no room for this member. A static member keeps its place."""
         limit = self._context.consumer.max_size
         if len(group.members) >= limit and member_id not in group.members and group.static_member(instance_id) is None:
-            raise KafkaError(
-                ErrorCode.GROUP_MAX_SIZE_REACHED,
-                f"The consumer group has reached its maximum capacity of {limit} members.",
-            )
+            raise group_full(GroupKind.CONSUMER, limit)
 
     def replace_static(self, group: ConsumerGroup, old: ConsumerMember, member_id: str, step: Step) -> ConsumerMember:
         """Replace a restarted static member: the new member id keeps the partitions and starts in epoch 0."""
@@ -170,10 +168,8 @@ class ConsumerRebalance:
         return epoch, targets.get(after.member_id, {})
 
     def _may_assign(self, group: ConsumerGroup, now_ms: int) -> bool:
-        """Return False if the last assignment is too recent. Members that join at the same time then share the next."""
         interval_ms = self._context.times_of(group.group_id).assignment_interval_ms
-        last_ms = group.assignment_timestamp_ms
-        return last_ms == 0 or interval_ms == 0 or now_ms >= last_ms + interval_ms
+        return may_assign(last_ms=group.assignment_timestamp_ms, interval_ms=interval_ms, now_ms=now_ms)
 
     def _spec(self, group: ConsumerGroup, change: Change, members: dict[str, ConsumerMember]) -> GroupSpec:
         subscribed = _SubscribedTopics(group, self._context.topics.named)

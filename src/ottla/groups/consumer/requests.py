@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from ottla.groups.commands import ConsumerHeartbeat
 from ottla.groups.consumer.group import LEAVE_EPOCH, STATIC_LEAVE_EPOCH
+from ottla.groups.heartbeats import check_not_blank
 from ottla.wire.errors import ErrorCode, KafkaError
 
 
@@ -15,13 +16,7 @@ def check_heartbeat(command: ConsumerHeartbeat, *, brings_member_id: bool, assig
     epoch = command.member_epoch
     if not command.member_id.strip() and (brings_member_id or epoch > 0 or epoch == LEAVE_EPOCH):
         raise _invalid("MemberId can't be empty.")
-    for name, value in (
-        ("GroupId", command.group_id),
-        ("InstanceId", command.group_instance_id),
-        ("RackId", command.rack_id),
-    ):
-        if value is not None and not value.strip():
-            raise _invalid(f"{name} can't be empty.")
+    check_not_blank({"GroupId": command.group_id, "InstanceId": command.group_instance_id, "RackId": command.rack_id})
     if epoch == 0:
         _check_joining(command)
     elif epoch == STATIC_LEAVE_EPOCH and command.group_instance_id is None:

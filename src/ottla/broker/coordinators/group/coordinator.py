@@ -27,7 +27,7 @@ from ottla.broker.coordinators.machine_driver import (
     ProducerMarker,
 )
 from ottla.config.broker import GroupsConfig
-from ottla.config.definitions import group_key
+from ottla.config.groups.values import group_value
 from ottla.groups.settings import ConsumerGroupSettings, ConsumerGroupTimes, GroupSettings, MigrationPolicy
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.image import ClusterImage, ResourceType
@@ -46,6 +46,7 @@ if TYPE_CHECKING:
 GroupCommand: TypeAlias = "Callable[[GroupShard, int, int], ShardDecision]"
 """Arguments: shard, steady clock in milliseconds, token for a later answer."""
 GroupDriver: TypeAlias = "MachineDriver[GroupShard, ShardRecord]"
+_Overrides = Mapping[str, Mapping[str, str]]
 _DeletedTopics = tuple[tuple[str, Uuid], ...]
 
 
@@ -68,9 +69,9 @@ class GroupCoordinator:
         self._supervisor = supervisor
         self._random = random
         self._topics = ImageTopics(ClusterImage())
-        self._own_times: Mapping[str, ConsumerGroupTimes] = {}
+        self._overrides: _Overrides = {}
         self._brokers = 1
-        self._settings = _settings(config, self._brokers, self._own_times)
+        self._settings = _settings(config, self._brokers, self._overrides)
         self._missed: dict[int, list[_DeletedTopics]] = {}
         """Topics that were deleted while a partition was loading."""
         self._topic: CoordinatorTopic[GroupDriver] = CoordinatorTopic(
@@ -153,9 +154,11 @@ class GroupCoordinator:
         self._topics = self._topics.after(delta, image)
         self._show_topics(changed_names(delta))
         self._topic.on_image(image)
-        self._brokers = len(image.brokers)
-        self._own_times = _follow_own_times(self._own_times, delta, image, self._config)
-        self._reconfigure()
+        overrides = _follow_overrides(self._overrides, delta, image)
+        if overrides is not self._overrides or len(image.brokers) != self._brokers:
+            self._overrides = overrides
+            self._brokers = len(image.brokers)
+            self._reconfigure()
         if delta.deleted_topics:
             gone = tuple((topic.name, topic.topic_id) for topic in delta.deleted_topics.values())
             for index, driver in self._topic:
@@ -200,7 +203,7 @@ class GroupCoordinator:
     # -- private -----------------------------------------------------------------------------------------------------
 
     def _reconfigure(self) -> None:
-        settings = _settings(self._config, self._brokers, self._own_times)
+        settings = _settings(self._config, self._brokers, self._overrides)
         if settings != self._settings:
             self._settings = settings
             for _, driver in self._topic:
@@ -221,7 +224,7 @@ class GroupCoordinator:
                 pass
 
 
-def _settings(config: GroupsConfig, brokers: int, own_times: Mapping[str, ConsumerGroupTimes]) -> GroupSettings:
+def _settings(config: GroupsConfig, brokers: int, overrides: _Overrides) -> GroupSettings:
     return GroupSettings(
         initial_rebalance_delay_ms=config.rebalance_delay_ms(brokers),
         min_session_timeout_ms=config.session_timeout_ms_min,
@@ -232,12 +235,14 @@ def _settings(config: GroupsConfig, brokers: int, own_times: Mapping[str, Consum
         offsets_retention_check_interval_ms=config.offsets_retention_check_interval_ms,
         consumer=ConsumerGroupSettings(
             times=_default_times(config),
-            own=own_times,
+            own={group_id: _own_times(given, config) for group_id, given in overrides.items()},
             assignors=config.consumer_assignors,
             max_size=config.consumer_size_max,
             migration_policy=MigrationPolicy(config.consumer_migration_policy.lower()),
             regex_refresh_interval_ms=config.consumer_regex_refresh_interval_ms,
         ),
+        properties=config.properties,
+        overrides=overrides,
     )
 
 
@@ -249,44 +254,21 @@ def _default_times(config: GroupsConfig) -> ConsumerGroupTimes:
     )
 
 
-def _follow_own_times(
-    known: Mapping[str, ConsumerGroupTimes], delta: ImageDelta, image: ClusterImage, config: GroupsConfig
-) -> Mapping[str, ConsumerGroupTimes]:
-    """Return the times of groups that have their own. It is the same mapping if none of them changed."""
-    changed = [resource for resource in delta.changed_configs if resource.type == ResourceType.GROUP]
-    if not changed:
-        return known
-    times = dict(known)
-    for resource in changed:
-        times.pop(resource.name, None)
-        given = image.config(resource)
-        if any(name in given for name in _OWN_TIMES):
-            times[resource.name] = _own_times(given, config)
-    return times
-
-
-_OWN_TIMES = ("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms", "consumer.assignment.interval.ms")
-
-
 def _own_times(given: Mapping[str, str], config: GroupsConfig) -> ConsumerGroupTimes:
-    """Return a group's times: its own, limited to the range that the broker allows, or else the broker's."""
-    session, heartbeat, assignment = _OWN_TIMES
     return ConsumerGroupTimes(
-        session_timeout_ms=_own_time(
-            given, session, config.consumer_session_timeout_ms, config.consumer_session_timeout_ms_range
-        ),
-        heartbeat_interval_ms=_own_time(
-            given, heartbeat, config.consumer_heartbeat_interval_ms, config.consumer_heartbeat_interval_ms_range
-        ),
-        assignment_interval_ms=_own_time(
-            given, assignment, config.consumer_assignment_interval_ms, config.consumer_assignment_interval_ms_range
-        ),
+        session_timeout_ms=group_value(config.properties, given, "consumer.session.timeout.ms"),
+        heartbeat_interval_ms=group_value(config.properties, given, "consumer.heartbeat.interval.ms"),
+        assignment_interval_ms=group_value(config.properties, given, "consumer.assignment.interval.ms"),
     )
 
 
-def _own_time(given: Mapping[str, str], name: str, default: int, allowed: tuple[int, int]) -> int:
-    key = group_key(name)
-    if key is None or name not in given:
-        return default
-    value: Any = key.parse(given[name])
-    return min(max(int(value), allowed[0]), allowed[1])
+def _follow_overrides(known: _Overrides, delta: ImageDelta, image: ClusterImage) -> _Overrides:
+    """Return the settings of groups that have their own. It is the same mapping if none of them changed."""
+    changed = {
+        resource.name: image.config(resource)
+        for resource in delta.changed_configs
+        if resource.type == ResourceType.GROUP
+    }
+    if not changed:
+        return known
+    return {group_id: given for group_id, given in {**known, **changed}.items() if given}
