@@ -252,7 +252,8 @@ class LogStore:
                 self._inherit_log_start(served, unused)
             self._removal.set_aside(unused)
         except KafkaError as error:
-            _log.error("a log could not be set aside", path=unused.directory, reason=error.message)
+            # The unused log stays in place, so that the next start can still read its log start offset.
+            _log.error("a duplicate log could not be resolved", path=unused.directory, reason=error.message)
         return served
 
     def _inherit_log_start(self, served: Log, unused: Log) -> None:
