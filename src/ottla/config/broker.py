@@ -154,12 +154,8 @@ class GroupsConfig(Struct, frozen=True, kw_only=True):
     offsets_topic_compression: int
     rebalance_protocols: tuple[str, ...]
     consumer_session_timeout_ms: int
-    consumer_session_timeout_ms_range: tuple[int, int]
-    """The limits for a group's own session timeout, to which it is adjusted. The two intervals have limits too."""
     consumer_heartbeat_interval_ms: int
-    consumer_heartbeat_interval_ms_range: tuple[int, int]
     consumer_assignment_interval_ms: int
-    consumer_assignment_interval_ms_range: tuple[int, int]
     consumer_assignors: tuple[str, ...]
     consumer_size_max: int
     consumer_migration_policy: str
@@ -437,20 +433,8 @@ def _groups(read: _Reader) -> GroupsConfig:
         offsets_topic_compression=read["offsets.topic.compression.codec"],
         rebalance_protocols=tuple(read["group.coordinator.rebalance.protocols"]),
         consumer_session_timeout_ms=read["group.consumer.session.timeout.ms"],
-        consumer_session_timeout_ms_range=(
-            read["group.consumer.min.session.timeout.ms"],
-            read["group.consumer.max.session.timeout.ms"],
-        ),
         consumer_heartbeat_interval_ms=read["group.consumer.heartbeat.interval.ms"],
-        consumer_heartbeat_interval_ms_range=(
-            read["group.consumer.min.heartbeat.interval.ms"],
-            read["group.consumer.max.heartbeat.interval.ms"],
-        ),
         consumer_assignment_interval_ms=read["group.consumer.assignment.interval.ms"],
-        consumer_assignment_interval_ms_range=(
-            read["group.consumer.min.assignment.interval.ms"],
-            read["group.consumer.max.assignment.interval.ms"],
-        ),
         consumer_assignors=tuple(read["group.consumer.assignors"]),
         consumer_size_max=read["group.consumer.max.size"],
         consumer_migration_policy=read["group.consumer.migration.policy"],

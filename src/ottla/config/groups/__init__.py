@@ -1,1 +1,1 @@
-"""The settings of share groups and streams groups. They are resolved on first use, which most brokers never reach."""
+"""The settings that apply to one group: the broker's, overridden by the group's own."""

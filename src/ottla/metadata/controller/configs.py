@@ -7,7 +7,7 @@ broker, and the cluster's value cannot be removed.
 import re
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
-from typing import Final, Literal
+from typing import Final
 
 from msgspec import Struct
 
@@ -15,10 +15,9 @@ from ottla.config.definitions import (
     NOT_IN_KAFKAS_TABLE,
     broker_key,
     group_key,
-    require_broker_key,
-    require_group_key,
     topic_key,
 )
+from ottla.config.groups.checks import check_group_settings
 from ottla.config.key import ConfigError, ConfigType, parse_value
 from ottla.config.log import LogConfig, topic_default
 from ottla.config.remote_storage import check_tiered_topic
@@ -265,7 +264,7 @@ def _validate(state: ControllerState, resource: ConfigResource, after: Mapping[s
         case ResourceType.GROUP:
             if not resource.name:
                 raise KafkaError(ErrorCode.INVALID_REQUEST, "Default group resources are not allowed.")
-            _validate_group(after, state.layers(state.settings.node_id).merged)
+            check_group_settings(state.layers(state.settings.node_id).merged, after)
         case _:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"Unknown resource type {resource.type}")
 
@@ -280,39 +279,6 @@ def _validate_broker(name: str) -> None:
         raise KafkaError(ErrorCode.INVALID_REQUEST, "Unable to parse broker name as a base 10 number.") from None
     if broker_id < 0:
         raise KafkaError(ErrorCode.INVALID_REQUEST, "Invalid negative broker ID.")
-
-
-def _validate_group(after: Mapping[str, str], merged: Mapping[str, str]) -> None:
-    for name, text in after.items():
-        value = require_group_key(name).parse(text)
-        if name == "streams.assignor.name":
-            _check_streams_assignor(name, str(value), merged)
-        if not isinstance(value, int):
-            continue
-        lowest, highest = _group_limit(name, "min", merged), _group_limit(name, "max", merged)
-        if lowest is not None and highest is not None and not lowest <= value <= highest:
-            raise ConfigError(name, f"{name} must be in the range {lowest} to {highest} inclusive.")
-        if lowest is not None and value < lowest:
-            raise ConfigError(name, f"{name} must be greater than or equal to {lowest}")
-        if highest is not None and value > highest:
-            raise ConfigError(name, f"{name} must be less than or equal to {highest}")
-
-
-def _check_streams_assignor(name: str, assignor: str, merged: Mapping[str, str]) -> None:
-    key = require_broker_key("group.streams.assignors")
-    registered = key.parse(merged.get(key.name, key.default))
-    assert isinstance(registered, tuple)
-    if assignor not in registered:
-        known = f"Registered assignors are: [{', '.join(registered)}]."
-        raise ConfigError(name, f"{name} '{assignor}' is not a registered task assignor. {known}")
-
-
-def _group_limit(name: str, bound: Literal["min", "max"], merged: Mapping[str, str]) -> int | None:
-    """Return the broker's bound for a group key, if it has one."""
-    kind, _, rest = name.partition(".")
-    key = broker_key(f"group.{kind}.{bound}.{rest.removeprefix('num.')}")
-    limit = None if key is None else key.parse(merged.get(key.name, key.default))
-    return limit if isinstance(limit, int) else None
 
 
 def _validate_client_metrics(after: Mapping[str, str]) -> None:

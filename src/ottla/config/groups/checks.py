@@ -1,0 +1,48 @@
+"""The checks of a group's own settings before the controller stores them, with Apache Kafka's messages."""
+
+from collections.abc import Mapping
+
+from ottla.config.definitions import require_group_key
+from ottla.config.groups.values import broker_value, group_bounds, group_value
+from ottla.config.key import ConfigError
+
+
+def check_group_settings(broker: Mapping[str, str], overrides: Mapping[str, str]) -> None:
+    """Raise ``ConfigError`` unless a group may have these settings on a broker with the settings ``broker``."""
+    for name, text in overrides.items():
+        value = require_group_key(name).parse(text)
+        if isinstance(value, int):
+            _check_bounds(broker, name, value)
+        elif name == "streams.assignor.name":
+            _check_streams_assignor(broker, name, str(value))
+        elif name == "errors.deadletterqueue.topic.name" and str(value).startswith("__"):
+            raise ConfigError(name, f"{name}: DLQ topic name must not start with '__'")
+    for protocol in ("consumer", "share", "streams"):
+        _check_session_timeout(broker, overrides, protocol)
+
+
+def _check_bounds(broker: Mapping[str, str], name: str, value: int) -> None:
+    lowest, highest = group_bounds(broker, name)
+    if lowest is not None and highest is not None and not lowest <= value <= highest:
+        raise ConfigError(name, f"{name} must be in the range {lowest} to {highest} inclusive.")
+    if lowest is not None and value < lowest:
+        raise ConfigError(name, f"{name} must be greater than or equal to {lowest}")
+    if highest is not None and value > highest:
+        raise ConfigError(name, f"{name} must be less than or equal to {highest}")
+
+
+def _check_streams_assignor(broker: Mapping[str, str], name: str, assignor: str) -> None:
+    registered = broker_value(broker, "group.streams.assignors")
+    if assignor not in registered:
+        known = f"Registered assignors are: [{', '.join(registered)}]."
+        raise ConfigError(name, f"{name} '{assignor}' is not a registered task assignor. {known}")
+
+
+def _check_session_timeout(broker: Mapping[str, str], overrides: Mapping[str, str], protocol: str) -> None:
+    """Refuse times with which every member would be removed between two heartbeats."""
+    timeout_key = f"{protocol}.session.timeout.ms"
+    interval_key = f"{protocol}.heartbeat.interval.ms"
+    if timeout_key not in overrides and interval_key not in overrides:
+        return
+    if group_value(broker, overrides, timeout_key) <= group_value(broker, overrides, interval_key):
+        raise ConfigError(timeout_key, f"{timeout_key} must be greater than {interval_key}")
