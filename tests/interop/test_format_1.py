@@ -26,9 +26,9 @@ from ottla.broker.coordinators.coordinator_logs import CoordinatorLog
 from ottla.broker.coordinators.migration import migrate
 from ottla.client.sync import Admin, Consumer
 from ottla.config.log import LogConfig
-from ottla.groups.partitioning import partition_for, partition_in_format_1
 from ottla.model import TopicPartition
 from ottla.model.internal_topics import CONSUMER_OFFSETS, TRANSACTION_STATE
+from ottla.model.partitioning import partition_for, partition_in_format_1
 from ottla.storage.disk import Disk
 from ottla.storage.file_names import FORMAT_2
 from ottla.storage.log import Log
@@ -43,7 +43,7 @@ FORMAT_1_BROKER = """
 from ottla.broker.coordinators import coordinator_topic
 from ottla.broker.coordinators.transaction.coordinator import TransactionCoordinator
 from ottla.cli.main import main
-from ottla.groups.partitioning import string_hash
+from ottla.model.partitioning import string_hash
 
 coordinator_topic.partition_for = lambda key, count: (string_hash(key) & 0x7FFFFFFF) % count
 end = TransactionCoordinator._end

@@ -25,11 +25,11 @@ from ottla.broker.kraft.metadata_log import MetadataLog
 from ottla.broker.logs.format import open_or_format
 from ottla.config.log import LogConfig
 from ottla.connect.runtime.config_store import Configs
-from ottla.groups.partitioning import partition_for
 from ottla.groups.records import CommittedOffset, OffsetKey, OffsetRecord, decode_record
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.image import CLUSTER_DEFAULT, ClusterImage, Provenance
 from ottla.model import TopicPartition
+from ottla.model.partitioning import partition_for
 from ottla.operations.errors import OperationError
 from ottla.records.batch import iter_headers
 from ottla.records.reader import Record, read_all_records

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Mapping
 
 from ottla.backup.restore.logs import KeyValue
-from ottla.groups.partitioning import partition_for
 from ottla.groups.records import NO_LEADER_EPOCH, CommittedOffset, OffsetKey, OffsetRecord, encode_record
 from ottla.model import Uuid
+from ottla.model.partitioning import partition_for
 
 
 class GroupOffsets:

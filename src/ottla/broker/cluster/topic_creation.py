@@ -4,12 +4,18 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec import Struct
 
-from ottla.broker.cluster.internal_topics import InternalTopic, consumer_offsets, remote_log_metadata, transaction_state
+from ottla.broker.cluster.internal_topics import (
+    InternalTopic,
+    consumer_offsets,
+    remote_log_metadata,
+    share_group_state,
+    transaction_state,
+)
 from ottla.config.broker import GroupsConfig, TransactionsConfig
 from ottla.config.remote_storage import RemoteStorageConfig
 from ottla.metadata.controller.topics import CreateTopics, NewTopic, TopicCreation
 from ottla.metadata.image import ClusterImage
-from ottla.model.internal_topics import CONSUMER_OFFSETS, REMOTE_LOG_METADATA, TRANSACTION_STATE
+from ottla.model.internal_topics import CONSUMER_OFFSETS, REMOTE_LOG_METADATA, SHARE_GROUP_STATE, TRANSACTION_STATE
 from ottla.wire.errors import ErrorCode, KafkaError
 
 
@@ -57,6 +63,8 @@ class TopicCreator(Struct, frozen=True, kw_only=True):
             return _new_topic(remote_log_metadata(self.remote_storage, len(image.brokers), active))
         if name == TRANSACTION_STATE:
             return _new_topic(transaction_state(self.transactions, len(image.brokers), active))
+        if name == SHARE_GROUP_STATE:
+            return _new_topic(share_group_state(self.groups, len(image.brokers), active))
         return NewTopic(name=name)
 
 

@@ -1,1 +1,1 @@
-"""What the group and transaction coordinators share: a replicated machine on a partition's log."""
+"""What the coordinators have in common: a replicated machine on a partition's log."""

@@ -13,8 +13,8 @@ from typing import Generic, Protocol, TypeVar
 from msgspec import Struct
 
 from ottla.broker.coordinators.machine_driver import DrivenPartition, DriverState, MachineDriver
-from ottla.groups.partitioning import partition_for
 from ottla.metadata.image import ClusterImage, TopicImage
+from ottla.model.partitioning import partition_for
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -99,9 +99,14 @@ class CoordinatorTopic(Generic[DriverT]):
     def partition_of(self, key: str) -> int:
         """Return the partition that coordinates ``key``. Raises COORDINATOR_NOT_AVAILABLE if the topic does not
         exist."""
+        return partition_for(key, self.partition_count)
+
+    @property
+    def partition_count(self) -> int:
+        """Raises COORDINATOR_NOT_AVAILABLE if the topic does not exist."""
         if self._topic is None:
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-        return partition_for(key, len(self._topic.partitions))
+        return len(self._topic.partitions)
 
     def driver(self, index: int) -> DriverT:
         """Return the machine of a partition. Raises NOT_COORDINATOR."""
@@ -131,9 +136,11 @@ class CoordinatorTopic(Generic[DriverT]):
 
     def located(self, key: str) -> int:
         """Do the same as ``locate`` for an existing topic."""
-        if self._topic is None:
-            raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-        partition = self._image.partition(self.name, self.partition_of(key))
+        return self.leader_of(self.partition_of(key))
+
+    def leader_of(self, index: int) -> int:
+        """Return the broker that leads a partition. Raises COORDINATOR_NOT_AVAILABLE if there is none."""
+        partition = self._image.partition(self.name, index)
         if partition is None or partition.leader not in self._image.brokers:
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         return partition.leader

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from ottla.broker.coordinators.coordinator_logs import CoordinatorLog, StoredRecord
 from ottla.broker.coordinators.machine_driver import NO_PRODUCER
-from ottla.groups.partitioning import partition_for, partition_in_format_1
+from ottla.model.partitioning import partition_for, partition_in_format_1
 from ottla.runtime.logging import get_logger
 from ottla.transactions.records import TransactionRecord, decode_record, encode_record
 from ottla.transactions.transaction import OPEN, Transaction, TransactionState

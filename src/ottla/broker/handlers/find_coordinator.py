@@ -1,14 +1,13 @@
-"""FindCoordinator (10), versions 0-6: the broker that coordinates a group or a transactional id.
+"""FindCoordinator (10), versions 0-6: the broker that coordinates a group, a transactional id or share state.
 
 Behaviour:
 - The first request for a kind of coordinator creates its topic.
 - While the key's partition has no leader, the answer is COORDINATOR_NOT_AVAILABLE, which clients retry.
-- This broker has no coordinator for share groups. The answer is INVALID_REQUEST with a message, so that the client
-  fails at once instead of waiting.
 
 Versions:
 - v1: the request names the kind of key.
 - v4: a request can have many keys, before only one.
+- v6: share partitions, with keys of the form ``GROUP:TOPIC_ID:PARTITION``.
 
 Deviation: the request waits until the topic is created. Apache Kafka makes the client retry.
 """
@@ -27,7 +26,6 @@ from ottla.wire.messages.find_coordinator_response import Coordinator, FindCoord
 GROUP, TRANSACTION, SHARE = 0, 1, 2
 FIRST_BATCHED_VERSION = 4
 FIRST_SHARE_VERSION = 6
-_NAMES = {GROUP: "group", TRANSACTION: "transaction", SHARE: "share"}
 
 
 class CoordinatorLookup(Protocol):
@@ -42,9 +40,10 @@ class CoordinatorLookup(Protocol):
 
 
 class FindCoordinatorHandler(Struct, frozen=True, kw_only=True):
-    """``lookups`` has one entry for each kind of key. The image has the address of the broker."""
+    """``lookups`` has one function for each kind of key, so that a coordinator can be built on first use. The image
+    has the address of the broker."""
 
-    lookups: Mapping[int, CoordinatorLookup]
+    lookups: Mapping[int, Callable[[], CoordinatorLookup]]
     image: Callable[[], ClusterImage]
 
     def handle(
@@ -86,13 +85,9 @@ class FindCoordinatorHandler(Struct, frozen=True, kw_only=True):
         )
 
     def _lookup(self, context: RequestContext, kind: int) -> CoordinatorLookup:
-        name = _NAMES.get(kind)
-        if name is None or (kind == SHARE and context.api_version < FIRST_SHARE_VERSION):
+        if kind not in self.lookups or (kind == SHARE and context.api_version < FIRST_SHARE_VERSION):
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"there is no coordinator of kind {kind} in this version")
-        lookup = self.lookups.get(kind)
-        if lookup is None:
-            raise KafkaError(ErrorCode.INVALID_REQUEST, f"this broker does not have a {name} coordinator")
-        return lookup
+        return self.lookups[kind]()
 
 
 def _keys(context: RequestContext, request: FindCoordinatorRequest) -> list[str]:

@@ -17,8 +17,6 @@ from ottla.broker.parts import Build, Parts
 from ottla.broker.server.dispatch import OPEN, Handler, Route
 from ottla.wire.apis import ApiKey
 
-GROUP_KEY = 0
-TRANSACTION_KEY = 1
 OVERLAPPING = frozenset((ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT))
 """Clients send several of these without waiting for the answers, so that they share one flush. See
 ``Route.overlaps``."""
@@ -167,10 +165,15 @@ def _describe_log_dirs(parts: Parts) -> Handler:
 
 
 def _find_coordinator(parts: Parts) -> Handler:
-    from ottla.broker.handlers.find_coordinator import FindCoordinatorHandler
+    from ottla.broker.handlers.find_coordinator import GROUP, SHARE, TRANSACTION, FindCoordinatorHandler
 
     return FindCoordinatorHandler(
-        lookups={GROUP_KEY: parts.groups.topic, TRANSACTION_KEY: parts.transactions.topic}, image=parts.image
+        lookups={
+            GROUP: lambda: parts.groups.topic,
+            TRANSACTION: lambda: parts.transactions.topic,
+            SHARE: lambda: parts.shares.coordinator,
+        },
+        image=parts.image,
     )
 
 

@@ -7,15 +7,20 @@ A ``Follower`` is made for one leader epoch. When the partition gets another lea
 becomes False, and an answer to a fetch that was sent before must be discarded.
 """
 
+import asyncio
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import NamedTuple
 
 from ottla.broker.replicas.partition import Partition
+from ottla.model.internal_topics import SHARE_GROUP_STATE
 from ottla.records.batch import BatchHeader, iter_headers, verify_crc
 from ottla.records.errors import CorruptRecord
 from ottla.replication.fetch_session import FetchPartition
 from ottla.runtime.logging import get_logger
 from ottla.storage.errors import storage_error
+from ottla.wire.errors import KafkaError
 
 log = get_logger(__name__)
 
@@ -90,7 +95,21 @@ class Follower:
         partition = self.partition
         end = partition.log.log_end_offset
         partition.follow_high_watermark(max(min(high_watermark, end), partition.high_watermark))
-        partition.log.advance_log_start(min(log_start_offset, end))
+        start = min(log_start_offset, end)
+        if start <= partition.log.log_start_offset:
+            return
+        if partition.topic_partition.topic == SHARE_GROUP_STATE:
+            # Later snapshots replace the pruned records. A power cut must not keep the new start and lose those.
+            partition.flush().add_done_callback(partial(self._prune, start))
+        else:
+            partition.log.advance_log_start(start)
+
+    def _prune(self, start: int, flush: "asyncio.Future[None]") -> None:
+        # A failure of the disk has taken the directory offline. After a truncation, the next fetch repeats this.
+        with suppress(KafkaError):
+            flush.result()
+            if self.is_current:
+                self.partition.log.advance_log_start(start)
 
     def truncate(self, leader_epoch: int, end_offset: int, now_ms: int) -> None:
         """Delete records that the leader does not have. The leader has ``leader_epoch`` up to ``end_offset``.

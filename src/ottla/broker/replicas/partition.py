@@ -554,6 +554,10 @@ class Partition:
         on_leaders_host = self.leader_id in self._local_brokers()
         if not durability.follower_flushes(self._settings.flush_policy, self.log, on_leaders_host=on_leaders_host):
             return None
+        return self.flush()
+
+    def flush(self) -> "asyncio.Future[None]":
+        """Flush all records, whatever the policy is. The future fails with ``KafkaError``."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         resolve = partial(settle, future)
         self._settings.flushes.when_flushed(self.log, self.log.log_end_offset, resolve, urgent=True)

@@ -10,7 +10,7 @@ from ottla.config.broker import BrokerConfig
 from ottla.metadata.controller.topics import TopicCreation
 from ottla.metadata.image import BrokerRegistration, ClusterImage
 from ottla.model import Uuid
-from ottla.model.internal_topics import CONSUMER_OFFSETS, TRANSACTION_STATE
+from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
 
 CONFIG = BrokerConfig.parse({"node.id": "1"})
 
@@ -50,6 +50,12 @@ def test_the_topic_of_the_group_coordinators():
     }
 
 
+def test_no_retention_applies_to_share_state():
+    topic = created(SHARE_GROUP_STATE)
+    assert (topic.partitions, topic.replication_factor) == (50, 1)
+    assert {("retention.ms", "-1"), ("retention.bytes", "-1"), ("cleanup.policy", "delete")} <= set(topic.configs)
+
+
 @pytest.mark.parametrize(("brokers", "replicas"), [(1, 1), (2, 2), (3, 3), (4, 3)])
 def test_replicas_for_the_registered_brokers(brokers, replicas):
     assert created(CONSUMER_OFFSETS, brokers=brokers).replication_factor == replicas
@@ -67,12 +73,13 @@ def test_brokers_that_are_away_get_replicas_but_are_not_waited_for():
 @pytest.mark.parametrize(
     ("settings", "growing"),
     [
-        ({}, {CONSUMER_OFFSETS: 1, TRANSACTION_STATE: 2}),
-        ({"offsets.topic.replication.factor": "1"}, {TRANSACTION_STATE: 2}),
-        ({"transaction.state.log.replication.factor": "3"}, {CONSUMER_OFFSETS: 1}),
-        ({"transaction.state.log.min.isr": "1"}, {CONSUMER_OFFSETS: 1, TRANSACTION_STATE: 1}),
+        ({}, {CONSUMER_OFFSETS: 1, TRANSACTION_STATE: 2, SHARE_GROUP_STATE: 2}),
+        ({"offsets.topic.replication.factor": "1"}, {TRANSACTION_STATE: 2, SHARE_GROUP_STATE: 2}),
+        ({"transaction.state.log.replication.factor": "3"}, {CONSUMER_OFFSETS: 1, SHARE_GROUP_STATE: 2}),
+        ({"transaction.state.log.min.isr": "1"}, {CONSUMER_OFFSETS: 1, TRANSACTION_STATE: 1, SHARE_GROUP_STATE: 2}),
+        ({"share.coordinator.state.topic.replication.factor": "1"}, {CONSUMER_OFFSETS: 1, TRANSACTION_STATE: 2}),
     ],
-    ids=["nothing", "offsets", "transactions", "replicas in sync"],
+    ids=["nothing", "offsets", "transactions", "replicas in sync", "share state"],
 )
 def test_configured_topics_do_not_grow(settings, growing):
     config = BrokerConfig.parse({"node.id": "1", **settings})

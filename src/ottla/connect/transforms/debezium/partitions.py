@@ -14,7 +14,7 @@ from ottla.connect.transforms.parts import field_type
 from ottla.formats.java.datetimes.calendar import DAY_MS
 from ottla.formats.types.temporal import TO_INTEGER
 from ottla.formats.values.decimals import to_unscaled
-from ottla.groups.partitioning import string_hash
+from ottla.model.partitioning import string_hash
 
 _INT_MAX: Final = 2**31 - 1
 _LONG: Final = 2**64 - 1

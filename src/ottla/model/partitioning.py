@@ -1,4 +1,4 @@
-"""The rule that assigns each group to a partition of ``__consumer_offsets``."""
+"""Assign a group, a transactional id or a share partition to a partition of its coordinator's topic."""
 
 
 def string_hash(text: str) -> int:

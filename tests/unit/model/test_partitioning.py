@@ -2,7 +2,7 @@
 
 import pytest
 
-from ottla.groups.partitioning import partition_for, string_hash
+from ottla.model.partitioning import partition_for, string_hash
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,1 @@
+"""The shell of the share coordinator, and the persister through which other parts of a broker call it."""
