@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
@@ -29,10 +30,11 @@ from ottla.storage.directories.describe import LogDirectoryDescription, describe
 from ottla.storage.log_store import LogStore
 
 if TYPE_CHECKING:
+    from ottla.broker.coordinators.group.share_state import ShareGroupState
     from ottla.broker.tiered.service import TieredStorage
 
 
-class Parts(Struct, frozen=True, kw_only=True):
+class Parts(Struct, frozen=True, kw_only=True, dict=True):
     """The parts of a node that handlers use. Each handler is given only those that it names."""
 
     config: BrokerConfig
@@ -67,6 +69,17 @@ class Parts(Struct, frozen=True, kw_only=True):
         return (
             "consumer" in self.config.groups.rebalance_protocols and self.image().features.get("group.version", 0) > 0
         )
+
+    def has_share_groups(self) -> bool:
+        return self.image().features.get("share.version", 0) > 0
+
+    @cached_property
+    def share_group_state(self) -> "ShareGroupState":
+        """The group coordinator's access to share state. It is built on first use, once for all handlers."""
+        from ottla.broker.coordinators.group.share_state import ShareGroupState  # noqa: PLC0415
+
+        shares = self.shares
+        return ShareGroupState(coordinator=self.groups, persister=shares.persister, supervisor=shares.parts.supervisor)
 
     async def describe_dirs(self) -> list[LogDirectoryDescription]:
         return await asyncio.to_thread(describe_directories, self.store)

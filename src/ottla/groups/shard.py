@@ -236,7 +236,7 @@ class GroupShard:
 
     def _check_transactional_commit(self, command: CommitOffsets) -> PartitionCheck | None:
         has_no_member = not command.member_id and command.group_instance_id is None
-        if has_no_member and command.generation_or_epoch < 0:
+        if has_no_member and command.generation_or_epoch < 0 and not self._is_share_group(command.group_id):
             return None
         group = self._group(command.group_id)
         if not isinstance(group, ClassicGroup):
@@ -309,11 +309,13 @@ class GroupShard:
                 records += [OffsetRecord(key, None) for key in keys if self._offsets.has_any(key)]
         return Decision(records=tuple(records), response=DeleteOffsetsResult(topics=tuple(topics)))
 
-    def delete_topics(self, topics: Iterable[tuple[str, Uuid]]) -> ShardDecision:
-        """Delete the offsets of deleted topics."""
+    def delete_topics(self, topics: Collection[tuple[str, Uuid]]) -> ShardDecision:
+        """Delete the offsets of deleted topics, and remove the topics from share groups."""
         records: list[ShardRecord] = []
         for topic, topic_id in topics:
             records += self._offsets.of_deleted_topic(topic, topic_id)
+        if GroupKind.SHARE in self._kinds:
+            records += self.share.state.forget_topics({topic_id for _, topic_id in topics})
         return Decision(records=tuple(records), response=len(records), atomic=False)
 
     # -- whole groups
@@ -336,6 +338,10 @@ class GroupShard:
                 if (not states or group.state_name.lower() in states) and (not kinds or group.kind.value in kinds)
             ]
         )
+
+    def is_share_group(self, group_id: str) -> ShardDecision:
+        """Answer with True if a share group has this id."""
+        return Decision(response=self._is_share_group(group_id))
 
     def delete_groups(self, group_ids: Iterable[str]) -> ShardDecision:
         """Answer with a list of (group id, ``ErrorCode``). The offsets of a deleted group are deleted too."""
@@ -516,6 +522,9 @@ class GroupShard:
             if group_id in of_kind.groups:
                 return of_kind.groups[group_id]
         return self._consumer.get(group_id) or self._classic.get(group_id)
+
+    def _is_share_group(self, group_id: str) -> bool:
+        return GroupKind.SHARE in self._kinds and group_id in self.share.groups
 
     def _existing(self, group_id: str) -> Group:
         group = self._group(group_id)

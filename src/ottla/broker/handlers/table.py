@@ -248,7 +248,7 @@ def _list_groups(parts: Parts) -> Handler:
 def _delete_groups(parts: Parts) -> Handler:
     from ottla.broker.handlers.delete_groups import DeleteGroupsHandler
 
-    return DeleteGroupsHandler(coordinator=parts.groups)
+    return DeleteGroupsHandler(coordinator=parts.groups, share_state=lambda: parts.share_group_state)
 
 
 def _metadata(parts: Parts) -> Handler:

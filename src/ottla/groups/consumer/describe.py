@@ -34,12 +34,14 @@ def _member(group: ConsumerGroup, member: ConsumerMember, topics: Topics) -> Des
         client_host=metadata.client_host,
         topics=metadata.topics,
         regex=metadata.regex,
-        assigned=_named(held, topics),
-        target=_named(group.targets.get(member.member_id, {}), topics),
+        assigned=with_topic_names(held, topics),
+        target=with_topic_names(group.targets.get(member.member_id, {}), topics),
         speaks_classic=member.speaks_classic,
     )
 
 
-def _named(partitions: Mapping[Uuid, Iterable[int]], topics: Topics) -> tuple[tuple[Uuid, str, tuple[int, ...]], ...]:
+def with_topic_names(
+    partitions: Mapping[Uuid, Iterable[int]], topics: Topics
+) -> tuple[tuple[Uuid, str, tuple[int, ...]], ...]:
     found = ((topic_id, topics.identified(topic_id), indexes) for topic_id, indexes in partitions.items())
     return tuple((topic_id, topic.name, tuple(indexes)) for topic_id, topic, indexes in found if topic is not None)

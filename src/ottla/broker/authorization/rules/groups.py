@@ -1,5 +1,6 @@
 """Rules for the APIs of group membership and administration."""
 
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from ottla.broker.authorization.access import Access, Denial, group, topic, transactional_id
@@ -9,7 +10,6 @@ from ottla.security.acls.model import CLUSTER, Operation
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages import consumer_group_describe_response, describe_groups_response
 from ottla.wire.messages.consumer_group_describe_request import ConsumerGroupDescribeRequest
-from ottla.wire.messages.consumer_group_describe_response import ConsumerGroupDescribeResponse
 from ottla.wire.messages.consumer_group_heartbeat_request import ConsumerGroupHeartbeatRequest
 from ottla.wire.messages.delete_groups_request import DeleteGroupsRequest
 from ottla.wire.messages.delete_groups_response import DeletableGroupResult
@@ -95,25 +95,38 @@ def describe(access: Access, request: DescribeGroupsRequest, handle: Handle) -> 
 def consumer_describe(access: Access, request: ConsumerGroupDescribeRequest, handle: Handle) -> Any:
     """Describe on each group, and on every topic that is assigned in it."""
 
-    def refused(group_id: str, denial: Denial) -> consumer_group_describe_response.DescribedGroup:
-        return consumer_group_describe_response.DescribedGroup(
-            group_id=group_id, error_code=denial.code, error_message=denial.message
-        )
+    def topics_of(found: consumer_group_describe_response.DescribedGroup) -> list[str]:
+        return [
+            assigned.topic_name
+            for member in found.members
+            for assigned in (*member.assignment.topic_partitions, *member.target_assignment.topic_partitions)
+        ]
 
-    def refusal(group_id: str) -> consumer_group_describe_response.DescribedGroup | None:
+    return describe_with_topics(access, request, handle, consumer_group_describe_response.DescribedGroup, topics_of)
+
+
+def describe_with_topics(
+    access: Access,
+    request: Any,
+    handle: Handle,
+    described: Callable[..., Any],
+    topics_of: Callable[[Any], Iterable[str]],
+) -> Any:
+    """Describe on each group, and on ``topics_of`` its description, which is a message of the type ``described``."""
+
+    def refused(group_id: str, denial: Denial) -> Any:
+        return described(group_id=group_id, error_code=denial.code, error_message=denial.message)
+
+    def refusal(group_id: str) -> Any:
         denial = access.check(Operation.DESCRIBE, group(group_id))
         return denial and refused(group_id, denial)
 
-    def change(response: ConsumerGroupDescribeResponse) -> None:
+    def change(response: Any) -> None:
         for index, found in enumerate(response.groups):
             found.authorized_operations = access.authorized_operations(
                 found.authorized_operations, group(found.group_id)
             )
-            if not all(
-                access.sees_topic(assigned.topic_name)
-                for member in found.members
-                for assigned in (*member.assignment.topic_partitions, *member.target_assignment.topic_partitions)
-            ):
+            if not all(access.sees_topic(name) for name in topics_of(found)):
                 message = f"{access.context.principal} needs Describe on all topics of the group"
                 denial = Denial(int(ErrorCode.TOPIC_AUTHORIZATION_FAILED), message)
                 response.groups[index] = refused(found.group_id, denial)

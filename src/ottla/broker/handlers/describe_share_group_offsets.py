@@ -1,0 +1,132 @@
+"""DescribeShareGroupOffsets (90), versions 0-1: the start offsets of share groups, and their lag.
+
+Behaviour:
+- Without a list of topics, the answer has all initialized partitions of the group.
+- A partition without state, or one that does not exist, has the start offset -1 and no error.
+
+Versions:
+- v1: the lag (KIP-1226), which counts the offsets below the high watermark that are not acknowledged or archived.
+
+Deviations:
+- A partition whose state cannot be read has that error. Apache Kafka answers as if it had no state.
+"""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from ottla.broker.coordinators.group.coordinator import GroupCoordinator
+from ottla.broker.coordinators.group.end_offsets import EndOffsets
+from ottla.broker.coordinators.group.share_state import ShareGroupState
+from ottla.broker.server.request_context import RequestContext
+from ottla.groups.share.commands import NO_START_OFFSET, PartitionId
+from ottla.metadata.image import ClusterImage
+from ottla.model import TopicPartition, Uuid
+from ottla.shares.state import StateSummary
+from ottla.wire.errors import ErrorCode, KafkaError
+from ottla.wire.messages.describe_share_group_offsets_request import (
+    DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequestGroup,
+)
+from ottla.wire.messages.describe_share_group_offsets_response import (
+    DescribeShareGroupOffsetsResponse,
+    DescribeShareGroupOffsetsResponseGroup,
+    DescribeShareGroupOffsetsResponsePartition,
+    DescribeShareGroupOffsetsResponseTopic,
+)
+
+FIRST_LAG_VERSION: Final = 1
+
+_Wanted: TypeAlias = Sequence[tuple[Uuid, str, Sequence[int]]]
+"""Topic id (zero if the topic does not exist), name and partitions."""
+
+
+class DescribeShareGroupOffsetsHandler(Struct, frozen=True, kw_only=True):
+    """Reads from the group coordinator, the share coordinators and the partition leaders."""
+
+    coordinator: GroupCoordinator
+    state: ShareGroupState
+    end_offsets: EndOffsets
+    image: Callable[[], ClusterImage]
+    is_enabled: Callable[[], bool]
+
+    async def handle(
+        self, context: RequestContext, request: DescribeShareGroupOffsetsRequest
+    ) -> DescribeShareGroupOffsetsResponse:
+        with_lag = context.api_version >= FIRST_LAG_VERSION
+        groups = await asyncio.gather(*(self._describe(group, with_lag=with_lag) for group in request.groups))
+        return DescribeShareGroupOffsetsResponse(groups=groups)
+
+    async def _describe(
+        self, group: DescribeShareGroupOffsetsRequestGroup, *, with_lag: bool
+    ) -> DescribeShareGroupOffsetsResponseGroup:
+        try:
+            wanted = await self._wanted(group)
+        except KafkaError as error:
+            return DescribeShareGroupOffsetsResponseGroup(
+                group_id=group.group_id, error_code=int(error.code), error_message=error.message
+            )
+        existing = self._existing(wanted)
+        summaries = await self.state.summaries(group.group_id, existing)
+        ends = await self.end_offsets.look_up(
+            existing[partition] for partition, summary in summaries.items() if with_lag and _has_lag(summary)
+        )
+        topics = [
+            DescribeShareGroupOffsetsResponseTopic(
+                topic_name=name,
+                topic_id=topic_id,
+                partitions=[
+                    _partition(
+                        index, summaries.get(PartitionId(topic_id, index)), ends.get(TopicPartition(name, index))
+                    )
+                    for index in indexes
+                ],
+            )
+            for topic_id, name, indexes in wanted
+        ]
+        return DescribeShareGroupOffsetsResponseGroup(group_id=group.group_id, topics=topics)
+
+    async def _wanted(self, group: DescribeShareGroupOffsetsRequestGroup) -> _Wanted:
+        if not self.is_enabled():
+            raise KafkaError(ErrorCode.UNSUPPORTED_VERSION)
+        if group.topics is None:
+            initialized: _Wanted = await self.coordinator.ask(
+                group.group_id, lambda shard, _now_ms, _token: shard.share.initialized_partitions(group.group_id)
+            )
+            return initialized
+        wanted = []
+        for requested in group.topics:
+            topic = self.image().topics.get(requested.topic_name)
+            wanted.append((Uuid.ZERO if topic is None else topic.topic_id, requested.topic_name, requested.partitions))
+        return wanted
+
+    def _existing(self, wanted: _Wanted) -> dict[PartitionId, TopicPartition]:
+        topics = self.image().topics_by_id
+        return {
+            PartitionId(topic_id, index): TopicPartition(name, index)
+            for topic_id, name, indexes in wanted
+            for index in indexes
+            if topic_id in topics and 0 <= index < len(topics[topic_id].partitions)
+        }
+
+
+def _has_lag(summary: StateSummary | KafkaError) -> bool:
+    return isinstance(summary, StateSummary) and summary.start_offset >= 0 and summary.delivery_complete_count >= 0
+
+
+def _partition(
+    index: int, summary: StateSummary | KafkaError | None, end_offset: int | KafkaError | None
+) -> DescribeShareGroupOffsetsResponsePartition:
+    result = DescribeShareGroupOffsetsResponsePartition(partition_index=index, start_offset=NO_START_OFFSET)
+    if isinstance(summary, StateSummary):
+        result.start_offset = summary.start_offset
+        result.leader_epoch = summary.leader_epoch
+        if isinstance(end_offset, int):
+            result.lag = max(0, end_offset - summary.start_offset - summary.delivery_complete_count)
+    for error in (summary, end_offset):
+        if isinstance(error, KafkaError):
+            result.error_code = int(error.code)
+            result.error_message = error.message or error.code.description
+    return result
