@@ -110,6 +110,7 @@ class Connection:
     __slots__ = (
         "_admitted_limits",
         "_buffer",
+        "_close_watchers",
         "_closed",
         "_draining",
         "_frame_started_at",
@@ -169,6 +170,7 @@ class Connection:
         self._stream = self._tls or sock
         self._spawn = spawn
         self._on_close = on_close
+        self._close_watchers: tuple[Callable[[], None], ...] = ()
         self._outbox = Outbox(sock, self._tls)
         self._pending: deque[Slot] = deque()
         self._overlapping = NO_API_KEY
@@ -295,6 +297,18 @@ class Connection:
             self._unmute.cancel()
         self._sock.close()
         self._on_close(self)
+        watchers, self._close_watchers = self._close_watchers, ()
+        for watcher in watchers:
+            watcher()
+
+    def watch_close(self, watcher: Callable[[], None]) -> Callable[[], None]:
+        """Call ``watcher`` when the connection closes. Return a function that cancels this."""
+
+        def cancel() -> None:
+            self._close_watchers = tuple(other for other in self._close_watchers if other is not watcher)
+
+        self._close_watchers += (watcher,)
+        return cancel
 
     # -- receiving ---------------------------------------------------------------------------------------------------
 

@@ -69,3 +69,12 @@ def check_pattern(value: str) -> None:
         re.compile(value)
     except re.error as error:
         raise ValueError(f"{value!r} is not a valid regular expression: {error}") from None
+
+
+def iso_duration_seconds(text: str) -> float:
+    """Parse a duration in the form of ISO 8601 and Java: PnDTnHnMn.nS."""
+    found = re.fullmatch(r"P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d*)?)S)?)?", text.upper())
+    if found is None or not any(found.groups()):
+        raise ValueError("expected a duration such as PT1H30M or P7D")
+    days, hours, minutes, seconds = (float(part or 0) for part in found.groups())
+    return ((days * 24 + hours) * 60 + minutes) * 60 + seconds

@@ -89,6 +89,18 @@ class Access(Struct, frozen=True, kw_only=True):
         denial = self.check(operation, topic(known.name))
         return denial and Denial(denial.code, f"{self.context.principal} needs {operation.title} on the topic")
 
+    def topic_reads(self) -> Callable[[str], bool]:
+        """Return a function that authorizes each read of a topic, and audits only the first."""
+        audited: set[str] = set()
+
+        def may_read(name: str) -> bool:
+            if name in audited:
+                return self.allows(Operation.READ, topic(name))
+            audited.add(name)
+            return self.check(Operation.READ, topic(name)) is None
+
+        return may_read
+
     def check_either(self, on_cluster: Operation, operation: Operation, resource: Resource) -> Denial | None:
         """Check an operation that a permission on the cluster allows too."""
         verdict = self._verdict(on_cluster, CLUSTER)

@@ -45,6 +45,8 @@ class NodeMetrics:
             await add_traffic_metrics(exposition, sources.counters, topics)
         if sources.tiered is not None:
             await add_tiering_metrics(exposition, sources.tiered)
+        if sources.shares is not None and sources.shares.delivery is not None:
+            sources.shares.delivery.add_metrics(exposition)
         return exposition.text()
 
     def _add_network(self, exposition: Exposition) -> None:

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from ottla.broker.metrics.counters import BrokerCounters
     from ottla.broker.replicas.hosted_partitions import Partitions
     from ottla.broker.server.authorization import Authorization
+    from ottla.broker.shares.service import Shares
     from ottla.broker.tiered.service import TieredStorage
     from ottla.storage.log_store import LogStore
 
@@ -25,3 +26,4 @@ class MetricSources(Struct, frozen=True):
     partitions: "Partitions | None" = None
     counters: "BrokerCounters | None" = None
     tiered: "TieredStorage | None" = None
+    shares: "Shares | None" = None

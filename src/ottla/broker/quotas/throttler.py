@@ -24,10 +24,22 @@ from ottla.security.quotas.usage import ClientUsage
 from ottla.storage.segments.file_region import FileRegion
 from ottla.wire import encode_segments
 from ottla.wire.apis import ApiKey
+from ottla.wire.codec import Message
 from ottla.wire.messages.fetch_response import FetchResponse
 
 log = get_logger(__name__)
 
+FETCHES: Final = frozenset((ApiKey.FETCH, ApiKey.SHARE_FETCH))
+BETWEEN_BROKERS: Final = frozenset(
+    (
+        ApiKey.WRITE_TXN_MARKERS,
+        ApiKey.INITIALIZE_SHARE_GROUP_STATE,
+        ApiKey.READ_SHARE_GROUP_STATE,
+        ApiKey.WRITE_SHARE_GROUP_STATE,
+        ApiKey.DELETE_SHARE_GROUP_STATE,
+        ApiKey.READ_SHARE_GROUP_STATE_SUMMARY,
+    )
+)
 REPLICA_STATE_FROM: Final = 15
 VERIFICATION_FROM: Final = 4
 """The first version of AddPartitionsToTxn that brokers send instead of clients."""
@@ -83,9 +95,12 @@ class QuotaThrottler:
             return handle(context, request)
         usage, api_key, (size, began_ms) = self._usage, context.header.api_key, arrival
         client = user_of(context.principal), context.client_id
-        fetch_bytes_max = usage.fetch_bytes_max(*client) if api_key == ApiKey.FETCH else None
+        fetch_bytes_max = usage.fetch_bytes_max(*client) if api_key in FETCHES else None
         if fetch_bytes_max is not None:
             request.max_bytes = min(request.max_bytes, fetch_bytes_max)
+            if api_key == ApiKey.SHARE_FETCH and usage.record_share_fetch(*client, 0, began_ms):
+                # Records that are withheld after their acquisition would lose one of their delivery attempts.
+                request.max_records = 0
         result = handle(context, request)
         now_ms = self.now_ms()
         throttle_ms = usage.record_request_time(*client, now_ms - began_ms, now_ms)
@@ -101,13 +116,16 @@ class QuotaThrottler:
         return amend(result, partial(_finish, connection, throttle_ms))
 
     def _finish_fetch(
-        self, context: RequestContext, connection: Connection, throttle_ms: int, response: FetchResponse
+        self, context: RequestContext, connection: Connection, throttle_ms: int, response: Message
     ) -> None:
         size = sum(map(len, encode_segments(response, context.api_version)))
         client = user_of(context.principal), context.client_id
-        may_send, bandwidth_ms = self._usage.record_fetch(*client, size, self.now_ms())
-        if not may_send:
-            _withhold_records(response)
+        if isinstance(response, FetchResponse):
+            may_send, bandwidth_ms = self._usage.record_fetch(*client, size, self.now_ms())
+            if not may_send:
+                _withhold_records(response)
+        else:
+            bandwidth_ms = self._usage.record_share_fetch(*client, size, self.now_ms())
         _finish(connection, max(throttle_ms, bandwidth_ms), response)
 
 
@@ -126,9 +144,7 @@ def _is_from_broker(context: RequestContext, request: Any) -> bool:
     if api_key == ApiKey.FETCH:
         replica_id: int = request.replica_state.replica_id if version >= REPLICA_STATE_FROM else request.replica_id
         return replica_id >= 0
-    return api_key == ApiKey.WRITE_TXN_MARKERS or (
-        api_key == ApiKey.ADD_PARTITIONS_TO_TXN and version >= VERIFICATION_FROM
-    )
+    return api_key in BETWEEN_BROKERS or (api_key == ApiKey.ADD_PARTITIONS_TO_TXN and version >= VERIFICATION_FROM)
 
 
 def _finish(connection: Connection, throttle_ms: int, response: Any) -> None:

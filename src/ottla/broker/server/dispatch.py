@@ -137,6 +137,7 @@ class Dispatch:
             now_ms=self._clock.now_ms(),
             principal=identity.principal,
             token_authenticated=identity.token_authenticated,
+            connection=connection,
         )
         try:
             if throttler is None:

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
+from ottla.net.connection import Connection
 from ottla.security.quotas.entities import user_of
 from ottla.security.quotas.mutations import Mutator
 from ottla.wire.frame import RequestHeader
@@ -21,6 +22,8 @@ class RequestContext(Struct, frozen=True, kw_only=True):
     """True if the principal has logged in with a delegation token."""
     permits_topic: Callable[[str], bool] | None = None
     """Set by the authorization rule for a handler that finds topics which the request does not name."""
+    connection: Connection | None = None
+    """None for a request that another broker has forwarded."""
 
     @property
     def api_version(self) -> int:

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from ottla.broker.coordinators.share.coordinator import ShareCoordinator
     from ottla.broker.coordinators.share.persister import Persister
     from ottla.broker.tiered.service import TieredStorage
+    from ottla.runtime.metrics import Exposition
+    from ottla.shares.state import SharePartitionKey
 
 
 class ShareParts(Struct, frozen=True, kw_only=True):
@@ -47,11 +49,21 @@ class ImageFollower(Protocol):
     def close(self) -> None: ...
 
 
+class DeliveryStatus(Protocol):
+    """The part of ``delivery.service.ShareDelivery`` that monitoring reads."""
+
+    def acquired_count(self, key: "SharePartitionKey") -> int: ...
+
+    def add_metrics(self, exposition: "Exposition") -> None: ...
+
+
 class Shares:
     """Passes changes of the metadata and the node's stop to the parts that have been built."""
 
     def __init__(self, parts: ShareParts) -> None:
         self.parts = parts
+        self.delivery: DeliveryStatus | None = None
+        """Set by the first request of a member for records."""
         self._followers: list[ImageFollower] = []
         self._coordinator: ShareCoordinator | None = None
 

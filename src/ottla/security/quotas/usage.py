@@ -60,6 +60,11 @@ class ClientUsage:
             return False, throttle_ms
         return True, meter.rate.charge(size, meter.per_second, now_ms)
 
+    def record_share_fetch(self, user: str, client_id: str, size: int, now_ms: float) -> int:
+        """Record a response that is sent in any case, because its records are locked. Return the throttle time."""
+        meter = self._meter(CONSUMER_BYTE_RATE, user, client_id, now_ms)
+        return 0 if meter is None else meter.rate.charge(size, meter.per_second, now_ms)
+
     def record_request_time(self, user: str, client_id: str, busy_ms: float, now_ms: float) -> int:
         """Record the time spent on a request. Return the throttle time, which is at most one sample."""
         meter = self._meter(REQUEST_PERCENTAGE, user, client_id, now_ms)

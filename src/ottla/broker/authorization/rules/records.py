@@ -54,15 +54,7 @@ def fetch(access: Access, request: FetchRequest, handle: Handle) -> Any:
     revoked ACL applies at once, also to a waiting fetch, and the id of another client's session gives no access.
     """
     if request.replica_id < 0 and request.replica_state.replica_id < 0:
-        audited: set[str] = set()
-
-        def may_read(name: str) -> bool:
-            if name in audited:
-                return access.allows(Operation.READ, topic(name))
-            audited.add(name)
-            return access.check(Operation.READ, topic(name)) is None
-
-        return handle(request, may_read)
+        return handle(request, access.topic_reads())
     if access.check(Operation.CLUSTER_ACTION, CLUSTER) is None:
         return handle(request)
     if request.session_epoch > 0:

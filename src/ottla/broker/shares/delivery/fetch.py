@@ -1,0 +1,113 @@
+"""Acquire records for one fetch from the partitions of its session, and wait if there are none.
+
+Records are acquired only in the call that answers the fetch, so no lock runs down while a request waits.
+"""
+
+from collections.abc import Callable
+from typing import TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from ottla.broker.replicas.timeouts import Timeouts
+from ottla.broker.shares.delivery.share_partition import Delivery, SharePartition
+from ottla.net.deferred import Deferred
+from ottla.shares.delivery.selection import Demand
+from ottla.shares.delivery.sessions import ShareSession
+from ottla.shares.state import SharePartitionKey
+from ottla.wire.errors import KafkaError
+
+Fetched: TypeAlias = dict[SharePartitionKey, Delivery | KafkaError]
+
+
+class ShareFetchLimits(Struct, frozen=True, kw_only=True):
+    """The limits of a whole request. Its first batch is returned even if it exceeds ``max_bytes``."""
+
+    demand: Demand
+    min_bytes: int
+    max_bytes: int
+    max_wait_ms: int
+
+
+class ShareFetch:
+    """``result`` resolves when there are records or errors, or when the time is over."""
+
+    def __init__(
+        self,
+        session: ShareSession,
+        limits: ShareFetchLimits,
+        find: Callable[[SharePartitionKey], SharePartition],
+        timeouts: Timeouts,
+    ) -> None:
+        """``find`` raises ``KafkaError`` for a partition that the member may not read here. It is called for each
+        attempt, so that a revoked permission also applies to a waiting fetch."""
+        self.result: Deferred[Fetched] = Deferred()
+        self._session = session
+        self._limits = limits
+        self._find = find
+        self._timeouts = timeouts
+        self._fetched: Fetched = {}
+        self._watched: list[SharePartition] = []
+
+    def start(self) -> None:
+        if self._limits.max_wait_ms <= 0 or not self._session.partitions():
+            self._finish()
+            return
+        self.attempt()
+        if not self.result.is_over:
+            self._timeouts.add(self._limits.max_wait_ms, self._finish)
+            self._watched = [self._find(key) for key in self._session.partitions()]
+            for partition in self._watched:
+                partition.add_waiting(self)
+
+    def attempt(self) -> None:
+        """Answer if there are enough records, or an error."""
+        if not self.result.is_over and self._has_min_bytes():
+            self._acquire()
+            if self._fetched:
+                self.answer()
+
+    def fail(self, key: SharePartitionKey, error: KafkaError) -> None:
+        self._fetched[key] = error
+        self.answer()
+
+    def answer(self) -> None:
+        """Answer now, and acquire no more records."""
+        if self.result.is_over:
+            return
+        self._timeouts.discard(self._limits.max_wait_ms, self._finish)
+        for partition in self._watched:
+            partition.discard_waiting(self)
+        self.result.set(self._fetched)
+
+    def _finish(self) -> None:
+        if not self.result.is_over:
+            self._acquire()
+            self.answer()
+
+    def _has_min_bytes(self) -> bool:
+        min_bytes = self._limits.min_bytes
+        if min_bytes <= 1:
+            return True
+        try:
+            return sum(self._find(key).visible_bytes(min_bytes) for key in self._session.partitions()) >= min_bytes
+        except KafkaError:
+            return True  # The acquisition reports the error.
+
+    def _acquire(self) -> None:
+        demand, max_bytes = self._limits.demand, self._limits.max_bytes
+        for key in self._session.partitions():
+            try:
+                delivery = self._find(key).acquire(demand, max_bytes)
+            except KafkaError as error:
+                # The frames of the traceback refer to this object, which would be a reference cycle.
+                self._fetched[key] = error.with_traceback(None)
+                continue
+            if delivery is None:
+                continue
+            self._fetched[key] = delivery
+            self._session.record_served(key)
+            demand = replace(demand, records_max=demand.records_max - delivery.selection.count, is_first=False)
+            max_bytes -= len(delivery.records)
+            if demand.records_max <= 0 or max_bytes <= 0 or delivery.selection.is_exclusive:
+                break
