@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from ottla.client._admin.configs import ConfigChange, ConfigResource, ConfigValue
     from ottla.client._admin.groups import GroupDescription, GroupListing, MemberDescription
     from ottla.client._admin.security import Acl, AclFilter, ScramCredential
+    from ottla.client._admin.share_groups import ShareGroupOffset
     from ottla.client._admin.topics import CreatedTopic, ListedOffset, NewTopic, Reassignment
     from ottla.client._admin.transactions import ProducerState, TransactionDescription, TransactionListing
     from ottla.client._cluster.cluster import (
@@ -130,6 +131,7 @@ __all__ = [
     "ScramCredential",
     "ScramSha256",
     "ScramSha512",
+    "ShareGroupOffset",
     "Tls",
     "TopicMetadata",
     "TopicPartition",
@@ -162,6 +164,7 @@ _MODULES: Final = {
         "GroupListing",
         "MemberDescription",
     ),
+    "ottla.client._admin.share_groups": ("ShareGroupOffset",),
     "ottla.client._admin.transactions": (
         "ProducerState",
         "TransactionDescription",

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from ottla.client._admin.configs import ConfigChange, ConfigResource, ConfigValue, ResourceKind
     from ottla.client._admin.groups import GroupDescription, GroupListing
     from ottla.client._admin.security import Acl, AclFilter, QuotaEntity, ScramCredential, ScramMechanism
+    from ottla.client._admin.share_groups import ShareGroupOffset
     from ottla.client._admin.topics import CreatedTopic, ListedOffset, NewTopic, Reassignment
     from ottla.client._admin.transactions import ProducerState, TransactionDescription, TransactionListing
     from ottla.client._consumer.offset_lookup import OffsetAndMetadata
@@ -292,7 +293,8 @@ class Admin:
         """Return the committed offsets of a group, for all partitions or for these. A partition without an offset is
         left out.
 
-        ``require_stable`` waits for open transactions that commit offsets.
+        ``require_stable`` waits for open transactions that commit offsets. Raises ``KafkaError`` for a share group,
+        which has ``share_group_offsets`` instead.
         """
         from ottla.client._admin.groups import group_offsets
 
@@ -321,6 +323,30 @@ class Admin:
         from ottla.client._admin.groups import delete_group_offsets
 
         return await delete_group_offsets(self._cluster, group, places)
+
+    async def share_group_offsets(
+        self, group: str, partitions: Iterable[TopicPartition] | None = None
+    ) -> "dict[TopicPartition, ShareGroupOffset | KafkaError]":
+        """Return the start offset and the lag of a share group, for all partitions or for these. A partition without a
+        start offset is left out.
+        """
+        from ottla.client._admin.share_groups import share_group_offsets
+
+        return await share_group_offsets(self._cluster, group, partitions)
+
+    async def alter_share_group_offsets(
+        self, group: str, offsets: Mapping[TopicPartition, int]
+    ) -> dict[TopicPartition, KafkaError | None]:
+        """Set start offsets of a share group that has no members. All records from there on are delivered anew."""
+        from ottla.client._admin.share_groups import alter_share_group_offsets
+
+        return await alter_share_group_offsets(self._cluster, group, offsets)
+
+    async def delete_share_group_offsets(self, group: str, topics: Iterable[str]) -> dict[str, KafkaError | None]:
+        """Delete the state of these topics in a share group that has no members."""
+        from ottla.client._admin.share_groups import delete_share_group_offsets
+
+        return await delete_share_group_offsets(self._cluster, group, topics)
 
     async def remove_members(
         self, group: str, *, member_ids: Iterable[str] = (), instance_ids: Iterable[str] = (), reason: str = ""

@@ -14,7 +14,7 @@ from ottla.client._consumer.offset_lookup import OffsetAndMetadata
 from ottla.client._errors import error_of
 from ottla.model import TopicPartition
 from ottla.net.peer import Peer
-from ottla.wire.apis import ApiKey
+from ottla.wire.apis import API_SPECS, ApiKey
 from ottla.wire.codec import Message
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.delete_groups_request import DeleteGroupsRequest
@@ -52,6 +52,13 @@ DELAYED: Final = frozenset({ErrorCode.UNSTABLE_OFFSET_COMMIT})
 NOT_THIS_KIND: Final = frozenset(
     {ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION, ErrorCode.INVALID_GROUP_ID}
 )
+DESCRIBED_BY: Final = {
+    "consumer": ApiKey.CONSUMER_GROUP_DESCRIBE,
+    "classic": ApiKey.DESCRIBE_GROUPS,
+    "share": ApiKey.SHARE_GROUP_DESCRIBE,
+    "streams": ApiKey.STREAMS_GROUP_DESCRIBE,
+}
+"""The request for each type of group, in the order in which they are tried."""
 
 
 class GroupListing(Struct, frozen=True, kw_only=True):
@@ -77,6 +84,12 @@ class MemberDescription(Struct, frozen=True, kw_only=True):
     subscribed_regex: str | None = None
     raw_assignment: bytes = b""
     """In a classic group, the assignment as the leader has encoded it, with the assignor's user data."""
+    process_id: str | None = None
+    """In a streams group, the instance of the application to which the member belongs."""
+    active_tasks: tuple[str, ...] = ()
+    """In a streams group, task ids such as ``0_3``. ``assignment`` has the partitions that these tasks read."""
+    standby_tasks: tuple[str, ...] = ()
+    warmup_tasks: tuple[str, ...] = ()
 
 
 class GroupDescription(Struct, frozen=True, kw_only=True):
@@ -128,7 +141,7 @@ async def describe_groups(cluster: Cluster, names: Iterable[str]) -> dict[str, G
 
 async def delete_groups(cluster: Cluster, names: Iterable[str]) -> dict[str, KafkaError | None]:
     async def delete(name: str) -> KafkaError | None:
-        answer = await _ask(
+        answer = await ask_coordinator(
             cluster, name, ApiKey.DELETE_GROUPS, DeleteGroupsRequest(groups_names=[name]), _first_result
         )
         if isinstance(answer, KafkaError):
@@ -153,7 +166,7 @@ async def group_offsets(
         version = min(peer.version_of(ApiKey.OFFSET_FETCH), BY_NAME_VERSION)
         return _offset_fetch(group_id, topics, version, stable=require_stable), version
 
-    answer = await _ask(cluster, group_id, ApiKey.OFFSET_FETCH, request, _fetch_error, again=DELAYED)
+    answer = await ask_coordinator(cluster, group_id, ApiKey.OFFSET_FETCH, request, _fetch_error, again=DELAYED)
     if isinstance(answer, KafkaError):
         raise answer
     found: dict[TopicPartition, OffsetAndMetadata | KafkaError] = {}
@@ -165,7 +178,16 @@ async def group_offsets(
             found[TopicPartition(topic.name, result.partition_index)] = outcome(
                 result.error_code, None, f"offset of group {group_id!r}", value
             )
+    if not found:
+        await _refuse_share_group(cluster, group_id)
     return found
+
+
+async def _refuse_share_group(cluster: Cluster, group_id: str) -> None:
+    """Raise for a share group. OffsetFetch answers for it as for a consumer group that has read nothing."""
+    if isinstance(await _described_as(cluster, group_id, "share"), GroupDescription):
+        message = f"{_group(group_id)} is a share group, which has no committed offsets: use share_group_offsets()"
+        raise error_of(ErrorCode.GROUP_ID_NOT_FOUND, message)
 
 
 async def alter_group_offsets(
@@ -198,7 +220,7 @@ async def alter_group_offsets(
             version = min(version, RETENTION_VERSION)
         return message, version
 
-    answer = await _ask(cluster, group_id, ApiKey.OFFSET_COMMIT, request, _first_partition)
+    answer = await ask_coordinator(cluster, group_id, ApiKey.OFFSET_COMMIT, request, _first_partition)
     return _by_partition(answer, offsets, f"offsets of group {group_id!r}")
 
 
@@ -211,7 +233,9 @@ async def delete_group_offsets(
         topic = topics.setdefault(partition.topic, OffsetDeleteRequestTopic(name=partition.topic, partitions=[]))
         topic.partitions.append(OffsetDeleteRequestPartition(partition_index=partition.partition))
     request = OffsetDeleteRequest(group_id=group_id, topics=list(topics.values()))
-    answer = await _ask(cluster, group_id, ApiKey.OFFSET_DELETE, request, lambda response: response.error_code)
+    answer = await ask_coordinator(
+        cluster, group_id, ApiKey.OFFSET_DELETE, request, lambda response: response.error_code
+    )
     if not isinstance(answer, KafkaError) and answer.error_code != ErrorCode.NONE:
         answer = error_of(answer.error_code, f"{_group(group_id)}: {ErrorCode.of(answer.error_code).description}")
     return _by_partition(answer, wanted, f"offsets of group {group_id!r}")
@@ -231,7 +255,7 @@ async def remove_members(
                 member.reason = reason
         return LeaveGroupRequest(group_id=group_id, members=members), version
 
-    answer = await _ask(cluster, group_id, ApiKey.LEAVE_GROUP, request, lambda response: response.error_code)
+    answer = await ask_coordinator(cluster, group_id, ApiKey.LEAVE_GROUP, request, lambda response: response.error_code)
     if isinstance(answer, KafkaError):
         if answer.code is ErrorCode.UNSUPPORTED_VERSION and not instance_ids:
             return {member_id: await _remove_alone(cluster, group_id, member_id) for member_id in member_ids}
@@ -253,7 +277,7 @@ async def _remove_alone(cluster: Cluster, group_id: str, member_id: str) -> Kafk
         version = min(peer.version_of(ApiKey.LEAVE_GROUP), MANY_MEMBERS_VERSION - 1)
         return LeaveGroupRequest(group_id=group_id, member_id=member_id), version
 
-    answer = await _ask(cluster, group_id, ApiKey.LEAVE_GROUP, request, lambda response: response.error_code)
+    answer = await ask_coordinator(cluster, group_id, ApiKey.LEAVE_GROUP, request, lambda response: response.error_code)
     if isinstance(answer, KafkaError):
         return answer
     return outcome(answer.error_code, None, f"member {member_id!r}", None)
@@ -270,7 +294,7 @@ async def group_operations(cluster: Cluster, name: str) -> int:
         version = min(peer.version_of(ApiKey.DESCRIBE_GROUPS), 5)
         return DescribeGroupsRequest(groups=[name], include_authorized_operations=True), version
 
-    answer = await _ask(cluster, name, ApiKey.DESCRIBE_GROUPS, request)
+    answer = await ask_coordinator(cluster, name, ApiKey.DESCRIBE_GROUPS, request)
     if not isinstance(answer, KafkaError):
         operations: int = answer[0].groups[0].authorized_operations
         return operations
@@ -280,41 +304,37 @@ async def group_operations(cluster: Cluster, name: str) -> int:
 
 
 async def _described(cluster: Cluster, name: str) -> GroupDescription | KafkaError:
-    """Describe a group: try the newer group protocol first, then share groups, then classic groups."""
-    for api_key, kind in ((ApiKey.CONSUMER_GROUP_DESCRIBE, "consumer"), (ApiKey.SHARE_GROUP_DESCRIBE, "share")):
-        answer = await _ask(cluster, name, api_key, lambda peer, key=api_key: _describe_request(peer, key, name))
-        if isinstance(answer, KafkaError):
-            if answer.code in NOT_THIS_KIND:
-                continue
-            return answer
-        group = answer[0].groups[0]
-        if ErrorCode.of(group.error_code) not in NOT_THIS_KIND:
-            modern = _modern(group, kind, answer[1])
-            return outcome(group.error_code, group.error_message, _group(name), modern)
-    answer = await _ask(
-        cluster, name, ApiKey.DESCRIBE_GROUPS, lambda peer: _describe_request(peer, ApiKey.DESCRIBE_GROUPS, name)
-    )
+    """Describe a group whose type is not known."""
+    refusals: dict[str, KafkaError] = {}
+    for kind in DESCRIBED_BY:
+        described = await _described_as(cluster, name, kind)
+        if not isinstance(described, KafkaError) or described.code not in NOT_THIS_KIND:
+            return described
+        refusals[kind] = described
+    # Every broker knows this type.
+    return refusals["classic"]
+
+
+async def _described_as(cluster: Cluster, name: str, kind: str) -> GroupDescription | KafkaError:
+    api_key = DESCRIBED_BY[kind]
+    # The modules of the newer requests are loaded on demand.
+    request_class: Any = API_SPECS[api_key].load_request()
+    request = DescribeGroupsRequest(groups=[name]) if kind == "classic" else request_class(group_ids=[name])
+    answer = await ask_coordinator(cluster, name, api_key, request)
     if isinstance(answer, KafkaError):
         return answer
-    group = answer[0].groups[0]
-    if group.error_code == ErrorCode.NONE and group.group_state == "Dead":
+    response, coordinator = answer
+    group = response.groups[0]
+    if kind == "streams":
+        described = streams_description(group, coordinator)
+    elif kind != "classic":
+        described = _modern(group, kind, coordinator)
+    elif group.error_code == ErrorCode.NONE and group.group_state == "Dead":
         # Up to version 5, this state means that the group does not exist.
         return error_of(ErrorCode.GROUP_ID_NOT_FOUND, f"{_group(name)} does not exist")
-    return outcome(group.error_code, group.error_message, _group(name), _classic(group, answer[1]))
-
-
-def _describe_request(peer: Peer, api_key: ApiKey, name: str) -> tuple[Message, int]:
-    from ottla.wire.messages.consumer_group_describe_request import (  # noqa: PLC0415 - loaded on demand
-        ConsumerGroupDescribeRequest,
-    )
-    from ottla.wire.messages.share_group_describe_request import ShareGroupDescribeRequest  # noqa: PLC0415 - as above
-
-    version = peer.version_of(api_key)
-    if api_key is ApiKey.DESCRIBE_GROUPS:
-        return DescribeGroupsRequest(groups=[name]), version
-    if api_key is ApiKey.SHARE_GROUP_DESCRIBE:
-        return ShareGroupDescribeRequest(group_ids=[name]), version
-    return ConsumerGroupDescribeRequest(group_ids=[name]), version
+    else:
+        described = _classic(group, coordinator)
+    return outcome(group.error_code, group.error_message, _group(name), described)
 
 
 def _modern(group: Any, kind: str, coordinator: int) -> GroupDescription:
@@ -332,11 +352,15 @@ def _modern(group: Any, kind: str, coordinator: int) -> GroupDescription:
         )
         for member in group.members
     )
+    return _with_epochs(group, kind, coordinator, members)
+
+
+def _with_epochs(group: Any, kind: str, coordinator: int, members: tuple[MemberDescription, ...]) -> GroupDescription:
     return GroupDescription(
         group_id=group.group_id,
         type=kind,
         state=group.group_state,
-        assignor=group.assignor_name,
+        assignor=group.assignor_name or "",
         coordinator=coordinator,
         members=members,
         epoch=group.group_epoch,
@@ -348,6 +372,47 @@ def _partitions_of(assignment: Any) -> tuple[TopicPartition, ...]:
     return tuple(
         TopicPartition(topic.topic_name, number) for topic in assignment.topic_partitions for number in topic.partitions
     )
+
+
+def streams_description(group: Any, coordinator: int) -> GroupDescription:
+    """Return the description of a group in a StreamsGroupDescribe response."""
+    # The subtopologies are null while source topics are missing.
+    subtopologies = [] if group.topology is None else group.topology.subtopologies or []
+    inputs = {
+        part.subtopology_id: [*part.source_topics, *(topic.name for topic in part.repartition_source_topics)]
+        for part in subtopologies
+    }
+
+    def partitions_read(assignment: Any) -> tuple[TopicPartition, ...]:
+        return tuple(
+            TopicPartition(topic, number)
+            for tasks in assignment.active_tasks
+            for topic in inputs.get(tasks.subtopology_id, ())
+            for number in tasks.partitions
+        )
+
+    members = tuple(
+        MemberDescription(
+            member_id=member.member_id,
+            instance_id=member.instance_id,
+            client_id=member.client_id,
+            host=member.client_host,
+            epoch=member.member_epoch,
+            subscribed=tuple(sorted({topic for topics in inputs.values() for topic in topics})),
+            assignment=partitions_read(member.assignment),
+            target_assignment=partitions_read(member.target_assignment),
+            process_id=member.process_id,
+            active_tasks=_task_ids(member.assignment.active_tasks),
+            standby_tasks=_task_ids(member.assignment.standby_tasks),
+            warmup_tasks=_task_ids(member.assignment.warmup_tasks),
+        )
+        for member in group.members
+    )
+    return _with_epochs(group, "streams", coordinator, members)
+
+
+def _task_ids(subtopologies: Iterable[Any]) -> tuple[str, ...]:
+    return tuple(f"{tasks.subtopology_id}_{number}" for tasks in subtopologies for number in tasks.partitions)
 
 
 def _classic(group: Any, coordinator: int) -> GroupDescription:
@@ -422,7 +487,7 @@ def _by_partition(
     }
 
 
-async def _ask(
+async def ask_coordinator(
     cluster: Cluster,
     group_id: str,
     api_key: ApiKey,
@@ -435,7 +500,7 @@ async def _ask(
     the coordinator's node id.
     """
     link = CoordinatorLink(cluster, CoordinatorKind.GROUP, group_id)
-    if api_key in (ApiKey.OFFSET_COMMIT, ApiKey.OFFSET_FETCH):
+    if api_key in (ApiKey.OFFSET_COMMIT, ApiKey.OFFSET_FETCH, ApiKey.SHARE_GROUP_DESCRIBE):
         # Programs that follow a group's progress, such as streams applications, ask several times a second.
         link.reuse_recent_lookup()
     try:

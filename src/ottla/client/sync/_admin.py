@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from ottla.client._admin.configs import ConfigChange, ConfigResource, ConfigValue, ResourceKind
     from ottla.client._admin.groups import GroupDescription, GroupListing
     from ottla.client._admin.security import Acl, AclFilter, QuotaEntity, ScramCredential, ScramMechanism
+    from ottla.client._admin.share_groups import ShareGroupOffset
     from ottla.client._admin.topics import CreatedTopic, ListedOffset, NewTopic, Reassignment
     from ottla.client._admin.transactions import ProducerState, TransactionDescription, TransactionListing
     from ottla.client._cluster.cluster import RecoveryStrategy, TopicMetadata
@@ -222,7 +223,8 @@ class Admin:
         """Return the committed offsets of a group, for all partitions or for these. A partition without an offset is
         left out.
 
-        ``require_stable`` waits for open transactions that commit offsets.
+        ``require_stable`` waits for open transactions that commit offsets. Raises ``KafkaError`` for a share group,
+        which has ``share_group_offsets`` instead.
         """
         return self._portal.run(self._client.group_offsets(group, places, require_stable=require_stable))
 
@@ -241,6 +243,24 @@ class Admin:
     ) -> dict[TopicPartition, KafkaError | None]:
         """Delete a group's committed offsets for partitions of topics to which it does not subscribe."""
         return self._portal.run(self._client.delete_group_offsets(group, places))
+
+    def share_group_offsets(
+        self, group: str, partitions: Iterable[TopicPartition] | None = None
+    ) -> dict[TopicPartition, ShareGroupOffset | KafkaError]:
+        """Return the start offset and the lag of a share group, for all partitions or for these. A partition without a
+        start offset is left out.
+        """
+        return self._portal.run(self._client.share_group_offsets(group, partitions))
+
+    def alter_share_group_offsets(
+        self, group: str, offsets: Mapping[TopicPartition, int]
+    ) -> dict[TopicPartition, KafkaError | None]:
+        """Set start offsets of a share group that has no members. All records from there on are delivered anew."""
+        return self._portal.run(self._client.alter_share_group_offsets(group, offsets))
+
+    def delete_share_group_offsets(self, group: str, topics: Iterable[str]) -> dict[str, KafkaError | None]:
+        """Delete the state of these topics in a share group that has no members."""
+        return self._portal.run(self._client.delete_share_group_offsets(group, topics))
 
     def remove_members(
         self, group: str, *, member_ids: Iterable[str] = (), instance_ids: Iterable[str] = (), reason: str = ""
