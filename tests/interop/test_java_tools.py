@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import re
+from functools import partial
 
 import pytest
+from confluent_kafka import Producer
 
 from harness.clusters import java
 from harness.processes import wait_until
@@ -186,3 +188,39 @@ def _events(printed):
             event = json.loads(line)
             events.setdefault(event["name"], []).append(event)
     return events
+
+
+def test_share_group_command_and_console_share_consumer(run, queue):
+    command = partial(run, "consumer.group.ShareGroupCommand", "--group", queue)
+    command("--reset-offsets", "--topic", queue, "--to-earliest", "--execute")
+    limits = ("--max-messages", "20", "--timeout-ms", "60000")
+    printed = run("consumer.ConsoleShareConsumer", "--topic", queue, "--group", queue, *limits)
+    assert re.findall(r"job-(\d+)", printed) == [str(number) for number in range(20)]
+    assert re.search(rf"{queue}\s+0\s+20\s+0\s", command("--describe"))
+
+
+@pytest.mark.soak
+def test_verifiable_share_consumer_and_the_deletion_of_its_group(run, queue):
+    printed = run(
+        "VerifiableShareConsumer",
+        *("--topic", queue, "--group-id", queue, "--max-messages", "20"),
+        *("--acknowledgement-mode", "sync", "--offset-reset-strategy", "earliest"),
+    )
+    events = [json.loads(line) for line in printed.splitlines() if line.startswith("{")]
+    assert sum(event["count"] for event in events if event["name"] == "offsets_acknowledged" and event["success"]) == 20
+
+    command = partial(run, "consumer.group.ShareGroupCommand")
+    assert re.search(rf"{queue}\s+Empty", command("--list", "--state"))
+    assert "Successful" in command("--delete-offsets", "--group", queue, "--topic", queue)
+    assert "was successful" in command("--delete", "--group", queue)
+    assert queue not in command("--list")
+
+
+@pytest.fixture
+def queue(cluster, topic):
+    """A topic with 20 records in one partition."""
+    producer = Producer({"bootstrap.servers": cluster.bootstrap})
+    for number in range(20):
+        producer.produce(topic, f"job-{number}", partition=0)
+    assert producer.flush(60) == 0
+    return topic

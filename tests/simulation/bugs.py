@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from msgspec import Struct
+from msgspec.structs import replace
 
 
 class Bug(Struct, frozen=True, kw_only=True):
@@ -22,17 +23,19 @@ class Bug(Struct, frozen=True, kw_only=True):
 
 
 BUGS: dict[str, Bug] = {}
+SHARE_BUGS: dict[str, Bug] = {}
+"""Bugs that only a run with a share group finds. Their ``assertion`` is that of a client."""
 GONE = frozenset({"wrong-answer", "went-back", "inconsistent-offsets", "lost-write"})
 """Records that were acknowledged or read, and are not there or not the same afterwards."""
 
 
 def bug(
-    *faults: str, rules: frozenset[str] = GONE, assertion: str = "none", nodes: int = 3
+    *faults: str, rules: frozenset[str] = GONE, assertion: str = "none", nodes: int = 3, table: dict[str, Bug] = BUGS
 ) -> Callable[[Callable[..., None]], None]:
     """Add a bug to the table, under its name with dashes."""
 
     def add(plant: Callable[[pytest.MonkeyPatch], None]) -> None:
-        BUGS[plant.__name__.replace("_", "-")] = Bug(
+        table[plant.__name__.replace("_", "-")] = Bug(
             plant=plant, faults=faults, nodes=nodes, rules=rules, assertion=assertion
         )
 
@@ -87,3 +90,24 @@ def lead_without_a_majority(patch: pytest.MonkeyPatch) -> None:
     from ottla.quorum.voters import VoterSet
 
     patch.setattr(VoterSet, "majority", property(lambda _: 1))
+
+
+@bug("kill", "power", assertion="delivered again after its acknowledgement", table=SHARE_BUGS)
+def forget_share_state_batches(patch: pytest.MonkeyPatch) -> None:
+    """A new leader of a share partition knows the start offset, but not the acknowledgements above it."""
+    from ottla.broker.coordinators.share.persister import Persister
+
+    read = Persister.read
+
+    async def read_without_batches(self: Persister, key: Any, *, leader_epoch: int) -> Any:
+        return replace(await read(self, key, leader_epoch=leader_epoch), batches=())
+
+    patch.setattr(Persister, "read", read_without_batches)
+
+
+@bug("kill", nodes=1, assertion="never accepted", table=SHARE_BUGS)
+def skip_the_first_shared_record(patch: pytest.MonkeyPatch) -> None:
+    """A new share partition starts at offset 1."""
+    from ottla.groups.share import state_changes
+
+    patch.setattr(state_changes, "NO_START_OFFSET", 1)

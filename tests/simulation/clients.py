@@ -39,6 +39,8 @@ from harness.raw import (
     produce_body,
     string,
 )
+from ottla.wire import decode, encode
+from ottla.wire.apis import API_SPECS
 
 if TYPE_CHECKING:
     from simulation.network import SocketModule
@@ -122,6 +124,12 @@ class Wire(asyncio.Protocol):
     async def request(self, api_key: int, version: int, body: bytes) -> Reader:
         """Send a request and return its answer. Raises ``Lost``."""
         return await answer(self.send(api_key, version, body))
+
+    async def call(self, request: Any, version: int) -> Any:
+        """Send a generated message and return the decoded response. Raises ``Lost``."""
+        header_tags = b"\0" if version >= request.FLEXIBLE_FROM else b""
+        body = await self.request(request.API_KEY, version, header_tags + encode(request, version))
+        return decode(API_SPECS[request.API_KEY].load_response(), body.buffer[len(header_tags) :], version)
 
     def close(self) -> None:
         self._transport.abort()
@@ -220,7 +228,7 @@ class Client:
         while not self.done():
             wire = None
             try:
-                wire = await self.stage.connect_to_leader(self.key, self.dice)
+                wire = await self.connect()
                 await self.session(wire)
             except ProtocolFailure as failure:
                 if failure.code not in RETRIABLE:
@@ -234,6 +242,9 @@ class Client:
             await asyncio.sleep(PAUSE_SECONDS * self.dice.random() * 2)
         self.history.mark(RUN, ENDS, worker=self.name)
         self.ended = True
+
+    async def connect(self) -> Wire:
+        return await self.stage.connect_to_leader(self.key, self.dice)
 
     def done(self) -> bool:
         return self.enough

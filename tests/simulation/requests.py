@@ -7,8 +7,6 @@ from contextlib import contextmanager
 from typing import Any, TypeVar
 
 from harness.raw import build_batch
-from ottla.wire import decode, encode
-from ottla.wire.apis import API_SPECS
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.create_topics_request import CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest
 from ottla.wire.messages.metadata_request import MetadataRequest, MetadataRequestTopic
@@ -47,7 +45,7 @@ class Requests:
         async def main() -> Any:
             wire = await self.connect(machine)
             try:
-                return await call(wire, request, version)
+                return await wire.call(request, version)
             finally:
                 wire.close()
 
@@ -76,12 +74,6 @@ def requests_to(cluster: Cluster) -> Iterator[Requests]:
         yield requests
     finally:
         requests.process.kill()
-
-
-async def call(wire: Wire, request: Any, version: int) -> Any:
-    """Return the response to a request. The version must be one without tagged fields."""
-    body = await wire.request(request.API_KEY, version, encode(request, version))
-    return decode(API_SPECS[request.API_KEY].load_response(), body.buffer, version)
 
 
 def metadata_request(topic: str) -> MetadataRequest:

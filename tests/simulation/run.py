@@ -21,6 +21,7 @@ from simulation.faults import FAULTS, Nemesis
 from simulation.machines import CLIENT_PORT, Machine, host_of
 from simulation.network import Network, SocketModule
 from simulation.seams import installed
+from simulation.share_group import SHARE_CONFIG, ShareGroup
 from simulation.world import Process, World, quiet_memory
 
 TOPIC = "chaos-log"
@@ -44,6 +45,8 @@ class Plan(Struct, frozen=True, kw_only=True):
     config: dict[str, str] = {}
     one_host: bool = False
     """The nodes share a host, as under `ottla start --brokers`: a power cut hits all of them."""
+    share_group: bool = False
+    """A share group consumes the topic too."""
 
 
 class Outcome(Struct, frozen=True, kw_only=True):
@@ -68,6 +71,7 @@ class Outcome(Struct, frozen=True, kw_only=True):
             plan = self.plan
             options = f"--seed {plan.seed} --nodes {plan.nodes} --min-isr {plan.min_isr} --seconds {plan.seconds:g}"
             options += " --one-host" if plan.one_host else ""
+            options += " --share-group" if plan.share_group else ""
             faults = ",".join(plan.faults) or "none"
             lines.append(f"  again        python -m tests.simulation {options} --faults {faults}")
         return "\n".join(lines)
@@ -106,8 +110,9 @@ def run(plan: Plan, path: Path | None = None, *, log: bool = False) -> Outcome:
 class _Run:
     def __init__(self, plan: Plan, world: World, network: Network, history: History) -> None:
         self.plan, self.world, self.network, self.history = plan, world, network, history
+        config = {**SHARE_CONFIG, **plan.config} if plan.share_group else plan.config
         self.machines = [
-            Machine(world, network, node_id, voters=plan.nodes, config=dict(plan.config))
+            Machine(world, network, node_id, voters=plan.nodes, config=dict(config))
             for node_id in range(1, plan.nodes + 1)
         ]
         self.stage = Stage(
@@ -119,6 +124,7 @@ class _Run:
             values={},
         )
         self.clients = Process(world, "clients", CLIENT_HOST)
+        self.share_group = ShareGroup(self.stage) if plan.share_group else None
 
     def carry_out(self) -> None:
         """Run all phases, as far as they succeed."""
@@ -159,6 +165,15 @@ class _Run:
         for client in clients:
             self.clients.start(client.run)
 
+    def _complete(self, client: Client, complaint: str) -> bool:
+        self._start_clients([client])
+        return self._wait(DRAIN_SECONDS, lambda: client.ended, complaint)
+
+    def _stop(self, clients: Sequence[Client]) -> bool:
+        for client in clients:
+            client.enough = True
+        return self._wait(DRAIN_SECONDS, lambda: all(client.ended for client in clients), "clients get no answer")
+
     def _create_topic(self) -> bool:
         done: list[bool] = []
 
@@ -185,6 +200,8 @@ class _Run:
         return self._wait(START_SECONDS, lambda: bool(done), "the topic was not created")
 
     def _load(self) -> list[Client]:
+        if self.share_group is not None and self._complete(self.share_group.setup, "the share group is not configured"):
+            self._start_clients(self.share_group.consumers)
         keys = self.history.header.keys
         # Two for each partition: logs that diverge then have different records at the same offsets.
         workers: list[Client] = [Producer(self.stage, f"producer-{key}-{one}", key) for key in keys for one in (1, 2)]
@@ -196,9 +213,10 @@ class _Run:
         """Let all clients finish, and read everything once more."""
         if not self._wait(START_SECONDS, self._all_serve, "a node does not come back"):
             return
-        for worker in workers:
-            worker.enough = True
-        if not self._wait(DRAIN_SECONDS, lambda: all(worker.ended for worker in workers), "clients get no answer"):
+        if not self._stop(workers):
+            return
+        group = self.share_group
+        if group and not (self._complete(group.audit, "the share group keeps a lag") and self._stop(group.consumers)):
             return
         self.history.mark(RUN, "end")
         self.history.mark(RUN, "caught-up")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from functools import partial
 from typing import Any
 
 import pytest
@@ -16,7 +15,7 @@ from ottla.wire.messages.create_topics_request import CreatableReplicaAssignment
 from ottla.wire.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
 from simulation.cluster import running
-from simulation.requests import call, requests_to
+from simulation.requests import requests_to
 
 Call = Callable[[Any, int], Awaitable[Any]]
 
@@ -30,7 +29,8 @@ def with_client(scenario: Callable[[Call], Awaitable[None]]) -> None:
     with running(0) as cluster, requests_to(cluster) as client:
 
         async def main() -> None:
-            await scenario(partial(call, await client.connect(cluster.only_broker)))
+            wire = await client.connect(cluster.only_broker)
+            await scenario(wire.call)
 
         client.run(main)
 

@@ -14,7 +14,7 @@ from ottla.wire.messages.fetch_request import FetchPartition, FetchRequest, Fetc
 from simulation.cluster import Cluster, running
 from simulation.machines import CLIENT_PORT, Machine
 from simulation.network import Conditions
-from simulation.requests import Requests, call, produce_error, produce_request, requests_to
+from simulation.requests import Requests, produce_error, produce_request, requests_to
 
 seeds = pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 15))])
 
@@ -36,7 +36,7 @@ def start_load(cluster: Cluster, client: Requests, leader: Machine) -> list[floa
         wire = await client.connect(leader)
         while True:
             began = cluster.world.now
-            assert produce_error(await call(wire, produce_request("orders", acks=-1), 8)) is ErrorCode.NONE
+            assert produce_error(await wire.call(produce_request("orders", acks=-1), 8)) is ErrorCode.NONE
             latencies.append(cluster.world.now - began)
             await asyncio.sleep(PRODUCE_PAUSE_SECONDS)
 

@@ -17,7 +17,7 @@ from ottla.wire.messages.list_offsets_request import ListOffsetsPartition, ListO
 from ottla.wire.messages.offset_fetch_request import OffsetFetchRequest
 from simulation.cluster import HEARTBEAT_SECONDS, SESSION_SECONDS, Cluster, running
 from simulation.machines import CLIENT_PORT, CONTROLLER_PORT, Machine
-from simulation.requests import Requests, call, metadata_request, requests_to
+from simulation.requests import Requests, metadata_request, requests_to
 
 seeds = pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 15))])
 
@@ -141,7 +141,7 @@ def test_only_a_connection_that_was_told_of_no_leader_is_closed() -> None:
 
         async def is_closed_after_asking_for(topic: str) -> bool:
             wire = await client.connect(victim)
-            await call(wire, metadata_request(topic), 7)
+            await wire.call(metadata_request(topic), 7)
             await asyncio.sleep(2)
             return wire.lost
 

@@ -251,7 +251,14 @@ class Node:
         if self.tiered is not None:
             self.tiered.start()
         sources = MetricSources(
-            self._driver, self._listeners, self._store, authorization, self.partitions, self._counters, self.tiered
+            self._driver,
+            self._listeners,
+            self._store,
+            authorization,
+            self.partitions,
+            self._counters,
+            self.tiered,
+            self._shares,
         )
         self.metrics.start(self._supervisor, sources)
 

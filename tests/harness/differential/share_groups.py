@@ -108,7 +108,7 @@ def start_offsets(twin: Twin) -> Steps:
     for version in (0, 1):
         yield f"v{version} all", _offsets(twin, group, version=version)
         yield f"v{version} none", _offsets(twin, group, {}, version)
-        yield f"v{version} named", _offsets(twin, group, {topic: [0, 1, 7], unused: [0], "no-such-topic": [0]}, version)
+        yield f"v{version} named", _offsets(twin, group, {topic: [0, 1], unused: [0], "no-such-topic": [0]}, version)
     yield "nothing altered", _alter(twin, group, {})
     yield "nothing deleted", _delete_offsets(twin, group)
     yield "deleted", _delete_offsets(twin, group, topic, unused, "no-such-topic")

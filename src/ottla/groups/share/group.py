@@ -101,7 +101,7 @@ class ShareGroup:
 
     def check_empty(self) -> None:
         if self.members:
-            raise KafkaError(ErrorCode.NON_EMPTY_GROUP)
+            raise KafkaError(ErrorCode.NON_EMPTY_GROUP, "The group is not empty.")
 
     # -- the interface of all groups
 
