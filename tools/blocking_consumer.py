@@ -1,6 +1,6 @@
-"""The methods of `ottla.client.sync.Consumer` that `generate_sync_client.py` cannot derive.
+"""The methods of the blocking `Consumer` and `ShareConsumer` that `generate_sync_client.py` cannot derive.
 
-Calls that return records or close the consumer use `RecordCalls`, because they can call a rebalance listener.
+Calls that return records or close a `Consumer` use `RecordCalls`, because they can call a rebalance listener.
 """
 
 CONSUMER = {
@@ -39,5 +39,24 @@ def poll(BLOCK_PARAMETERS) -> list[RecordBatch]:
 def get_many(BLOCK_PARAMETERS) -> list[ConsumerRecord[KeyT, ValueT]]:
     BLOCK_DOCUMENTATION
     return self._records.run(self._client.get_many(BLOCK_ARGUMENTS))
+""",
+}
+
+SHARE_CONSUMER = {
+    "run": """
+def run(BLOCK_PARAMETERS) -> None:
+    BLOCK_DOCUMENTATION
+    run_in_threads(self._portal, self._client, BLOCK_ARGUMENTS)
+""",
+    "__aiter__": """
+def __iter__(self) -> Iterator[ShareRecord[KeyT, ValueT]]:
+    BLOCK_DOCUMENTATION
+    while True:
+        yield self._portal.run(self._client._next_record(), interrupted=self._client._release_unseen)
+""",
+    "get_many": """
+def get_many(BLOCK_PARAMETERS) -> list[ShareRecord[KeyT, ValueT]]:
+    BLOCK_DOCUMENTATION
+    return self._portal.run(self._client.get_many(BLOCK_ARGUMENTS), interrupted=self._client._release_unseen)
 """,
 }

@@ -1,4 +1,4 @@
-"""Writes `src/ottla/client/sync/`: the blocking forms of Producer, Consumer and Admin, from the asynchronous ones.
+"""Writes `src/ottla/client/sync/`: the blocking forms of the clients, from the asynchronous ones.
 
 Each method gets a blocking one with the same name and parameters, which runs the coroutine in the client's own thread.
 Asynchronous iterators and context managers become ordinary ones. Methods that cannot be derived are written by hand, in
@@ -15,18 +15,28 @@ import subprocess
 import sys
 from pathlib import Path
 
-from blocking_consumer import CONSUMER
+from blocking_consumer import CONSUMER, SHARE_CONSUMER
 from blocking_producer import PRODUCER
 
 ROOT = Path(__file__).resolve().parent.parent
 CLIENT = ROOT / "src" / "ottla" / "client"
 TARGET = CLIENT / "sync"
-CLASSES = {"Producer": "_producer", "Consumer": "_consumer", "Admin": "_admin"}
-SOURCES = {"_producer": "_producer.producer", "_consumer": "_consumer.consumer", "_admin": "_admin.admin"}
+CLASSES = {"Producer": "_producer", "Consumer": "_consumer", "ShareConsumer": "_share", "Admin": "_admin"}
+SOURCES = {
+    "_producer": "_producer.producer",
+    "_consumer": "_consumer.consumer",
+    "_share": "_share.consumer",
+    "_admin": "_admin.admin",
+}
 """For each generated module, its asynchronous original below ``ottla.client``."""
 RENAMED = {"__aenter__": "__enter__", "__aexit__": "__exit__"}
 
-OVERRIDES: dict[str, dict[str, str]] = {"Producer": PRODUCER, "Consumer": CONSUMER, "Admin": {}}
+OVERRIDES: dict[str, dict[str, str]] = {
+    "Producer": PRODUCER,
+    "Consumer": CONSUMER,
+    "ShareConsumer": SHARE_CONSUMER,
+    "Admin": {},
+}
 
 
 def main() -> int:
@@ -153,7 +163,8 @@ def _parameters(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
             and isinstance(argument.annotation.value, str)
         ):
             argument.annotation = ast.parse(argument.annotation.value, mode="eval").body
-    return ast.unparse(node.args)
+    # The callbacks of a blocking client are plain functions.
+    return ast.unparse(node.args).replace("Awaitable[object]", "object")
 
 
 def _arguments(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
@@ -196,6 +207,7 @@ def _imports(text: str, source: ast.Module, module: str) -> str:
         "SendQueue",
         "RecordCalls",
         "given",
+        "run_in_threads",
         "contextmanager",
         f"{own} as Asynchronous{own}",
     } | _at_definition(text)
@@ -214,6 +226,7 @@ _MACHINERY = {
     "SendQueue": "ottla.client.sync._send_queue",
     "RecordCalls": "ottla.client.sync._record_calls",
     "given": "ottla.client.sync._portal",
+    "run_in_threads": "ottla.client.sync._handler_threads",
     "Future": "concurrent.futures",
     "Iterator": "collections.abc",
     "contextmanager": "contextlib",

@@ -14,6 +14,7 @@ from harness.clusters import make_node
 from harness.credentials import MODULE, UNSECURED_TOKENS, Authority
 from harness.credentials import unsigned_token as token
 from harness.processes import free_port
+from harness.work_queues import WorkQueue
 from ottla.client import (
     Admin,
     AuthenticationError,
@@ -227,3 +228,12 @@ def test_kafkas_own_names(secured: Secured, run: Run) -> None:
             Producer.from_config({**native, "linger.msec": 1})
 
     run(main())
+
+
+def test_a_share_consumer_keeps_its_records_when_its_login_expires(secured: Secured) -> None:
+    queue = WorkQueue(secured.address("PLAIN"), [0])
+    queue.bootstrap = secured.address("SHORT")
+    with queue.blocking_consumer(sasl=Plain("alice", 'se"cret')) as consumer:
+        consumer.get_many(seconds=60)
+        time.sleep(2.1)
+        assert list(consumer.commit().values()) == [[0]]

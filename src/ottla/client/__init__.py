@@ -64,11 +64,14 @@ if TYPE_CHECKING:
     from ottla.client._producer.record import ProducerInterceptor, ProducerRecord
     from ottla.client._producer.transactions import GroupMetadata
     from ottla.client._security.sasl import OAuthBearer, Plain, ScramSha256, ScramSha512, Tls
+    from ottla.client._share.consumer import ShareConsumer
+    from ottla.client._share.records import AcknowledgementError, RejectRecord, ShareRecord
     from ottla.model import TopicPartition
     from ottla.model.murmur2 import murmur2
     from ottla.net.peer import PeerLost, PeerTimeout
 
 __all__ = [
+    "AcknowledgementError",
     "Acl",
     "AclFilter",
     "Admin",
@@ -126,12 +129,15 @@ __all__ = [
     "RecordBatch",
     "RecordMetadata",
     "RecordTooLargeError",
+    "RejectRecord",
     "RetriableError",
     "SchemaUnavailableError",
     "ScramCredential",
     "ScramSha256",
     "ScramSha512",
+    "ShareConsumer",
     "ShareGroupOffset",
+    "ShareRecord",
     "Tls",
     "TopicMetadata",
     "TopicPartition",
@@ -225,6 +231,8 @@ _MODULES: Final = {
     "ottla.client._producer.transactions": ("GroupMetadata",),
     "ottla.client._consumer.interceptors": ("ConsumerInterceptor",),
     "ottla.client._consumer.offset_lookup": ("OffsetAndMetadata",),
+    "ottla.client._share.consumer": ("ShareConsumer",),
+    "ottla.client._share.records": ("AcknowledgementError", "RejectRecord", "ShareRecord"),
     "ottla.model": ("TopicPartition",),
     "ottla.net.peer": ("PeerLost", "PeerTimeout"),
 }

@@ -329,6 +329,17 @@ class Cluster:
         broker = self._metadata.brokers.get(node_id)
         return None if broker is None else self._connections.usable((broker.host, broker.port))
 
+    def connected_peers(self) -> list[Peer]:
+        """Return the open main connections, including those to bootstrap addresses."""
+        return list(self._connections.connected().values())
+
+    async def reauthenticate(self, peer: Peer) -> None:
+        """Log in again on an idle connection that cannot be replaced, because the broker keeps state for it (KIP-368).
+
+        Raises ``PeerLost`` and ``KafkaError``.
+        """
+        await self._connections.reauthenticate(peer)
+
     async def ask_any(
         self, api_key: ApiKey, request: Message | Callable[[int], Message], *, seconds: float | None = None
     ) -> Any:

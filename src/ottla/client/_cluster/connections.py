@@ -144,6 +144,13 @@ class Connections:
             opening = self._opening[*address, name] = SingleFlight(partial(self._add, address, name))
         return await opening.result()
 
+    async def reauthenticate(self, peer: Peer) -> None:
+        """Log in again on a connection without pending requests."""
+        authenticate = None if self._credentials is None else self._credentials.authenticate
+        assert authenticate is not None, "only a login expires"
+        valid_seconds = await authenticate(peer)
+        peer.renew_at = asyncio.get_running_loop().time() + valid_seconds if valid_seconds > 0 else None
+
     async def _add(self, address: Address, name: str) -> Peer:
         try:
             peer = await self._attempt(address, name)

@@ -5,7 +5,6 @@ argument are of two kinds. The first are settings whose absence no program could
 between tries). Of the second only some values are supported; their function refuses the others with the reason.
 """
 
-import re
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 from math import inf
@@ -13,7 +12,14 @@ from struct import Struct
 from typing import Any, Final, NamedTuple
 
 from ottla.client._config.validation import INT_MAX, OFFSET_RESETS
-from ottla.settings.values import normalized, parse_boolean, parse_integer, parse_list, parse_number
+from ottla.settings.values import (
+    iso_duration_seconds,
+    normalized,
+    parse_boolean,
+    parse_integer,
+    parse_list,
+    parse_number,
+)
 
 Read = Callable[[Any], Any]
 
@@ -69,17 +75,8 @@ def _acks(value: Any) -> Any:
 def _offset_reset(value: Any) -> Any:
     text = normalized(value)
     if text.startswith("by_duration:"):
-        return _duration(text.removeprefix("by_duration:").upper())
+        return timedelta(seconds=iso_duration_seconds(text.removeprefix("by_duration:").upper()))
     return OFFSET_RESETS.get(text, text)
-
-
-def _duration(text: str) -> timedelta:
-    """Read a duration in the form of ISO 8601 and Java: PnDTnHnMn.nS."""
-    found = re.fullmatch(r"P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d*)?)S)?)?", text)
-    if found is None or not any(found.groups()):
-        raise ValueError("expected a duration such as PT1H30M or P7D")
-    days, hours, minutes, seconds = (float(part or 0) for part in found.groups())
-    return timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
 
 
 def _last(class_name: Any) -> str:
@@ -305,6 +302,46 @@ CONSUMER: Final[dict[str, Key]] = {
     **_callbacks("records are fetched by iterating, poll() or get_many()", ("consume_cb",)),
     **_callbacks("pass the listener argument", ("rebalance_cb",)),
     **_callbacks("commit() raises errors", ("on_commit", "offset_commit_cb")),
+}
+
+
+def _of_share_group(name: str) -> Key:
+    return Key(None, only(f"this is a setting of the whole share group: pass group_config={{{name!r}: ...}}"))
+
+
+def _as_for_consumers(key_names: str) -> dict[str, Key]:
+    return {name: CONSUMER[name] for name in key_names.split()}
+
+
+_MOVED_TO_GROUP: Final = ("auto.offset.reset", "isolation.level", "session.timeout.ms", "heartbeat.interval.ms")
+_OF_SHARE_GROUP: Final = (
+    *(f"share.{name}" for name in _MOVED_TO_GROUP),
+    *("share.record.lock.duration.ms", "share.delivery.count.limit", "share.partition.max.record.locks"),
+    *("share.renew.acknowledge.enable", "share.assignment.interval.ms"),
+    *("errors.deadletterqueue.topic.name", "errors.deadletterqueue.copy.record.enable"),
+)
+
+SHARE_CONSUMER: Final[dict[str, Key]] = {
+    **COMMON,
+    **_METADATA_AGE,
+    **_as_for_consumers("group.id client.rack key.deserializer value.deserializer check.crcs default.api.timeout.ms"),
+    **_as_for_consumers("fetch.min.bytes fetch.max.bytes fetch.max.wait.ms fetch.wait.max.ms"),
+    **_as_for_consumers("max.poll.records max.poll.interval.ms"),
+    **_keys("acknowledgement_mode", normalized, "share.acknowledgement.mode"),
+    **_keys("acquire_mode", normalized, "share.acquire.mode"),
+    **{name: _of_share_group(f"share.{name}") for name in _MOVED_TO_GROUP},
+    **{name: _of_share_group(name) for name in _OF_SHARE_GROUP},
+    **_keys(
+        None,
+        only("a share consumer acknowledges records: set share.acknowledgement.mode"),
+        *("enable.auto.commit", "enable.auto.offset.store"),
+    ),
+    **_keys(
+        None,
+        only("share consumers do not support it"),
+        *("group.instance.id", "group.protocol", "group.remote.assignor", "partition.assignment.strategy"),
+        "interceptor.classes",
+    ),
 }
 
 ADMIN: Final[dict[str, Key]] = {

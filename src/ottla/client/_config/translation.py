@@ -13,7 +13,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final, Literal
 
-from ottla.client._config.keys import ADMIN, COMPANIONS, CONSUMER, PRODUCER
+from ottla.client._config.keys import ADMIN, COMPANIONS, CONSUMER, PRODUCER, SHARE_CONSUMER
 from ottla.client._config.security import SUGGESTED, concerns_security, security_options, without_effect
 from ottla.client._config.validation import INT_MAX, fault_of
 from ottla.client._errors import ConfigError
@@ -23,9 +23,9 @@ logger: Final = logging.getLogger("ottla.client")
 
 Dialect = Literal["java", "librdkafka"]
 """The client for which a configuration was written."""
-Kind = Literal["producer", "consumer", "admin"]
+Kind = Literal["producer", "consumer", "share consumer", "admin"]
 
-_TABLES: Final = {"producer": PRODUCER, "consumer": CONSUMER, "admin": ADMIN}
+_TABLES: Final = {"producer": PRODUCER, "consumer": CONSUMER, "share consumer": SHARE_CONSUMER, "admin": ADMIN}
 _STRONGER: Final = frozenset({"socket.timeout.ms", "topic.metadata.refresh.interval.ms"})
 """Settings of librdkafka that take precedence over the Java setting for the same argument."""
 _JAVA_ONLY: Final = ("sasl.jaas.config", "ssl.truststore.", "ssl.keystore.key", "ssl.keystore.type")
@@ -80,6 +80,8 @@ def client_options(kind: Kind, config: Mapping[str, Any], dialect: Dialect | Non
             return producer_options(config, dialect)
         case "consumer":
             return consumer_options(config, dialect)
+        case "share consumer":
+            return _options(_cleaned(config), kind)
         case "admin":
             return admin_options(config)
 
@@ -199,7 +201,7 @@ def _translated(config: Mapping[str, Any], kind: Kind) -> dict[str, Any]:
 
 def _is_of_others(name: str) -> bool:
     """Return True if a setting belongs to any kind of client, or to a tool that uses the same files."""
-    return any(name in table for table in _TABLES.values()) or name.startswith(COMPANIONS)
+    return any(name in table for table in (PRODUCER, CONSUMER, ADMIN)) or name.startswith(COMPANIONS)
 
 
 def _unknown(name: str) -> str:

@@ -36,6 +36,20 @@ def check_consumer_options(arguments: Mapping[str, Any]) -> None:
         raise ConfigError("group_instance_id needs a group")
 
 
+def check_share_consumer_options(arguments: Mapping[str, Any]) -> None:
+    """Check the arguments of a ``ShareConsumer`` by name; other names are ignored. Raises ``ConfigError``."""
+    _check(arguments)
+    if arguments["group"] is None:
+        raise ConfigError("a share consumer needs a group (group.id)")
+    if not arguments["topics"]:
+        raise ConfigError("a share consumer needs at least one topic: pass topics=[...]")
+
+
+def check_worker_options(arguments: Mapping[str, Any]) -> None:
+    """Check the arguments of ``ShareConsumer.run`` by name; other names are ignored. Raises ``ConfigError``."""
+    _check(arguments)
+
+
 def check_admin_options(arguments: Mapping[str, Any]) -> None:
     """Check the arguments of an ``Admin`` by name; other names are ignored. Raises ``ConfigError``."""
     _check(arguments)
@@ -138,6 +152,12 @@ def _offset_reset(value: Any) -> str | None:
     if isinstance(value, timedelta):
         return None if value >= timedelta(0) else "the duration must not be negative"
     return _RESET_NAMES(value)
+
+
+def _group_config(value: Any) -> str | None:
+    if isinstance(value, Mapping) and all(isinstance(setting, str | int) for setting in value.values()):
+        return None
+    return "expected a dictionary of strings, integers and booleans"
 
 
 def _acks(value: Any) -> str | None:
@@ -257,4 +277,11 @@ _RULES: Final[Mapping[str, Rule]] = {
     "key_deserializer": _or_none(_serializer),
     "value_deserializer": _or_none(_serializer),
     "client_rack": _text,
+    # Share consumer
+    "acknowledgement_mode": _one_of("implicit", "explicit"),
+    "acquire_mode": _one_of("batch_optimized", "record_limit"),
+    "group_config": _or_none(_group_config),
+    "handler": _function,
+    "concurrency": _COUNT,
+    "stop_timeout_ms": _number(0, inf),
 }

@@ -81,6 +81,7 @@ class DeserializationError(KafkaError):
 
     The consumer hands out the records before this one first. It stays at this record, and raises the error again, until
     the program seeks past it: ``consumer.seek({TopicPartition(error.topic, error.partition): error.offset + 1})``.
+    A share consumer releases the record instead, and continues.
     """
 
     def __init__(
@@ -121,7 +122,9 @@ class HeaderDeserializer(Protocol):
         ...
 
 
-def record_maker(key: Deserialize | None, value: Deserialize | None) -> Callable[..., ConsumerRecord]:
+def record_maker(
+    key: Deserialize | None, value: Deserialize | None, *, can_seek: bool = True
+) -> Callable[..., ConsumerRecord]:
     """Return the function that makes a record from its fields. That function raises ``DeserializationError`` and
     ``SchemaUnavailableError``."""
     if key is None and value is None:
@@ -147,10 +150,9 @@ def record_maker(key: Deserialize | None, value: Deserialize | None) -> Callable
                 unavailable = SchemaUnavailableError(ErrorCode.NETWORK_EXCEPTION, message, **where)
                 unavailable.fetch = fetch
                 raise unavailable from error
-            message = (
-                f"cannot deserialize the {part} of {topic}-{partition} at offset {offset}: {error!r}; to skip the "
-                f"record, seek to offset {offset + 1}"
-            )
+            message = f"cannot deserialize the {part} of {topic}-{partition} at offset {offset}: {error!r}"
+            if can_seek:
+                message += f"; to skip the record, seek to offset {offset + 1}"
             raise DeserializationError(ErrorCode.INVALID_RECORD, message, **where) from error
         return ConsumerRecord(topic, partition, offset, timestamp, raw_key, raw_value, *more)
 

@@ -16,10 +16,11 @@ if TYPE_CHECKING:
     from ottla.client.sync._admin import Admin
     from ottla.client.sync._consumer import Consumer
     from ottla.client.sync._producer import Producer
+    from ottla.client.sync._share import ShareConsumer
 
-__all__ = ["Admin", "Consumer", "Producer"]
+__all__ = ["Admin", "Consumer", "Producer", "ShareConsumer"]
 
-_MODULES: Final = {"Admin": "_admin", "Consumer": "_consumer", "Producer": "_producer"}
+_MODULES: Final = {"Admin": "_admin", "Consumer": "_consumer", "Producer": "_producer", "ShareConsumer": "_share"}
 
 
 def __getattr__(name: str) -> Any:

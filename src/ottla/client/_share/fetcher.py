@@ -1,0 +1,210 @@
+"""Routes the assigned partitions to a share session for each leader, and divides the program's demand among them.
+
+Nothing is fetched ahead: an acquired record is withheld from the other members, and uses up a delivery attempt. A quota
+is granted only for the demand that the buffer and the other quotas do not cover.
+"""
+
+import asyncio
+from collections import defaultdict, deque
+from collections.abc import Iterable, Sequence
+from math import ceil, inf
+
+from ottla.client._cluster.cluster import Cluster
+from ottla.client._cluster.retry import is_retriable, request_backoff
+from ottla.client._config.validation import INT_MAX
+from ottla.client._errors import KafkaTimeoutError
+from ottla.client._share.ledger import Ack, AckType, Ledger, Lock, TopicIdPartition
+from ottla.client._share.membership import Assignment
+from ottla.client._share.outcomes import Outcomes
+from ottla.client._share.records import ShareRecord
+from ottla.client._share.requests import ShareSettings
+from ottla.client._share.session import ShareSession
+from ottla.runtime.futures import wait_for
+from ottla.wire.errors import ErrorCode, KafkaError
+
+
+class ShareFetcher:
+    """The sessions of one member, and the records that they have acquired and the program has not taken."""
+
+    def __init__(self, cluster: Cluster, settings: ShareSettings, *, record_limit: bool) -> None:
+        self.cluster = cluster
+        self.settings = settings
+        self.record_limit = record_limit
+        self.buffer: deque[tuple[Lock, ShareRecord]] = deque()
+        self.outcomes = Outcomes(settings.group_id)
+        self.active_at = -inf
+        """When the program last asked for records, on the loop's clock; infinite while a worker runs."""
+        self._assignment: Assignment = frozenset()
+        self._sessions: dict[int, ShareSession] = {}
+        """By node id. The session that has waited longest for a quota comes first."""
+        self._demand = 0
+        self._error: KafkaError | None = None
+        self._failure: Exception | None = None
+        self._changed = asyncio.Event()
+        self._reroute = asyncio.Event()
+        self._stale = asyncio.Event()
+        self._closing = False
+        cluster.listeners.append(self._reroute.set)
+
+    async def run(self) -> None:
+        """Run the sessions until they have ended after ``close``."""
+        async with asyncio.TaskGroup() as tasks:
+            refreshing = tasks.create_task(self._keep_metadata_fresh(), name="share metadata")
+            while not self._closing:
+                self._reroute.clear()
+                self._route(tasks)
+                await self._reroute.wait()
+            refreshing.cancel()
+
+    def close(self) -> None:
+        self._closing = True
+        self._reroute.set()
+        for session in self._sessions.values():
+            session.close()
+
+    def assign(self, assignment: Assignment) -> None:
+        """Fetch from these partitions. Records that were acquired from others can still be acknowledged."""
+        self._assignment = assignment
+        self._reroute.set()
+
+    def assigned(self) -> list[TopicIdPartition]:
+        """Return the assigned partitions whose topics are known."""
+        return [
+            TopicIdPartition(topic_id, topic.name, number)
+            for topic_id, number in self._assignment
+            if (topic := self.cluster.topic_by_id(topic_id)) is not None
+        ]
+
+    # For the program
+
+    def want(self, count: int) -> None:
+        """Fetch until the buffer has ``count`` records."""
+        self._demand = min(count, INT_MAX)
+        self.distribute_demand()
+
+    def lock_seconds(self) -> float | None:
+        ledgers = [session.ledger for session in self._sessions.values()]
+        return min((ledger.lock_seconds for ledger in ledgers if ledger.holds_locks), default=None)
+
+    def is_lost(self, lock: Lock) -> bool:
+        """Return True if the broker is known to have taken a record back."""
+        return lock.lost is not None or not self._sessions[lock.node_id].connected
+
+    def acknowledge(self, lock: Lock, type_: AckType) -> None:
+        session = self._sessions[lock.node_id]
+        session.ledger.acknowledge(lock, type_)
+        session.wake.set()
+
+    async def flush(self) -> list[Ack]:
+        """Wait for the acknowledgements that have no outcome yet, and return them. Raises ``KafkaTimeoutError``."""
+        acks = [ack for session in self._sessions.values() for ack in session.ledger.unanswered()]
+        try:
+            async with asyncio.timeout(self.settings.api_seconds):
+                for ack in acks:
+                    while not ack.done:
+                        await self.wait_changed()
+        except TimeoutError:
+            message = "acknowledgements were not answered within default_api_timeout_ms"
+            raise KafkaTimeoutError(ErrorCode.REQUEST_TIMED_OUT, message) from None
+        return acks
+
+    async def wait_changed(self, seconds: float = inf) -> None:
+        """Wait for records, outcomes, an error or another ``notify``, at most for ``seconds``."""
+        if seconds == inf:
+            await self._changed.wait()
+        else:
+            await wait_for(self._changed, seconds)
+
+    def notify(self) -> None:
+        self._changed.set()
+        self._changed.clear()
+
+    def fail(self, failure: Exception) -> None:
+        """Make every later ``raise_errors`` raise."""
+        self._failure = self._failure or failure
+        self.notify()
+
+    def raise_errors(self) -> None:
+        if self._failure is not None:
+            raise self._failure.with_traceback(None)
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
+
+    # For the sessions
+
+    def may_long_poll(self) -> bool:
+        """Return True if a waiting fetch would hold up neither an acknowledgement nor the fetch of another leader."""
+        sessions = self._sessions.values()
+        if any(session.ledger.holds_locks for session in sessions):
+            return False
+        return self._leader_count() <= max(self._demand, 1)
+
+    def may_renew(self) -> bool:
+        """Return False if the program seems to be stuck, so that other members get its buffered records."""
+        return asyncio.get_running_loop().time() - self.active_at < self.settings.poll_interval_seconds
+
+    def distribute_demand(self) -> None:
+        """Grant quotas in turn, so that a leader with a backlog cannot starve the others."""
+        uncovered = self._demand - len(self.buffer) - sum(session.quota for session in self._sessions.values())
+        for node_id, session in list(self._sessions.items()):
+            if uncovered > 0 and session.can_fetch:
+                without_quota = sum(1 for other in self._sessions.values() if other.partitions and not other.quota)
+                session.quota = ceil(uncovered / without_quota)
+                session.wake.set()
+                uncovered -= session.quota
+                self._sessions[node_id] = self._sessions.pop(node_id)
+
+    def deliver(self, records: Iterable[tuple[Lock, ShareRecord]]) -> None:
+        """Add records to the buffer. That ends the demand, until the program has seen them."""
+        self.buffer.extend(records)
+        self._demand = 0
+        self.notify()
+
+    def report(self, error: KafkaError) -> None:
+        """Make the next ``raise_errors`` raise."""
+        self._error = error
+        self._demand = 0
+        self.notify()
+
+    def refresh_metadata(self) -> None:
+        self._stale.set()
+
+    # Routing
+
+    def _leader_count(self) -> int:
+        return sum(1 for session in self._sessions.values() if session.partitions)
+
+    def _route(self, tasks: asyncio.TaskGroup) -> None:
+        by_leader = defaultdict(list)
+        for partition in self.assigned():
+            leader = self.cluster.leader(partition.by_name)
+            if leader >= 0:
+                by_leader[leader].append(partition)
+        if sum(map(len, by_leader.values())) < len(self._assignment):
+            self.refresh_metadata()
+        for node_id in by_leader.keys() - self._sessions.keys():
+            self._sessions[node_id] = ShareSession(self, node_id, Ledger(node_id, self._record_outcomes))
+            tasks.create_task(self._sessions[node_id].run(), name=f"share session {node_id}")
+        for node_id, session in self._sessions.items():
+            session.partitions = frozenset(by_leader[node_id])
+        self.distribute_demand()
+
+    def _record_outcomes(self, acks: Sequence[Ack]) -> None:
+        self.outcomes.record(acks)
+        self.notify()
+
+    async def _keep_metadata_fresh(self) -> None:
+        backoff = request_backoff(self.cluster.rng, initial=0.1)
+        while True:
+            await wait_for(self._stale, self.settings.metadata_seconds)
+            self._stale.clear()
+            try:
+                await self.cluster.refresh(self.settings.topics)
+            except (ConnectionError, KafkaError) as error:
+                self._stale.set()
+                if isinstance(error, KafkaError) and not is_retriable(error):
+                    self.report(error)
+            await asyncio.sleep(backoff.next_seconds())
+            if not self._stale.is_set():
+                backoff.reset()

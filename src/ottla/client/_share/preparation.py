@@ -1,0 +1,100 @@
+"""What a share consumer does before it joins: it checks the cluster, and applies the group's settings.
+
+The first fetch from a partition fixes where the group starts, so ``share.auto.offset.reset`` must be in place by then.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Final
+
+from ottla.client._admin.configs import NUMBERS, ConfigResource, alter_configs, describe_configs
+from ottla.client._admin.routing import ask_every_broker, only
+from ottla.client._admin.share_groups import share_group_offsets
+from ottla.client._cluster.cluster import Cluster
+from ottla.client._cluster.outage_log import logger
+from ottla.client._cluster.retry import Retries
+from ottla.client._errors import AuthorizationError, error_of
+from ottla.client._share.membership import NO_SHARE_GROUPS
+from ottla.client._share.requests import RENEW_VERSION, ShareSettings
+from ottla.settings.values import normalized
+from ottla.wire.apis import ApiKey
+from ottla.wire.errors import ErrorCode, KafkaError
+from ottla.wire.messages.describe_configs_request import DescribeConfigsRequest, DescribeConfigsResource
+
+OFFSET_RESET: Final = "share.auto.offset.reset"
+ADVICE_SECONDS: Final = 10.0
+"""How long the start may wait for requests that only serve a warning."""
+
+
+def require_support(cluster: Cluster, *, record_limit: bool) -> None:
+    """Raise ``UnsupportedError`` if a connected broker lacks what the consumer needs."""
+    for peer in cluster.connected_peers():
+        if not peer.speaks(ApiKey.SHARE_FETCH):
+            raise error_of(ErrorCode.UNSUPPORTED_VERSION, NO_SHARE_GROUPS)
+        if record_limit and peer.version_of(ApiKey.SHARE_FETCH) < RENEW_VERSION:
+            message = "acquire_mode='record_limit' and run() need Apache Kafka 4.2 or newer"
+            raise error_of(ErrorCode.UNSUPPORTED_VERSION, message)
+
+
+async def configure_group(cluster: Cluster, settings: ShareSettings, config: Mapping[str, str | int | bool]) -> None:
+    """Give the group these settings unless it has them, and wait until the brokers know them. Raises ``KafkaError``."""
+    resource = ConfigResource("group", settings.group_id)
+    wanted = {name: value.strip() if isinstance(value, str) else normalized(value) for name, value in config.items()}
+    tries = Retries(cluster, settings.api_seconds, initial=0.02)
+    altered = False
+    while not tries.over:
+        with suppress(ConnectionError):
+            if await _brokers_have(cluster, settings.group_id, wanted, exactly=not altered):
+                return
+            if not altered:
+                error = (await alter_configs(cluster, {resource: wanted}, validate_only=False))[resource]
+                if isinstance(error, AuthorizationError):
+                    needs = f"this client's user needs AlterConfigs on Group:{settings.group_id}"
+                    raise error_of(error.code, f"group_config: not authorized; {needs}")
+                if error is not None and not error.retriable:
+                    raise error_of(error.code, f"group_config: {error.message}")
+                altered = error is None
+        await tries.pause()
+    raise error_of(ErrorCode.REQUEST_TIMED_OUT, "group_config was not applied within default_api_timeout_ms")
+
+
+async def _brokers_have(cluster: Cluster, group_id: str, wanted: Mapping[str, str], *, exactly: bool) -> bool:
+    """Return True if all reachable brokers report these values. Unless ``exactly``, they may differ in case."""
+    resource = DescribeConfigsResource(
+        resource_type=NUMBERS["group"], resource_name=group_id, configuration_keys=list(wanted)
+    )
+    answers = await ask_every_broker(cluster, ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest(resources=[resource]))
+    reported = [
+        {entry.name: entry.value for entry in answer.results[0].configs}
+        for answer in answers.values()
+        if not isinstance(answer, ConnectionError)
+    ]
+    form = str if exactly else normalized
+    return bool(reported) and all(
+        form(values.get(name)) == form(value) for values in reported for name, value in wanted.items()
+    )
+
+
+async def warn_of_default_start(cluster: Cluster, settings: ShareSettings) -> None:
+    """Log a warning if the group is about to skip a topic's records only because that is the default."""
+    resource = ConfigResource("group", settings.group_id)
+    try:
+        async with asyncio.timeout(ADVICE_SECONDS):
+            with suppress(AuthorizationError):
+                described = await describe_configs(cluster, [resource], names=[OFFSET_RESET], documentation=False)
+                if any(value.source_name == "group" for value in only(described, resource)):
+                    return
+            started = {partition.topic for partition in await share_group_offsets(cluster, settings.group_id, None)}
+    except (TimeoutError, ConnectionError, KafkaError) as error:
+        logger.debug("share group %s: cannot tell where it starts: %s", settings.group_id, error)
+        return
+    for topic in settings.topics:
+        if topic not in started:
+            logger.warning(
+                "share group %(group)s is new to topic %(topic)s, and by default skips all records written before its "
+                "first fetch. To choose, create groups with group_config={'share.auto.offset.reset': 'earliest'} or "
+                "'latest'. To get the skipped records, stop the members and run: "
+                "ottla group reset %(group)s --topic %(topic)s --to earliest",
+                {"group": settings.group_id, "topic": topic},
+            )

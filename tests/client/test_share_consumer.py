@@ -1,0 +1,376 @@
+"""The share consumer, its worker and the administration of share groups, behind a proxy that can break connections."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import signal
+import subprocess
+import sys
+import threading
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from typing import Any
+
+import pytest
+
+from harness import clusters, seeds
+from harness.processes import free_port
+from harness.proxy import Proxy
+from harness.work_queues import LOCK_MS, WorkQueue, take, until, values
+from ottla.client import (
+    AcknowledgementError,
+    DeserializationError,
+    ErrorCode,
+    GroupDescription,
+    KafkaError,
+    RejectRecord,
+    ShareGroupOffset,
+    TopicPartition,
+    sync,
+)
+
+Run = Callable[[Awaitable[Any]], Any]
+DELIVERY_LIMIT = 5
+
+
+@pytest.fixture(scope="module")
+def proxy(cluster_kind: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proxy]:
+    port = free_port()
+    with Proxy(port, seed=seeds.seed()) as proxy:
+        config = {
+            "advertised.listeners": f"PLAINTEXT://127.0.0.1:{proxy.port}",
+            "group.share.min.record.lock.duration.ms": "1000",
+            "group.share.min.heartbeat.interval.ms": "300",
+            "group.share.heartbeat.interval.ms": "300",
+            "group.share.assignment.interval.ms": "0",
+            "share.coordinator.state.topic.num.partitions": "2",
+            "offsets.topic.num.partitions": "2",
+            "transaction.state.log.num.partitions": "1",
+        }
+        node = clusters.make_node(cluster_kind, tmp_path_factory.mktemp("share") / "data", port=port, config=config)
+        node.start()
+        try:
+            yield proxy
+        finally:
+            node.kill()
+
+
+@pytest.fixture
+def bootstrap(proxy: Proxy) -> str:
+    return f"127.0.0.1:{proxy.port}"
+
+
+# Acknowledgements
+
+
+def test_only_released_records_come_back(bootstrap: str, run: Run) -> None:
+    queue = WorkQueue(bootstrap, range(4))
+
+    async def main() -> None:
+        async with queue.consumer(acknowledgement_mode="explicit") as consumer:
+            accepted, released, rejected, renewed = await take(consumer, 4)
+            consumer.acknowledge(accepted)
+            consumer.acknowledge(released, "release")
+            consumer.acknowledge(rejected, "reject")
+            consumer.acknowledge(renewed, "renew")
+            with pytest.raises(ValueError, match="acknowledged already"):
+                consumer.acknowledge(released)
+            assert await consumer.commit() == {TopicPartition(queue.topic, 0): [0, 1, 2]}
+            assert await consumer.commit() == {}
+            assert consumer.acquisition_lock_timeout_ms == 30_000
+            assert [(again.value, again.delivery_count) for again in await take(consumer, 1)] == [(1, 2)]
+        async with queue.consumer() as successor:
+            assert values(await take(successor, 2)) == [1, 3]
+
+    run(main())
+    assert queue.lag() == 0
+
+
+@pytest.mark.parametrize(("fails", "first_left"), [(True, 3), (False, 4)])
+def test_the_last_record_is_accepted_only_without_an_exception(
+    bootstrap: str, run: Run, fails: bool, first_left: int
+) -> None:
+    queue = WorkQueue(bootstrap, range(10))
+    with suppress(LookupError), queue.blocking_consumer() as consumer:
+        next(record for record in consumer if record.value == 3)
+        if fails:
+            raise LookupError
+
+    async def rest() -> list[int]:
+        async with queue.consumer() as successor:
+            return values(await take(successor, 10 - first_left))
+
+    assert queue.lag() == 10 - first_left
+    assert run(rest()) == list(range(first_left, 10))
+
+
+def test_a_commit_reports_an_expired_lock(bootstrap: str, run: Run) -> None:
+    queue = WorkQueue(bootstrap, [0])
+    queue.group_config[LOCK_MS] = 1000
+
+    async def main() -> None:
+        async with queue.consumer() as slow, queue.consumer() as other:
+            await take(slow, 1)
+            await take(other, 1)
+            with pytest.raises(AcknowledgementError) as raised:
+                await slow.commit()
+            assert raised.value.confirmed == {}
+            assert raised.value.failed[TopicPartition(queue.topic, 0)][0].code is ErrorCode.INVALID_RECORD_STATE
+
+    run(main())
+
+
+@pytest.mark.parametrize("isolation", ["read_committed", "read_uncommitted"])
+def test_transaction_markers_are_passed_over(bootstrap: str, run: Run, isolation: str) -> None:
+    queue = WorkQueue(bootstrap)
+    queue.group_config["share.isolation.level"] = isolation
+    with sync.Producer(bootstrap, transactional_id=queue.group, compression="gzip") as producer:
+        for number in range(5):
+            with suppress(LookupError), producer.transaction():
+                producer.send(queue.topic, b"%d" % number)
+                if number % 2:
+                    raise LookupError
+    queue.send([6])
+    seen = []
+
+    async def handle(record: Any) -> None:
+        seen.append(record.value)
+
+    run(work_off(queue, handle, workers=1, concurrency=2))
+    assert sorted(seen) == ([0, 2, 4, 6] if isolation == "read_committed" else [0, 1, 2, 3, 4, 6])
+
+
+def test_an_unreadable_record_is_released_unless_the_deserializer_rejects_it(bootstrap: str) -> None:
+    queue = WorkQueue(bootstrap, range(5))
+
+    def deserialize(data: bytes) -> int:
+        if data in (b"1", b"3"):
+            raise ValueError if data == b"1" else RejectRecord
+        return int(data)
+
+    seen: list[int] = []
+    unreadable: list[int] = []
+    with queue.blocking_consumer(value_deserializer=deserialize) as consumer:
+        while len(unreadable) < DELIVERY_LIMIT or len(seen) < 3:
+            try:
+                seen += values(consumer.get_many())
+            except DeserializationError as error:
+                unreadable.append(error.offset)
+    assert seen == [0, 2, 4]
+    assert unreadable == [1] * DELIVERY_LIMIT
+    assert queue.lag() == 0
+
+
+def test_broken_connections_lose_no_record_and_undo_no_confirmation(bootstrap: str, proxy: Proxy, run: Run) -> None:
+    count = 600
+    queue = WorkQueue(bootstrap, range(count), partitions=3)
+    # Fewer faults than attempts. A broker may acquire records for a dead connection, which wait for their lock.
+    queue.group_config |= {"share.delivery.count.limit": 10, LOCK_MS: 3000}
+    dice = random.Random(seeds.seed())
+    faults = set(dice.sample(range(count), 6))
+    seen: set[int] = set()
+    confirmed: set[tuple[int, int]] = set()
+    failures = []
+
+    async def consume(consumer: Any) -> None:
+        while True:
+            known = set(confirmed)
+            for record in await consumer.get_many(dice.randint(1, 20), None):
+                assert (record.partition, record.offset) not in known
+                if record.value in faults - seen:
+                    proxy.reset()
+                seen.add(record.value)
+            try:
+                offsets = await consumer.commit()
+            except AcknowledgementError as error:
+                failures.append(error)
+                offsets = error.confirmed
+            confirmed.update((partition.partition, offset) for partition in offsets for offset in offsets[partition])
+
+    async def main() -> None:
+        first, second = (queue.consumer(acquire_mode="record_limit") for _ in range(2))
+        async with first, second, asyncio.TaskGroup() as tasks:
+            consuming = [tasks.create_task(consume(consumer)) for consumer in (first, second)]
+            await until(lambda: len(seen) == count)
+            await queue.drained()
+            for task in consuming:
+                task.cancel()
+
+    run(main())
+    assert failures
+    assert len(confirmed) > count / 2
+
+
+# The worker
+
+
+async def work_off(
+    queue: WorkQueue, handler: Callable[[Any], Awaitable[None]], *, workers: int, **options: Any
+) -> None:
+    async def work(consumer: Any) -> None:
+        async with consumer:
+            await consumer.run(handler, retry_backoff_ms=1, **options)
+
+    consumers = [queue.consumer() for _ in range(workers)]
+    async with asyncio.TaskGroup() as tasks:
+        for consumer in consumers:
+            tasks.create_task(work(consumer))
+        await queue.drained()
+        for consumer in consumers:
+            consumer.stop()
+
+
+@pytest.mark.parametrize("seed", seeds.several(2))
+def test_workers_deliver_each_record_as_often_as_its_handler_asks(
+    bootstrap: str, run: Run, seed: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    dice = random.Random(seed)
+    failures = dice.choices([0, 1, 2, DELIVERY_LIMIT], [40, 4, 2, 1], k=400)
+    rejected = set(dice.sample(range(len(failures)), 20))
+    queue = WorkQueue(bootstrap, range(len(failures)), partitions=dice.randint(2, 5))
+    deliveries = defaultdict(list)
+
+    async def handle(record: Any) -> None:
+        deliveries[record.value].append(record.delivery_count)
+        await asyncio.sleep(dice.choice([0, 0, 0.002, 0.03]))
+        if record.delivery_count <= failures[record.value]:
+            raise LookupError("planned")
+        if record.value in rejected:
+            raise RejectRecord("planned")
+
+    run(work_off(queue, handle, workers=3, concurrency=dice.randint(3, 9)))
+    attempts = [min(count + 1, DELIVERY_LIMIT) for count in failures]
+    assert deliveries == {number: list(range(1, count + 1)) for number, count in enumerate(attempts)}
+    assert caplog.text.count("LookupError: planned") == sum(failures)
+
+
+def test_a_busy_worker_keeps_its_locks_and_leaves_the_rest_to_others(bootstrap: str, run: Run) -> None:
+    queue = WorkQueue(bootstrap, range(20))
+    queue.group_config[LOCK_MS] = 4000
+    started = []
+    finish = asyncio.Event()
+
+    async def handle(record: Any) -> None:
+        started.append(record.value)
+        await finish.wait()
+
+    async def main() -> None:
+        async with queue.consumer() as busy, queue.consumer(acknowledgement_mode="explicit") as other:
+            working = asyncio.create_task(busy.run(handle, concurrency=3))
+            await until(lambda: len(started) == 3)
+            rest = await take(other, 17)
+            assert [(record.value, record.delivery_count) for record in rest] == [(n, 1) for n in range(3, 20)]
+            # These locks are younger than the worker's, and expire.
+            assert values(await take(other, 17)) == values(rest)
+            assert await busy.commit() == {}
+            busy.stop()
+            finish.set()
+            await working
+            assert await busy.commit() == {TopicPartition(queue.topic, 0): [0, 1, 2]}
+
+    run(main())
+    assert started == [0, 1, 2]
+
+
+def test_ctrl_c_lets_the_threads_of_a_blocking_worker_finish(bootstrap: str) -> None:
+    queue = WorkQueue(bootstrap, range(10))
+    program = f"""
+import signal, threading
+from ottla.client.sync import ShareConsumer
+signal.signal(signal.SIGINT, signal.default_int_handler)
+together = threading.Barrier(4, action=lambda: signal.pthread_kill(threading.main_thread().ident, signal.SIGINT))
+def handle(record):
+    together.wait()
+    consumer._portal.run(consumer._client._stopping.wait())
+options = dict(group={queue.group!r}, topics=[{queue.topic!r}], group_config={queue.group_config})
+with ShareConsumer({bootstrap!r}, **options) as consumer:
+    consumer.run(handle, concurrency=4)
+"""
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=90, check=False)
+    assert ended.returncode == -signal.SIGINT, ended.stderr
+    assert queue.lag() == 6
+
+
+def test_a_blocking_handler_can_fail_and_exit(bootstrap: str) -> None:
+    queue = WorkQueue(bootstrap, range(3))
+    calls: Counter[int] = Counter()
+
+    def handle(record: Any) -> None:
+        assert threading.current_thread().name.startswith("ottla handler")
+        calls[record.value] += 1
+        if calls == {0: 1}:
+            raise StopIteration
+        if record.value == 2 and calls[0] == 2:
+            sys.exit(3)
+        if record.value == 2:
+            raise LookupError
+
+    with queue.blocking_consumer() as consumer:
+        with pytest.raises(TypeError, match="plain function"):
+            consumer.run(asyncio.sleep)  # type: ignore[arg-type]  # the mistake under test
+        with pytest.raises(SystemExit, match="3"):
+            consumer.run(handle, concurrency=1, retry_backoff_ms=50)
+    assert queue.lag() == 1
+
+
+# The group
+
+
+def test_a_new_group_warns_that_it_skips_records_and_can_be_reset(
+    bootstrap: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = WorkQueue(bootstrap, range(5))
+    partition = TopicPartition(queue.topic, 0)
+    with sync.Admin(bootstrap) as admin:
+        with queue.blocking_consumer(group_config=None) as consumer:
+            assert "share.auto.offset.reset" in caplog.text
+            while not (records := consumer.get_many(seconds=0.2)):
+                queue.send([99])
+            assert set(values(records)) == {99}
+            described = admin.describe_groups([queue.group])[queue.group]
+            assert isinstance(described, GroupDescription)
+            assert described.type == "share"
+            assert set(described.members[0].assignment) == consumer.assignment() == {partition}
+            assert "NON_EMPTY_GROUP" in str(admin.alter_share_group_offsets(queue.group, {partition: 2})[partition])
+            assert "NON_EMPTY_GROUP" in str(admin.delete_share_group_offsets(queue.group, [queue.topic])[queue.topic])
+
+        assert admin.alter_share_group_offsets(queue.group, {partition: 2}) == {partition: None}
+        offset = admin.share_group_offsets(queue.group, [partition])[partition]
+        assert isinstance(offset, ShareGroupOffset)
+        assert offset.start_offset == 2
+        caplog.clear()
+        with queue.blocking_consumer(group_config=None) as consumer:
+            assert values(consumer.get_many(1, 60)) == [2]
+        assert "share.auto.offset.reset" not in caplog.text
+
+        with pytest.raises(KafkaError, match="is a share group"):
+            admin.group_offsets(queue.group)
+        assert admin.alter_group_offsets(queue.group, {partition: 0})[partition] is not None
+        assert admin.delete_group_offsets(queue.group, [partition])[partition] is not None
+        assert admin.delete_share_group_offsets(queue.group, [queue.topic]) == {queue.topic: None}
+        assert admin.share_group_offsets(queue.group) == {}
+
+
+def test_a_topic_may_be_created_later_and_again(bootstrap: str) -> None:
+    queue = WorkQueue(bootstrap)
+    queue.topic += "-later"
+    with sync.Admin(bootstrap) as admin, queue.blocking_consumer() as consumer:
+        for number in range(2):
+            admin.create_topic(queue.topic, partitions=1)
+            queue.send([number])
+            assert values(consumer.get_many(seconds=60)) == [number]
+            assert consumer.commit() == {TopicPartition(queue.topic, 0): [0]}
+            admin.delete_topics([queue.topic])
+
+
+def test_the_start_fails_for_a_wrong_setting_or_type_of_group(bootstrap: str) -> None:
+    queue = WorkQueue(bootstrap)
+    misconfigured = queue.blocking_consumer(group_config={"share.auto.offset.reset": "first"})
+    with pytest.raises(KafkaError, match=r"group_config: .*first"), misconfigured:
+        pass
+    with sync.Admin(bootstrap) as admin:
+        admin.alter_group_offsets(queue.group, {TopicPartition(queue.topic, 0): 0})
+    with pytest.raises(KafkaError, match="another type"), queue.blocking_consumer():
+        pass
