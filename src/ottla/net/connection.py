@@ -231,6 +231,11 @@ class Connection:
         """True if a request has not been answered, or a response has not been sent."""
         return bool(self._pending) or self._outbox.queued_bytes > 0
 
+    @property
+    def has_hung_up(self) -> bool:
+        """True if the broker has ended the connection for a reason of its own, such as its stop."""
+        return self._hung_up
+
     def overdue(self, now: float) -> str | None:
         """Return the reason if the connection has exceeded a time limit and must be closed, else None."""
         if self.pending_since is not None and now - self.pending_since > self.limits.frame_seconds_max:

@@ -3,14 +3,17 @@
 Behaviour:
 - Epoch 0 opens a share session and -1 closes it. Other requests name only changes of the session's partitions.
 - The acknowledgements are committed first. Then the request waits for records, for at most a minute.
-- The response has the partitions with records, errors or acknowledgements.
+- The response has the partitions with records, errors or acknowledgements. The first of a session has all.
 - If the broker has no room for a session, the error comes after ``max_wait_ms``, because clients retry at once.
 
 Versions:
 - v2: ``share_acquire_mode`` 1 makes ``max_records`` a strict limit (KIP-1206). A request with ``is_renew_ack`` may
   renew locks, and acquires nothing (KIP-1222).
 
-Deviations: transaction markers and the gaps between batches are archived by the broker, not acquired.
+Deviations:
+- Transaction markers and the gaps between batches are archived by the broker, not acquired.
+- The deleted records of a batch that begins below the start of the log are not acquired.
+- With ``max_bytes`` 0 the response has one batch, as for Fetch.
 """
 
 import asyncio
@@ -87,7 +90,8 @@ class ShareFetchHandler(Struct, frozen=True, kw_only=True):
         response: Deferred[ShareFetchResponse],
         acknowledged: Acknowledged,
     ) -> None:
-        respond = partial(self._response, context, session.member, acknowledged)
+        listed = session.partitions() if request.share_session_epoch == INITIAL_EPOCH else []
+        respond = partial(self._response, context, session.member, listed, acknowledged)
         if not session.is_open or request.max_records <= 0:
             response.set(respond({}))
             return
@@ -106,11 +110,16 @@ class ShareFetchHandler(Struct, frozen=True, kw_only=True):
         self.delivery.fetch(session, limits, context.permits_topic).map(respond).then(response.set, response.fail)
 
     def _response(
-        self, context: RequestContext, member: Member, acknowledged: Acknowledged, fetched: Fetched
+        self,
+        context: RequestContext,
+        member: Member,
+        listed: list[SharePartitionKey],
+        acknowledged: Acknowledged,
+        fetched: Fetched,
     ) -> ShareFetchResponse:
         topics: dict[Uuid, list[PartitionData]] = {}
         leaders: set[int] = set()
-        for key in {**fetched, **acknowledged}:
+        for key in dict.fromkeys((*fetched, *acknowledged, *listed)):
             data = partition_data(key.partition, fetched.get(key), acknowledged.get(key))
             if data.error_code in LEADER_ERRORS or data.acknowledge_error_code in LEADER_ERRORS:
                 leader_id, leader_epoch = self.leader_hints.leader("", key.topic_id, key.partition)

@@ -57,6 +57,7 @@ class ShareLedger:
         self.config = config
         self.is_dirty = False
         """True if there are changes for ``take_update``."""
+        self._exhausted_count = 0
         self._state_epoch = state.state_epoch
         self._leader_epoch = leader_epoch
         self._window = Window.of(state)
@@ -77,6 +78,11 @@ class ShareLedger:
     def count(self, state: DeliveryState) -> int:
         """Return the number of in-flight offsets that have ``state``."""
         return self._window.count(state)
+
+    def take_exhausted_count(self) -> int:
+        """Return the number of records that have reached the delivery limit since the last call."""
+        count, self._exhausted_count = self._exhausted_count, 0
+        return count
 
     # -- delivery ----------------------------------------------------------------------------------------------------
 
@@ -121,9 +127,16 @@ class ShareLedger:
                         part.lock_deadline_ms = now_ms + self.config.lock_duration_ms
         self._window.drop_complete()
 
-    def release_member(self, member_id: str) -> int:
-        """Release the records of a member whose session has ended. Return their number."""
-        return self._release_all(part for part in self._locked() if part.member_id == member_id)
+    def release_member(self, member_id: str, *, counts: bool = True) -> int:
+        """Release the records of a member whose session has ended. Return their number.
+
+        Unless ``counts``, the delivery is forgotten, as it is when the leader changes.
+        """
+        held = [part for part in self._locked() if part.member_id == member_id]
+        if not counts:
+            for part in held:
+                part.delivery_count -= 1
+        return self._release_all(held)
 
     def next_deadline(self) -> int | None:
         """Return the time at which the first lock expires."""
@@ -216,6 +229,7 @@ class ShareLedger:
         if part.delivery_count < self.config.delivery_count_limit:
             self._change(part, AVAILABLE)
         else:
+            self._exhausted_count += part.end - part.first
             self._give_up(part)
 
     def _give_up(self, part: Range) -> None:

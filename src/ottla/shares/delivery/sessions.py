@@ -24,7 +24,7 @@ class Member(NamedTuple):
 
 def member_of(group_id: str | None, member_id: str | None) -> Member:
     """Return the sender of a request. Raises ``KafkaError(INVALID_REQUEST)``."""
-    if not group_id:
+    if group_id is None:
         raise KafkaError(ErrorCode.INVALID_REQUEST, "The group id is missing.")
     if not member_id or len(member_id) > MEMBER_ID_LENGTH_MAX:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"A member id has 1 to {MEMBER_ID_LENGTH_MAX} characters.")

@@ -17,6 +17,7 @@ def add_counters(exposition: Exposition, counters: DeliveryCounters) -> None:
     for name, description, count in (
         ("ottla_share_acquired_records_total", "Deliveries of records, including repeated ones.", counters.acquired),
         ("ottla_share_expired_locks_total", "Records whose acquisition lock has expired.", counters.expired_locks),
+        ("ottla_share_exhausted_records_total", "Records that have reached the delivery limit.", counters.exhausted),
         ("ottla_share_dead_letters_total", "Records written to dead-letter topics.", counters.dead_letters),
         (
             "ottla_share_dead_letter_failures_total",

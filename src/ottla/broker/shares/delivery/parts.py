@@ -18,6 +18,7 @@ class DeliveryCounters(Struct):
     acquired: int = 0
     acknowledged: Counter[AcknowledgeType] = field(default_factory=Counter)
     expired_locks: int = 0
+    exhausted: int = 0
     dead_letters: int = 0
     failed_dead_letter_writes: int = 0
 

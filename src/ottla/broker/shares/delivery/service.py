@@ -64,7 +64,7 @@ class ShareDelivery:
             self._end(previous)
         session = self.sessions.open(member)
         if connection is not None:
-            self._stop_watching[session] = connection.watch_close(partial(self.close_session, session))
+            self._stop_watching[session] = connection.watch_close(partial(self._disconnected, session, connection))
         return session
 
     def update_session(
@@ -76,10 +76,15 @@ class ShareDelivery:
             if (led := self.partitions.get(key)) is not None:
                 led.stored.check()
 
-    def close_session(self, session: ShareSession) -> None:
+    def close_session(self, session: ShareSession, *, counts: bool = True) -> None:
+        """End a session and release its records. ``counts``: their deliveries count towards the limit."""
         self._end(session)
         for led in self.partitions.of_group(session.member.group_id):
-            led.release_member(session.member.member_id)
+            led.release_member(session.member.member_id, counts=counts)
+
+    def _disconnected(self, session: ShareSession, connection: Connection) -> None:
+        # A restart of the broker must not archive the records that are in their last attempt.
+        self.close_session(session, counts=not connection.has_hung_up)
 
     def _end(self, session: ShareSession) -> None:
         self.sessions.close(session)

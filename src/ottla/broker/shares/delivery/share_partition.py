@@ -120,7 +120,9 @@ class SharePartition:
         """Apply acknowledgements and call ``resolve`` when they are committed, or raise ``KafkaError``."""
         ledger = self.stored.ledger
         if ledger is None:
-            raise KafkaError(ErrorCode.INVALID_RECORD_STATE, "The records have not been acquired from this leader.")
+            raise KafkaError(
+                ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The group has acquired no records from this leader."
+            )
         ledger.acknowledge(member_id, acknowledgements, self._parts.lock_time_ms())
         kinds = set()
         for first, end, kind in acknowledgements:
@@ -134,8 +136,8 @@ class SharePartition:
         else:
             self.stored.when_stored(resolve)
 
-    def release_member(self, member_id: str) -> None:
-        if self.stored.ledger is not None and self.stored.ledger.release_member(member_id):
+    def release_member(self, member_id: str, *, counts: bool) -> None:
+        if self.stored.ledger is not None and self.stored.ledger.release_member(member_id, counts=counts):
             self._changed()
 
     # -- waiting fetches ---------------------------------------------------------------------------------------------
@@ -207,8 +209,10 @@ class SharePartition:
     def _changed(self) -> None:
         """Begin the work that a change of the ledger may have caused."""
         self.stored.store()
-        if self.count(DeliveryState.ARCHIVING):
-            self._archiver.start()
+        if (ledger := self.stored.ledger) is not None:
+            self._parts.counters.exhausted += ledger.take_exhausted_count()
+            if ledger.count(DeliveryState.ARCHIVING):
+                self._archiver.start()
         self.on_changed()
 
     def _watch_locks(self, ledger: ShareLedger) -> None:

@@ -6,7 +6,7 @@ One task makes all calls to the coordinator, one at a time. The changes made dur
   record is acquired until that succeeds.
 - If the coordinator refuses a call, the state was reset or deleted, or has a later leader. The ledger is dropped.
 - The coordinator does not announce a reset. So the state is read again before a new member acquires records, and after
-  ``TRUST_SECONDS`` without a call.
+  at most ``TRUST_SECONDS`` without a call.
 """
 
 import asyncio
@@ -62,7 +62,11 @@ class StoredLedger:
         self._config = config
         self._on_checked = on_checked
         self._task: asyncio.Task[None] | None = None
+        broker_session_ms = shares.parts.config().registration.session_timeout_ms
+        self._trust_seconds = min(TRUST_SECONDS, broker_session_ms / 2000)
+        """A leader that was frozen for long enough to be replaced must ask before it delivers again."""
         self._trusted_until = 0.0
+        """Counted from the start of a call, because its response may have waited while the process was frozen."""
         self._needs_read = False
         self._is_reading = False
         self._is_in_doubt = False
@@ -129,6 +133,7 @@ class StoredLedger:
     async def _read(self) -> None:
         self._needs_read = False
         self._is_reading = True
+        asked_at = self._clock.monotonic()
         try:
             state = await self._shares.persister.read(self._key, leader_epoch=self.leader_epoch)
             if self.ledger is None or not self.ledger.continues(state):
@@ -139,7 +144,7 @@ class StoredLedger:
             raise
         finally:
             self._is_reading = False
-        self._trusted_until = self._clock.monotonic() + TRUST_SECONDS
+        self._trusted_until = asked_at + self._trust_seconds
 
     async def _load(self, stored: ShareState) -> None:
         partition, persister = self._partition, self._shares.persister
@@ -165,13 +170,14 @@ class StoredLedger:
             await self._write(self.ledger)
 
     async def _write(self, ledger: ShareLedger) -> None:
+        asked_at = self._clock.monotonic()
         try:
             await self._shares.persister.write(self._key, ledger.take_update())
         except KafkaError:
             ledger.mark_unstored()
             self._is_in_doubt = True
             raise
-        self._trusted_until = self._clock.monotonic() + TRUST_SECONDS
+        self._trusted_until = asked_at + self._trust_seconds
         if self._is_in_doubt:
             self._is_in_doubt = False
             self._needs_read = True
