@@ -121,7 +121,7 @@ class Worker(RebalanceListener):
             assignors=(self._assignor.for_consumer(),),
             listener=self,
         )
-        self._poller = Poller(self._consumer)
+        self._poller = Poller(self._consumer, self._settings.consumer["session_timeout_ms"])
         self._tasks: AssignedTasks = AssignedTasks(
             app,
             self._settings,

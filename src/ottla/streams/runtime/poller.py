@@ -11,14 +11,17 @@ from ottla.runtime.futures import coalesced
 IDLE_AFTER_SECONDS: Final = 3.0
 """How long after its last records or its last event a worker may sleep."""
 IDLE_POLL_SECONDS: Final = 6.0
-"""How long a sleeping worker waits for records. With a heartbeat interval it is less than the session timeout, so the
-lease that each turn of a query renews does not expire."""
+"""How long a sleeping worker waits for records at most."""
+SESSION_SHARE_MAX: Final = 0.6
+"""The same as a part of the session timeout. Each turn of a query renews a lease that ends with the session, of which
+up to a third has passed since the last heartbeat."""
 
 
 class Poller:
     """Polls one consumer."""
 
-    def __init__(self, consumer: Consumer) -> None:
+    def __init__(self, consumer: Consumer, session_timeout_ms: int) -> None:
+        self._sleep_seconds = min(IDLE_POLL_SECONDS, SESSION_SHARE_MAX * session_timeout_ms / 1000)
         self._consumer = consumer
         self._active_at = time.monotonic()
         self._wait: asyncio.Timeout | None = None
@@ -31,7 +34,7 @@ class Poller:
         sleeps = time.monotonic() - self._active_at >= IDLE_AFTER_SECONDS
         set_idle(self._consumer, is_idle=sleeps)
         if sleeps:
-            seconds = coalesced(IDLE_POLL_SECONDS)
+            seconds = coalesced(self._sleep_seconds)
         elif self._is_woken:
             seconds = 0.0
         self._is_woken = False

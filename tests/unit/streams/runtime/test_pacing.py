@@ -14,18 +14,18 @@ from ottla.client._consumer.consumer import IDLE_FETCH_EXTRA_MS
 from ottla.runtime.supervisor import Supervisor
 from ottla.streams.app import App
 from ottla.streams.embedding import Pacing
-from ottla.streams.runtime.poller import IDLE_POLL_SECONDS, Poller
+from ottla.streams.runtime.poller import IDLE_POLL_SECONDS
 from ottla.streams.worker import POLL_SECONDS, Worker
 
 
-def joined_worker(pacing: Pacing) -> tuple[Worker, AsyncMock]:
+def joined_worker(pacing: Pacing, config: dict[str, int] | None = None) -> tuple[Worker, AsyncMock]:
     """Return a worker without tasks that has been idle for long, and its consumer."""
-    worker = Worker(App("query", "127.0.0.1:1", exactly_once=True), pacing=pacing)
+    worker = Worker(App("query", "127.0.0.1:1", exactly_once=True, config=config), pacing=pacing)
     consumer = AsyncMock(_fetcher=Mock())
     worker._writer = AsyncMock(open=False)
     worker._committer = AsyncMock()
     worker._joined = True
-    worker._poller = Poller(consumer)
+    worker._poller._consumer = consumer
     worker._poller._active_at = -inf
     return worker, consumer
 
@@ -65,6 +65,16 @@ async def test_an_idle_worker_waits_long_until_it_is_woken(wake: Callable[[Worke
         await worker._poll()
     assert [call.args for call in consumer.poll.call_args_list] == [(IDLE_POLL_SECONDS,), (POLL_SECONDS,)]
     assert [call.args for call in consumer._fetcher.extend_wait.call_args_list] == [(IDLE_FETCH_EXTRA_MS,), (0,)]
+
+
+@pytest.mark.parametrize(("session_ms", "heartbeat_ms"), [(6_000, 2_000), (10_000, 3_333), (2_000, 500)])
+async def test_an_idle_worker_takes_a_turn_before_its_lease_expires(session_ms: int, heartbeat_ms: int) -> None:
+    config = {"session.timeout.ms": session_ms, "heartbeat.interval.ms": heartbeat_ms}
+    worker, consumer = joined_worker(Pacing(sleeps_when_idle=True), config)
+    with patch("ottla.streams.runtime.poller.coalesced", float):
+        await worker._poll()
+    (seconds,) = consumer.poll.call_args.args
+    assert 1 < seconds < (session_ms - heartbeat_ms) / 1000
 
 
 @pytest.mark.parametrize(("needs_turns", "seconds"), [(False, 0.8), (True, POLL_SECONDS)])
