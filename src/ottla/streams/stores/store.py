@@ -46,9 +46,7 @@ class Store:
 
     def write(self, key: bytes, value: bytes | None, timestamp: int) -> None:
         """Set the value of a key; None deletes it."""
-        previous = self._buffer.entries.get(key)
-        replaced_bytes = -ENTRY_OVERHEAD_BYTES - len(key) if previous is None else len(previous[0] or b"")
-        self.buffered_bytes += len(value or b"") - replaced_bytes
+        self.buffered_bytes += _added_bytes(key, value, self._buffer.entries.get(key))
         self._buffer.set(key, (value, timestamp))
 
     def read_all(self, keys: Iterable[bytes]) -> Changes:
@@ -70,9 +68,7 @@ class Store:
         """``write`` each of some changes."""
         buffered = self._buffer.entries
         for key, (value, _) in changes.items():
-            previous = buffered.get(key)
-            replaced_bytes = -ENTRY_OVERHEAD_BYTES - len(key) if previous is None else len(previous[0] or b"")
-            self.buffered_bytes += len(value or b"") - replaced_bytes
+            self.buffered_bytes += _added_bytes(key, value, buffered.get(key))
         self._buffer.update(changes)
 
     def delete(self, key: bytes, timestamp: int) -> None:
@@ -80,7 +76,7 @@ class Store:
         if self._logged or self.backend.get(key)[0] is not None:
             self.write(key, None, timestamp)
         elif (previous := self._buffer.entries.get(key)) is not None:
-            self.buffered_bytes -= ENTRY_OVERHEAD_BYTES + len(key) + len(previous[0] or b"")
+            self.buffered_bytes -= _added_bytes(key, previous[0], None)
             self._buffer.discard(key)
 
     def log_again(self, key: bytes) -> None:
@@ -215,3 +211,10 @@ class Store:
                 if local_value is not None:
                     changes[index_key(local_key, local_value)] = b"", timestamp
             changes[local_key] = local_value, timestamp
+
+
+def _added_bytes(key: bytes, value: bytes | None, previous: Change | None) -> int:
+    """Return by how much a write grows the buffer. ``previous`` is the buffered change that it replaces."""
+    if previous is None:
+        return ENTRY_OVERHEAD_BYTES + len(key) + len(value or b"")
+    return len(value or b"") - len(previous[0] or b"")
