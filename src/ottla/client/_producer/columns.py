@@ -1,10 +1,13 @@
 """Turns records that are sent many at a time into columns."""
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
-from ottla.client._producer.record import PLAIN, checked
+from ottla.client._producer.record import checked
 from ottla.client._serde import Serialize
+
+PLAIN: Final = frozenset((bytes, type(None)))
+"""The types of keys and values that need no conversion."""
 
 
 def columns_of(

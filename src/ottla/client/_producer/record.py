@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from itertools import accumulate
 from operator import add
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from msgspec import Struct
 
@@ -15,10 +15,6 @@ from ottla.records.columns import is_binary, running_sizes, take
 from ottla.records.reader import Header
 
 Headers = Sequence[Header] | Mapping[str, bytes | None]
-
-
-PLAIN: Final = frozenset((bytes, type(None)))
-"""The types of keys and values that need no conversion."""
 
 
 class ProducerRecord(Struct, frozen=True):
