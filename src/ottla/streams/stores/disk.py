@@ -316,13 +316,9 @@ def _transaction_keys_max() -> int:
 
 def _delete_below(end: bytes, keys_max: int, transaction: "lmdb.Transaction[bytes]") -> bool:
     """Delete the first keys below ``end``. Return True if there may be more."""
-    expired = []
-    for key, _ in islice(key_tree.walk(transaction, None, reverse=False), keys_max):
-        if key >= end:
-            break
-        expired.append(key)
-    _apply(transaction, expired, dict.fromkeys(expired, NO_CHANGE))
-    return len(expired) == keys_max
+    count = key_tree.delete_first(transaction, end, keys_max)
+    MAPPED_PAGES.charge(count * ACCESS_BYTES)
+    return count == keys_max
 
 
 def _apply(transaction: "lmdb.Transaction[bytes]", keys: list[bytes], changes: Changes) -> None:

@@ -51,6 +51,28 @@ def delete(transaction: "Transaction[bytes]", key: bytes) -> None:
         transaction.delete(link)
 
 
+def delete_first(transaction: "Transaction[bytes]", end: bytes, count_max: int) -> int:
+    """Delete the lowest keys below ``end``, up to a number. Return how many."""
+    cursor = transaction.cursor()
+    cursor.set_range(ROOT)
+    end_entry = ROOT + end
+    for count in range(count_max):
+        entry = cursor.key()  # It is empty after the last one.
+        if not entry.startswith(ROOT):
+            return count
+        if len(entry) <= _ENTRY_BYTES_MAX:
+            if entry >= end_entry:
+                return count
+            cursor.delete()
+        else:
+            key, _ = next(walk(transaction, None, reverse=False))
+            if key >= end:
+                return count
+            delete(transaction, key)
+            cursor.set_range(ROOT)
+    return count_max
+
+
 def walk(transaction: "Transaction[bytes]", bound: bytes | None, *, reverse: bool) -> Iterator[tuple[bytes, bytes]]:
     """Yield keys and values: ascending from ``bound``, or descending from below it. None is no bound."""
     cursor = transaction.cursor()
