@@ -15,6 +15,7 @@ from contextlib import ExitStack, closing
 from hashlib import blake2b
 from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import lmdb
 import pytest
@@ -24,7 +25,7 @@ from ottla.formats.serdes import serde_of
 from ottla.runtime.limits import raise_open_files_limit
 from ottla.streams import StateError, StoreUnavailableError
 from ottla.streams.directories import TemporaryState
-from ottla.streams.stores import NO_CHANGE, Backend, Changes, MemoryBackend, Store, StoreSpec, disk
+from ottla.streams.stores import NO_CHANGE, Backend, Changes, MemoryBackend, Store, StoreSpec, disk, mapped_pages
 from ottla.streams.stores.disk import DirectoryBackend
 from ottla.streams.stores.mapped_pages import BUDGET_BYTES
 
@@ -269,3 +270,24 @@ def test_resident_memory_stays_within_the_budget(
     command = [sys.executable, "-c", GROWTH, str(keys), str(value_bytes), str(budget_bytes)]
     growth = int(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
     assert growth < budget_bytes + other_bytes
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the budget needs /proc")
+def test_pages_within_the_budget_are_unmapped_at_a_low_rate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = Mock(return_value=0.0)
+    monkeypatch.setattr(mapped_pages, "time", Mock(monotonic=clock))
+    monkeypatch.setattr(disk, "MAPPED_PAGES", mapped_pages.MappedPages())
+
+    def mapped_megabytes_after(seconds: float) -> float:
+        clock.return_value += seconds
+        backend.get_all([b"absent"] * 256)
+        of_store = Path("/proc/self/smaps").read_text().partition(str(tmp_path / "data.mdb"))[2]
+        return int(of_store.partition("Rss:")[2].split()[0]) / 1024
+
+    entries: Changes = {b"%d" % number: (b"v" * 100_000, number) for number in range(160)}
+    with closing(DirectoryBackend(tmp_path, durable=False)) as backend:
+        backend.write(entries, 1)
+        for _ in range(2):
+            assert backend.get_all(list(entries)) == entries
+            assert mapped_megabytes_after(1) > 12
+            assert mapped_megabytes_after(60) < 6

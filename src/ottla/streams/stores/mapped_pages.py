@@ -3,11 +3,15 @@
 LMDB reads through a memory map, and each page that it touches stays in the resident set until the kernel runs short of
 memory. Beyond the budget all these pages are unmapped. They stay in the page cache, so the next access costs a minor
 page fault, and open transactions stay valid. It needs Linux's /proc; elsewhere the kernel alone decides.
+
+Within the budget they are unmapped too, but rarely. Otherwise pages that are never read again, such as those of closed
+windows, would fill it.
 """
 
 import mmap
 import os
 import sys
+import time
 from functools import cache
 from pathlib import Path
 from threading import Lock
@@ -17,6 +21,10 @@ BUDGET_BYTES: Final = 128 << 20
 ACCESS_BYTES: Final = 64 << 10
 """What one access may add to the resident set: Linux maps the neighbours of a faulting page too."""
 CHECKS_PER_BUDGET: Final = 16
+KEPT_BYTES: Final = 4 << 20
+"""So many mapped bytes are not worth releasing."""
+RELEASE_BYTES_PER_SECOND: Final = 4 << 20
+"""Within the budget, pages are unmapped at most at this rate, which limits the page faults of those still in use."""
 
 
 class MappedPages:
@@ -30,6 +38,7 @@ class MappedPages:
         """The address and length of each map. They are looked up on first use, as that reads a list of all maps."""
         self._lock = Lock()
         self._unchecked_bytes = 0
+        self._released_at = time.monotonic()
         self._other_bytes = sys.maxsize
         """The resident file pages that belong to no store, such as those of libraries."""
 
@@ -51,7 +60,7 @@ class MappedPages:
             self._maps.pop(owner, None)
 
     def charge(self, size_bytes: int) -> None:
-        """Record that up to so many bytes were mapped, and unmap all pages if the budget is nearly used up."""
+        """Record that up to so many bytes were mapped, and unmap all pages if that is due."""
         self._unchecked_bytes += size_bytes
         if self._unchecked_bytes * CHECKS_PER_BUDGET > self.budget_bytes:
             self._check()
@@ -62,13 +71,19 @@ class MappedPages:
             if not self._files:
                 return
             resident = _resident_file_bytes()
-            if resident - self._other_bytes > self.budget_bytes - self.budget_bytes // CHECKS_PER_BUDGET:
+            if self._is_release_due(resident - self._other_bytes):
                 self._find_maps()
                 for address, length in self._maps.values():
                     _madvise()(address, length, mmap.MADV_DONTNEED)
                 self._other_bytes = _resident_file_bytes()
+                self._released_at = time.monotonic()
             else:
                 self._other_bytes = min(self._other_bytes, resident)
+
+    def _is_release_due(self, mapped_bytes: int) -> bool:
+        if mapped_bytes > self.budget_bytes - self.budget_bytes // CHECKS_PER_BUDGET:
+            return True
+        return KEPT_BYTES < mapped_bytes < (time.monotonic() - self._released_at) * RELEASE_BYTES_PER_SECOND
 
     def _find_maps(self) -> None:
         if len(self._maps) == len(self._files):
@@ -102,7 +117,7 @@ def _resident_file_bytes() -> int:
 
 @cache
 def _madvise() -> Any:
-    import ctypes  # noqa: PLC0415 - only for state that exceeds the budget
+    import ctypes  # noqa: PLC0415 - only for large state
 
     function = ctypes.CDLL(None).madvise
     function.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)
