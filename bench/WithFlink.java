@@ -15,6 +15,9 @@ public class WithFlink {
         config.setString("rest.bind-port", "0");
         config.setString("parallelism.default", "1");
         config.setString("pipeline.object-reuse", "true");
+        // The process is suspended during the turns of other engines (turns.py).
+        config.setString("heartbeat.timeout", "100 s");
+        config.setString("pekko.ask.timeout", "100 s");
         config.setString("restart-strategy.type", "none");
         config.setString("execution.checkpointing.interval", interval);
         config.setString("execution.checkpointing.dir", Path.of(arguments[0]).toUri().toString());

@@ -30,8 +30,6 @@ class Part:
     command: str
     smoke_options: str
     """The options that make the run as short as possible."""
-    rounds_option: str = "--rounds"
-    """With ``--periods`` the rounds share a process: a JVM takes longer to warm up than all of them together."""
 
 
 BROKER_SMOKE = "--seconds 0.3 --warm-up-max 0 --scale 0.05"
@@ -43,14 +41,13 @@ PARTS = {
     ),
     "partitions": Part("compare.py --line partitions --warm-up-max 15", BROKER_SMOKE),
     "sql": Part(
-        "sql.py --workloads filter group-by group-by-6 window join --scale 2 --warm-up 2",
-        "--scale 0.08 --warm-up-max 0 --commit-interval-ms 100",
-        "--periods",
+        "sql.py --workloads filter group-by group-by-6 window join --seconds 10 --warm-up 4 --warm-up-max 40",
+        "--scale 0.1 --seconds 0.5 --warm-up-max 0 --commit-interval-ms 200",
     ),
     "streams": Part(
-        "streams.py --workloads count aggregate join --engines ottla kafka-streams --records 30000000 --warm-up 2",
+        "streams.py --workloads count aggregate join --engines ottla kafka-streams --records 30000000 "
+        "--warm-up 4 --warm-up-max 40",
         "--records 2000000 --warm-up-max 0 --seconds 0.5 --commit-interval-ms 200",
-        "--periods",
     ),
     "connect": Part("connect.py --workloads upsert --rows 1200000 --warm-up 2", "--rows 150000 --warm-up-max 0"),
     "idle": Part("sql.py --workloads idle --engines ottla --seconds 15", "--seconds 1"),
@@ -81,7 +78,7 @@ def main() -> int:
 def run_part(name: str, rounds: int, smoke: Path | None) -> bool:
     """Return True if the part has succeeded."""
     program, *arguments = shlex.split(PARTS[name].command)
-    arguments += [PARTS[name].rounds_option, str(rounds)]
+    arguments += ["--rounds", str(rounds)]
     print(f"== {name}", flush=True)
     if smoke:
         arguments += shlex.split(PARTS[name].smoke_options)

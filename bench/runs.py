@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
+import signal
 import statistics
 import sys
 import tempfile
@@ -12,7 +13,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, astuple, dataclass
-from itertools import pairwise
+from itertools import islice
 from pathlib import Path
 
 import oracle
@@ -94,13 +95,27 @@ class Run:
         self.timeout_seconds = TIMEOUT_SECONDS
         self._log = log
         self._launched = time.monotonic()
+        self._suspended_at: float | None = None
         self.process = spawn(command, stderr=log)
+
+    def suspend(self) -> None:
+        """Stop the processes, and the clock of this run."""
+        self._suspended_at = time.monotonic()
+        self._signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        """Continue the processes if they are suspended. Only then can they be ended cleanly."""
+        if self._suspended_at is not None:
+            self._launched += time.monotonic() - self._suspended_at
+            self._suspended_at = None
+            self._signal(signal.SIGCONT)
 
     def check(self) -> float:
         """Return the seconds since the launch. Raises `RunFailed` if the process has exited or takes too long."""
-        seconds = time.monotonic() - self._launched
+        seconds = (self._suspended_at or time.monotonic()) - self._launched
         if self.process.poll() is not None or seconds > self.timeout_seconds:
-            raise RunFailed(f"it exited or timed out after {seconds:.0f} s:\n{self._log.read_text()[-1000:]}")
+            log = self._log.read_text()[-1000:]
+            raise RunFailed(f"{self.name} exited or timed out after {seconds:.0f} s:\n{log}")
         return seconds
 
     def progress(self, records: int) -> Progress:
@@ -142,13 +157,11 @@ class Run:
     def pids(self) -> list[int]:
         return [self.process.pid, *descendants(self.process.pid)]
 
-
-def periods(commits: Sequence[Progress], count: int) -> list[Progress]:
-    """Divide the time from the first commit to the last into periods with equally many commits."""
-    if len(commits) <= count:
-        raise RunFailed("the input ended too soon after the warm-up: lengthen it, or lower --commit-interval-ms")
-    bounds = [commits[number * (len(commits) - 1) // count] for number in range(count + 1)]
-    return [end.since(start) for start, end in pairwise(bounds)]
+    def _signal(self, number: int) -> None:
+        if self.process.poll() is None:
+            for pid in self.pids():
+                with suppress(ProcessLookupError):
+                    os.kill(pid, number)
 
 
 def jit_cpu_seconds(pid: int) -> float:
@@ -228,8 +241,12 @@ def java_command(heap: str, scratch: Path) -> list[str]:
 
 def digest(rows: Iterable[Hashable]) -> tuple[int, int]:
     """Return the number of rows, and a checksum that does not depend on their order."""
-    hashes = list(map(hash, rows))
-    return len(hashes), sum(hashes)
+    count = checksum = 0
+    hashes = map(hash, rows)
+    while part := list(islice(hashes, 10_000)):
+        count += len(part)
+        checksum += sum(part)
+    return count, checksum
 
 
 def report_latencies(situation: str, latencies: list[float]) -> None:

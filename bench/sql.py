@@ -15,9 +15,11 @@ Both commit at the same interval. After a run, all its results are compared with
     idle                  Ottla: 200 persistent queries without input, half of them aggregations; the rounds are
                           consecutive periods of one server
 
-A rate is measured from the end of the warm-up, which is that of bench/streams.py, until the input and all repartition
-topics are committed. CPU time and peak resident memory are those of all processes of the engine; the JVM's memory
-depends on --java-heap. "results" is the number of records written for each one read.
+The engines are warmed up as in bench/streams.py, and take turns (turns.py); only --earlier runs after the others. A
+rate is that of the committed input, between two commits that are at least --seconds apart. Each engine has a copy of
+the input, which is extended before each turn, and finishes it after the last. CPU time and peak resident memory are
+those of all processes of the engine; the JVM's memory depends on --java-heap. "results" is the number of records
+written for each one read.
 """
 
 from __future__ import annotations
@@ -27,13 +29,13 @@ import asyncio
 import json
 import sys
 import time
-from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from http.client import HTTPConnection
+from math import ceil
 from pathlib import Path
 
 import msgspec
@@ -47,7 +49,7 @@ from bench_results import Samples, add_save_option, java_version  # noqa: E402
 from harness.clusters import ottla_command  # noqa: E402
 from harness.processes import end, first_line, usage  # noqa: E402
 from harness.started import ask  # noqa: E402
-from ottla.client import Admin, Consumer, KafkaError, OffsetAndMetadata, Producer  # noqa: E402
+from ottla.client import Admin, Consumer, KafkaError, OffsetAndMetadata, Producer, TopicMetadata  # noqa: E402
 from runs import (  # noqa: E402
     EARLIER,
     HEADER,
@@ -61,12 +63,12 @@ from runs import (  # noqa: E402
     exit_status,
     in_checkout,
     java_command,
-    periods,
     report,
     report_latencies,
     running_broker,
 )
 from sql_workloads import (  # noqa: E402
+    BLOCK_BIDS,
     WORKLOADS,
     Columns,
     Input,
@@ -76,11 +78,11 @@ from sql_workloads import (  # noqa: E402
     flink_statements,
     ottla_statements,
 )
+from turns import SUSPENDED_MS_MAX, Engine, take_turns  # noqa: E402
 
 ENGINES = ("ottla", "flink")
 PULLS_PER_SECOND = 200
 PULL_CLIENTS = 20
-PULLED_BIDS = 100_000
 PULL_BACKLOG_REPEATS = 80
 """How often the backlog of the busy queries repeats the input of the pulled table, before ``--scale``."""
 IDLE_QUERIES = 200
@@ -88,8 +90,41 @@ IDLE_REPORT = (
     "  {queries} queries: {megabytes_per_query:.2f} MB each; "
     "together {core_percent:.1f}% of a core, and {broker_core_percent:.1f}% in the broker"
 )
-LATE_RESULTS_SECONDS = 5.0
-"""How long results may follow the last commit: Flink closes windows on a timer."""
+LATE_RESULTS_SECONDS = 30.0
+"""How long the check waits for missing results."""
+INPUT_AGE_MS = 6 * 3_600_000
+"""The age of the first bid. It leaves room for 200 million before their timestamps are in the future."""
+TIMEOUTS = ("session.timeout.ms", "transaction.timeout.ms", "request.timeout.ms", "ottla.services.worker.timeout.ms")
+
+
+@dataclass(slots=True)
+class Feed:
+    """The input of one query."""
+
+    producer: Producer
+    source: Input
+    topics: dict[str, str]
+    """The topic of each source."""
+    blocks: int = 0
+
+    @property
+    def bids(self) -> int:
+        return self.blocks * BLOCK_BIDS
+
+    def records_with(self, bids: int) -> int:
+        """Return the number of some bids together with their auctions, if the query reads those."""
+        return bids + auctions_of(bids) if "auctions" in self.topics else bids
+
+    async def extend(self, bids: int) -> int:
+        """Write blocks until there are at least so many bids. Return their number."""
+        added = range(self.blocks, ceil(bids / BLOCK_BIDS))
+        has_auctions = "auctions" in self.topics
+        if has_auctions:
+            await _write(self.producer, self.topics["auctions"], map(self.source.auction_records, added))
+        chunks = (self.source.bid_records(block, new_auctions=has_auctions) for block in added)
+        await _write(self.producer, self.topics["bids"], chunks)
+        self.blocks += len(added)
+        return self.bids
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,43 +137,68 @@ class Benchmark:
     scratch: Path
     samples: Samples = field(default_factory=Samples)
     source: Input
-    written: set[str] = field(default_factory=set)
 
-    async def throughput(self, name: str) -> dict[str, list[Result]]:
-        """Run a query in each engine, in alternating order."""
-        workload = WORKLOADS[name]
-        topics = await self._topics(workload)
-        expected = digest(workload.results(self.source, self._bids(workload)))
-        starts = {"ottla": self._ottla, "flink": self._flink}
-        starts = {engine: starts[engine] for engine in self.options.engines}
+    async def throughput(self, query: str) -> dict[str, list[Result]]:
+        """Run a query in each engine."""
+        groups = [self.options.engines]
         if self.options.earlier is not None:
-            starts[EARLIER] = partial(self._ottla, checkout=self.options.earlier)
-        results: dict[str, list[Result]] = defaultdict(list)
-        for number in range(self.options.rounds):
-            for engine in reversed(starts) if number % 2 else starts:
-                result = f"{engine}-{name}-round{number}"
-                await self.admin.create_topic(result, partitions=workload.partitions)
-                with starts[engine](workload, topics, result) as run:
-                    results[engine].extend(await self._measure(run, workload, expected))
-                await self._delete_topics_of(result)
+            groups.append([EARLIER])  # Two SQL servers on one broker would share their queries.
+        results: dict[str, list[Result]] = {}
+        for names in groups:
+            try:
+                results |= await self._compare(query, names)
+            finally:
+                await self._delete_topics_of(query)
         return results
 
-    async def _delete_topics_of(self, result: str) -> None:
-        """Delete a result, and the command topic: an earlier release may not understand the plans of this one."""
+    async def _compare(self, query: str, names: list[str]) -> dict[str, list[Result]]:
+        """Run a query in the engines with these names, which take turns."""
+        workload = WORKLOADS[query]
+        per_second = workload.bids_per_second * self.options.scale
+        per_commit = per_second * self.options.commit_interval_ms / 1000
+        earlier = partial(self._ottla, checkout=self.options.earlier)
+        starts = {"ottla": self._ottla, "flink": self._flink, EARLIER: earlier}
+        engines: dict[str, Engine] = {}
+        feeds: dict[str, Feed] = {}
+        with ExitStack() as running:
+            # Flink goes first, so that no engine is suspended during its long warm-up.
+            for name in sorted(names, key=lambda name: name != "flink"):
+                result = f"{name}-{query}-result"
+                sources = ["bids", "auctions"] if workload.reads_auctions else ["bids"]
+                topics = {source: f"{name}-{query}-{source}" for source in sources}
+                for topic in (result, *topics.values()):
+                    await self.admin.create_topic(topic, partitions=workload.partitions)
+                feeds[name] = Feed(self.producer, self.source, topics)
+                await feeds[name].extend(ceil(5 * per_commit))
+                run = running.enter_context(starts[name](workload, topics, result))
+                running.callback(run.resume)
+                engines[name] = Engine(
+                    run=run,
+                    committed=partial(self._committed, result),
+                    supply=feeds[name].extend,
+                    per_second=per_second,
+                    per_commit=per_commit,
+                )
+                await engines[name].warm_up(self.options)
+            await take_turns(engines.values(), self.options)
+            return {name: await self._finish(engines[name], feeds[name], workload) for name in names}
+
+    async def _delete_topics_of(self, query: str) -> None:
+        """Delete the command topic too: an earlier release may not understand the plans of this one."""
         names = [topic.name for topic in await self.admin.list_topics()]
-        await self.admin.delete_topics([name for name in names if name == result or name.endswith("_command_topic")])
+        await self.admin.delete_topics([name for name in names if f"-{query}-" in name or "_command_topic" in name])
 
     async def pull(self) -> None:
         grouping, seconds = WORKLOADS["group-by"], self.options.seconds
-        chunks, repeats = list(self.source.bid_records(PULLED_BIDS)), int(PULL_BACKLOG_REPEATS * self.options.scale)
+        chunks, repeats = [self.source.bid_records(0)], int(PULL_BACKLOG_REPEATS * self.options.scale)
         for topic, times in (("few-bids", 1), ("many-bids", repeats)):
             await self.admin.create_topic(topic, partitions=1)
-            await self._write(topic, chunks * times)
-        counts = {row[0]: row[1] for row in grouping.results(self.source, PULLED_BIDS)}
+            await _write(self.producer, topic, chunks * times)
+        counts = {row[0]: row[1] for row in grouping.results(self.source, 1)}
         final = {bidder: range(count, count + 1) for bidder, count in counts.items()}
         growing = {bidder: range(1, count * repeats + 1) for bidder, count in counts.items()}
         with self._server("pull") as (run, url), _created(url, grouping, {"bids": "few-bids"}, "pulled"):
-            await run.next_commit(partial(self._committed, "pulled"), PULLED_BIDS - 1)
+            await run.next_commit(partial(self._committed, "pulled"), BLOCK_BIDS - 1)
             while await self._lags_on_repartitions("pulled"):
                 await asyncio.sleep(POLL_SECONDS)
             report_latencies("alone", _pull_latencies(url, "pulled", final, seconds))
@@ -151,13 +211,14 @@ class Benchmark:
                     for name in busy:
                         await run.next_commit(partial(self._committed, name), 0)
                     latencies = _pull_latencies(url, table, expected, seconds)
-                    if max([await self._committed(name) for name in busy]) >= PULLED_BIDS * repeats:
+                    if max([await self._committed(name) for name in busy]) >= BLOCK_BIDS * repeats:
                         raise RunFailed("a busy query finished too early: raise --scale or lower --seconds")
                 report_latencies(situation, latencies)
 
     async def idle(self) -> None:
         await self.admin.create_topic("quiet", partitions=1)
-        await self._write("quiet", self.source.bid_records(10))
+        keys, values, timestamps = self.source.bid_records(0)
+        await _write(self.producer, "quiet", [(keys[:10], values[:10], timestamps[:10])])
         with self._server("idle") as (run, url):
             run.timeout_seconds += self.options.rounds * self.options.seconds
             await self._start_idle_queries(run, url, range(2))  # These start the worker processes.
@@ -185,32 +246,21 @@ class Benchmark:
         for name in queries:
             await run.next_commit(partial(self._committed, name), 9)
 
-    async def _measure(self, run: Run, workload: Workload, expected: tuple[int, int]) -> list[Result]:
-        run.timeout_seconds *= max(1, self.options.scale)
-        records = self._bids(workload) + workload.reads_auctions * auctions_of(self._bids(workload))
-        committed = partial(self._committed, run.name)
-        first = await run.next_commit(committed, 0)
-        warm = await run.warm_up(committed, first, self.options, records=records)
-        commits = [warm]
-        while commits[-1].records < records:
-            commits.append(await run.next_commit(committed, commits[-1].records))
-        while await self._lags_on_repartitions(run.name):
-            run.check()
-            await asyncio.sleep(POLL_SECONDS)
-        # All periods pay for the backlog in the repartition topics: a median would ignore it in the last one.
-        draining = run.progress(records).since(commits[-1])
-        peak_megabytes = run.peak_megabytes()
-        written = await self._check_results(run.name, workload, expected)
-        return [
-            Result.of(
-                period.with_share_of(draining, records - warm.records),
-                peak_megabytes=peak_megabytes,
-                results_per_record=written / records,
-                start_up_seconds=first.seconds,
-                warm_up_seconds=warm.seconds - first.seconds,
-            )
-            for period in periods(commits, self.options.periods)
-        ]
+    async def _finish(self, engine: Engine, feed: Feed, workload: Workload) -> list[Result]:
+        """Let an engine process the rest of its input, check all its results, and return its rounds."""
+        run = engine.run
+        run.resume()
+        if await self._repartitions(run.name):
+            last = await run.next_commit(engine.committed, feed.bids - 1)
+            while await self._lags_on_repartitions(run.name):
+                run.check()
+                await asyncio.sleep(POLL_SECONDS)
+            # The rounds pay for the work that they have left in the repartition topics.
+            draining = run.progress(feed.bids).since(last)
+            engine.rounds = [turn.with_share_of(draining, feed.bids) for turn in engine.rounds]
+        engine.rounds = [replace(turn, records=feed.records_with(turn.records)) for turn in engine.rounds]
+        written = await self._check_results(run.name, workload, digest(workload.results(self.source, feed.blocks)))
+        return engine.results(written / feed.records_with(feed.bids))
 
     async def _check_results(self, topic: str, workload: Workload, expected: tuple[int, int]) -> int:
         """Raise ``RunFailed`` unless a topic has the expected results. Return the number of its records."""
@@ -249,8 +299,9 @@ class Benchmark:
     def _ottla(
         self, workload: Workload, topics: dict[str, str], result: str, checkout: Path | None = None
     ) -> Iterator[Run]:
-        interval = f"ksql.streams.commit.interval.ms={self.options.commit_interval_ms}"
-        with self._server(result, interval, checkout=checkout) as (run, url), _created(url, workload, topics, result):
+        settings = [f"{timeout}={SUSPENDED_MS_MAX}" for timeout in TIMEOUTS]
+        settings.append(f"ksql.streams.commit.interval.ms={self.options.commit_interval_ms}")
+        with self._server(result, *settings, checkout=checkout) as (run, url), _created(url, workload, topics, result):
             yield run
 
     @contextmanager
@@ -266,25 +317,6 @@ class Benchmark:
         finally:
             end(run.process)
 
-    def _bids(self, workload: Workload) -> int:
-        return int(workload.bids * self.options.scale)
-
-    async def _topics(self, workload: Workload) -> dict[str, str]:
-        """Return the topic of each source, after writing those that are missing."""
-        bids, topics = self._bids(workload), {}
-        sources = {"bids": self.source.bid_records, "auctions": self.source.auction_records}
-        for source in sources if workload.reads_auctions else ["bids"]:
-            topics[source] = topic = f"{source}-{bids}-{workload.partitions}"
-            if topic not in self.written:
-                self.written.add(topic)
-                await self.admin.create_topic(topic, partitions=workload.partitions)
-                await self._write(topic, sources[source](bids))
-        return topics
-
-    async def _write(self, topic: str, chunks: Iterable[Columns]) -> None:
-        for delivery in [await self.producer.send_columns(topic, *chunk) for chunk in chunks]:
-            await delivery
-
     async def _offsets(self, result: str) -> dict[tuple[str, int], int]:
         """Return the committed offsets of the query that writes a topic."""
         try:
@@ -299,16 +331,26 @@ class Benchmark:
         }
 
     async def _committed(self, result: str) -> int:
-        return sum(offset for (topic, _), offset in (await self._offsets(result)).items() if result not in topic)
+        """Return the committed bids. Flink reads auctions far ahead, and commits them at other moments."""
+        offsets = (await self._offsets(result)).items()
+        return sum(offset for (topic, _), offset in offsets if result not in topic and not topic.endswith("-auctions"))
+
+    async def _repartitions(self, result: str) -> list[TopicMetadata]:
+        topics = await self.admin.list_topics()
+        return [topic for topic in topics if result in topic.name and topic.name.endswith("-repartition")]
 
     async def _lags_on_repartitions(self, result: str) -> bool:
         committed = await self._offsets(result)
-        for topic in await self.admin.list_topics():
-            if result in topic.name and topic.name.endswith("-repartition"):
-                for number, (_, end_offset) in (await self.admin.offsets(topic)).items():
-                    if committed.get((topic.name, number), 0) < end_offset - 1:  # A transaction ends with a marker.
-                        return True
+        for topic in await self._repartitions(result):
+            for number, (_, end_offset) in (await self.admin.offsets(topic)).items():
+                if committed.get((topic.name, number), 0) < end_offset - 1:  # A transaction ends with a marker.
+                    return True
         return False
+
+
+async def _write(producer: Producer, topic: str, chunks: Iterable[Columns]) -> None:
+    for delivery in [await producer.send_columns(topic, *chunk) for chunk in chunks]:
+        await delivery
 
 
 def _execute(url: str, statements: str) -> None:
@@ -377,13 +419,14 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--workloads", nargs="+", choices=workloads, default=workloads)
     parser.add_argument("--engines", nargs="+", choices=ENGINES, default=ENGINES)
-    parser.add_argument("--rounds", type=int, default=1, help="how often each engine is started")
-    parser.add_argument("--periods", type=int, default=1, help="the consecutive measurements after each warm-up")
+    parser.add_argument("--rounds", type=int, default=1, help="how often each engine is measured")
     add_earlier_option(parser)
-    parser.add_argument("--scale", type=float, default=1.0, help="a factor for the length of each input")
+    parser.add_argument(
+        "--scale", type=float, default=1.0, help="a factor for the first input, and the backlog of pull"
+    )
     add_save_option(parser)
     add_warm_up_options(parser)
-    parser.add_argument("--seconds", type=float, default=5.0, help="the length of the measurements of pull and idle")
+    parser.add_argument("--seconds", type=float, default=5.0, help="the length of a measurement")
     parser.add_argument("--commit-interval-ms", type=int, default=1_000)
     parser.add_argument("--java-heap", default="1g", help="the -Xmx of Flink")
     parser.add_argument("--cluster", choices=("ottla", "apache"), default="ottla")
@@ -391,7 +434,6 @@ def parse_arguments() -> argparse.Namespace:
 
 
 async def run_benchmark(options: argparse.Namespace, scratch: Path) -> bool:
-    records = int(max(workload.bids for workload in WORKLOADS.values()) * options.scale)
     with running_broker(options.cluster, scratch) as node:
         async with Admin(node.bootstrap) as admin, Producer(node.bootstrap) as producer:
             benchmark = Benchmark(
@@ -401,7 +443,7 @@ async def run_benchmark(options: argparse.Namespace, scratch: Path) -> bool:
                 admin=admin,
                 producer=producer,
                 scratch=scratch,
-                source=Input(records, start_ms=int(time.time() * 1000) - records),
+                source=Input(start_ms=int(time.time() * 1000) - INPUT_AGE_MS),
             )
             return await measure(benchmark)
 

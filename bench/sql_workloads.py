@@ -2,22 +2,31 @@
 
 The input follows Nexmark: 10,000 bids in a second of event time, each for one of the last 100 auctions, and 3 auctions
 for 46 bids. Both are keyed by the auction. A bid is 100 bytes of JSON, and has one of 10,000 bidders.
+
+The input is as long as an engine needs. It consists of blocks, each of which fills one window. Bidders and prices
+repeat after a few blocks, so that writing the input and computing its results take much less time than the queries.
 """
 
 from __future__ import annotations
 
 import random
 from array import array
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from functools import cache
+from itertools import chain
 from typing import Any
+
+from turns import SUSPENDED_MS_MAX
 
 BIDDERS = [f"bidder{number}" for number in range(10_000)]
 BIDS_PER_MS = 10
 BIDS_PER_AUCTION = 15
 OPEN_AUCTIONS = 100
 WINDOW_MS = 10_000
-CHUNK_RECORDS = 10_000
+BLOCK_BIDS = WINDOW_MS * BIDS_PER_MS
+DISTINCT_BLOCKS = 7
 BID = b'{"auction":%d,"bidder":"%s","price":%d,"channel":"mobile","url":"https://example.com/item"}'
 AUCTION = b'{"id":%d,"seller":%d,"name":"a few words about the item","reserve":500,"category":"books"}'
 
@@ -27,36 +36,47 @@ Row = tuple[Any, ...]
 
 
 class Input:
-    """A seeded sequence of bids. Every workload reads a prefix of it."""
+    """The records of each block."""
 
-    def __init__(self, records: int, start_ms: int) -> None:
-        rng = random.Random(1)
-        self.start_ms = start_ms // WINDOW_MS * WINDOW_MS
-        self._draws = array("I", rng.randbytes(4 * records))
+    def __init__(self, start_ms: int) -> None:
+        self._start_ms = start_ms // WINDOW_MS * WINDOW_MS
 
-    def bids(self, end: int, start: int = 0) -> Iterator[tuple[int, int, str, int]]:
-        """Yield the timestamp, auction, bidder and price of each bid."""
-        for number, draw in enumerate(self._draws[start:end], start):
-            auction = max(0, number // BIDS_PER_AUCTION - draw // 10_000_000 % OPEN_AUCTIONS)
-            yield self.start_ms + number // BIDS_PER_MS, auction, BIDDERS[draw % 10_000], draw // 10_000 % 1000
+    def start_of(self, block: int) -> int:
+        return self._start_ms + block * WINDOW_MS
 
-    def bid_records(self, count: int) -> Iterator[Columns]:
-        for start in range(0, count, CHUNK_RECORDS):
-            bids = list(self.bids(min(start + CHUNK_RECORDS, count), start))
-            values = [BID % (auction, bidder.encode(), price) for _, auction, bidder, price in bids]
-            yield [bid[1].to_bytes(8) for bid in bids], values, [bid[0] for bid in bids]
+    def bid_records(self, block: int, *, new_auctions: bool = False) -> Columns:
+        """Without ``new_auctions``, the auctions repeat too."""
+        keys, values = _serialized_bids(block) if new_auctions else _cached_bids(block % DISTINCT_BLOCKS)
+        milliseconds = list(range(self.start_of(block), self.start_of(block + 1)))
+        return keys, values, sorted(milliseconds * BIDS_PER_MS)
 
-    def auction_records(self, bids: int) -> Iterator[Columns]:
-        count = auctions_of(bids)
-        for start in range(0, count, CHUNK_RECORDS):
-            ids = range(start, min(start + CHUNK_RECORDS, count))
-            timestamps = [self.start_ms + number * BIDS_PER_AUCTION // BIDS_PER_MS for number in ids]
-            values = [AUCTION % (number, _seller(number)) for number in ids]
-            yield [number.to_bytes(8) for number in ids], values, timestamps
+    def auction_records(self, block: int) -> Columns:
+        ids = range(auctions_of(block * BLOCK_BIDS), auctions_of((block + 1) * BLOCK_BIDS))
+        timestamps = [self._start_ms + number * BIDS_PER_AUCTION // BIDS_PER_MS for number in ids]
+        values = [AUCTION % (number, _seller(number)) for number in ids]
+        return [number.to_bytes(8) for number in ids], values, timestamps
 
 
 def auctions_of(bids: int) -> int:
-    return bids // BIDS_PER_AUCTION + 1
+    """Return how many auctions are opened during the first bids."""
+    return (bids + BIDS_PER_AUCTION - 1) // BIDS_PER_AUCTION
+
+
+def _bids(block: int) -> Iterator[tuple[int, str, int]]:
+    """Yield the auction, bidder and price of each bid."""
+    draws = array("I", random.Random(block % DISTINCT_BLOCKS).randbytes(4 * BLOCK_BIDS))
+    for number, draw in enumerate(draws, block * BLOCK_BIDS):
+        auction = max(0, number // BIDS_PER_AUCTION - draw // 10_000_000 % OPEN_AUCTIONS)
+        yield auction, BIDDERS[draw % 10_000], draw // 10_000 % 1000
+
+
+def _serialized_bids(block: int) -> tuple[list[bytes], list[bytes]]:
+    bids = list(_bids(block))
+    keys = [auction.to_bytes(8) for auction, _, _ in bids]
+    return keys, [BID % (auction, bidder.encode(), price) for auction, bidder, price in bids]
+
+
+_cached_bids = cache(_serialized_bids)
 
 
 def _seller(auction: int) -> int:
@@ -67,8 +87,8 @@ def _seller(auction: int) -> int:
 class Workload:
     """One query. Both engines write the JSON fields of ``columns``, which has their types in Flink."""
 
-    bids: int
-    """The length of the input, before ``--scale``."""
+    bids_per_second: int = 200_000
+    """A guess, for the length of the input until a rate is measured."""
     partitions: int = 1
     reads_auctions: bool = False
     ottla: str
@@ -77,39 +97,50 @@ class Workload:
     upserts: bool = False
     """Whether a result replaces the earlier ones with the same first column."""
     results: Callable[[Input, int], Iterable[Row]]
+    """Returns the results of so many blocks."""
 
 
-def _filtered(source: Input, count: int) -> Iterable[Row]:
-    return ((bidder, price * 2) for _, _, bidder, price in source.bids(count) if price >= 500)
+def _filtered(_: Input, blocks: int) -> Iterable[Row]:
+    return chain.from_iterable(_high_bids(block % DISTINCT_BLOCKS) for block in range(blocks))
 
 
-def _grouped(source: Input, count: int) -> Iterable[Row]:
-    totals = {bidder: [0, 0] for bidder in BIDDERS}
-    for _, _, bidder, price in source.bids(count):
-        total = totals[bidder]
-        total[0] += 1
-        total[1] += price
-    return ((bidder, *total) for bidder, total in totals.items() if total[0])
+def _grouped(_: Input, blocks: int) -> Iterable[Row]:
+    counts: Counter[str] = Counter()
+    totals: Counter[str] = Counter()
+    for block in range(blocks):
+        for bidder, count, total, _highest in _by_bidder(block % DISTINCT_BLOCKS):
+            counts[bidder] += count
+            totals[bidder] += total
+    return ((bidder, counts[bidder], totals[bidder]) for bidder in counts)
 
 
-def _windowed(source: Input, count: int) -> Iterable[Row]:
-    """Return the results of the closed windows."""
-    windows: dict[tuple[str, int], tuple[int, int]] = {}
-    timestamp = 0
-    for timestamp, _, bidder, price in source.bids(count):
-        window = (bidder, timestamp - timestamp % WINDOW_MS)
-        bids, highest = windows.get(window, (0, 0))
-        windows[window] = (bids + 1, max(highest, price))
-    return ((*window, *state) for window, state in windows.items() if window[1] + WINDOW_MS + 1000 <= timestamp)
+def _windowed(source: Input, blocks: int) -> Iterable[Row]:
+    for block in range(blocks - 1):  # The last window stays open.
+        start = source.start_of(block)
+        for bidder, count, _, highest in _by_bidder(block % DISTINCT_BLOCKS):
+            yield bidder, start, count, highest
 
 
-def _joined(source: Input, count: int) -> Iterable[Row]:
-    return ((bidder, price, _seller(auction)) for _, auction, bidder, price in source.bids(count))
+def _joined(_: Input, blocks: int) -> Iterable[Row]:
+    return ((bidder, price, _seller(auction)) for block in range(blocks) for auction, bidder, price in _bids(block))
+
+
+@cache
+def _high_bids(block: int) -> list[Row]:
+    return [(bidder, price * 2) for _, bidder, price in _bids(block) if price >= 500]
+
+
+@cache
+def _by_bidder(block: int) -> list[tuple[str, int, int, int]]:
+    """Return each bidder with the number, the sum and the highest of their prices."""
+    prices = defaultdict(list)
+    for _, bidder, price in _bids(block):
+        prices[bidder].append(price)
+    return [(bidder, len(own), sum(own), max(own)) for bidder, own in prices.items()]
 
 
 def _group_by(partitions: int) -> Workload:
     return Workload(
-        bids=5_000_000,
         partitions=partitions,
         ottla="TABLE {result} AS SELECT bidder, AS_VALUE(bidder) AS who, COUNT(*) AS n, SUM(price) AS total "
         "FROM {bids} GROUP BY bidder",
@@ -122,7 +153,6 @@ def _group_by(partitions: int) -> Workload:
 
 WORKLOADS = {
     "filter": Workload(
-        bids=5_000_000,
         ottla="STREAM {result} AS SELECT auction, bidder, price * 2 AS twice FROM {bids} WHERE price >= 500",
         flink="SELECT bidder, price * 2 FROM bids WHERE price >= 500",
         columns={"BIDDER": "STRING", "TWICE": "BIGINT"},
@@ -132,7 +162,6 @@ WORKLOADS = {
     "group-by-6": _group_by(6),
     # Nexmark's query 12, in event time.
     "window": Workload(
-        bids=5_000_000,
         ottla="TABLE {result} AS SELECT bidder, AS_VALUE(bidder) AS who, WINDOWSTART AS since, COUNT(*) AS n, "
         "MAX(price) AS highest FROM {bids} WINDOW TUMBLING (SIZE 10 SECONDS, GRACE PERIOD 1 SECOND) GROUP BY bidder "
         "EMIT FINAL",
@@ -144,7 +173,7 @@ WORKLOADS = {
     ),
     # Nexmark's query 20, within a window.
     "join": Workload(
-        bids=1_500_000,
+        bids_per_second=30_000,
         reads_auctions=True,
         ottla="STREAM {result} AS SELECT b.auction, b.bidder, b.price, a.seller FROM {bids} b JOIN {auctions} a "
         "WITHIN 10 SECONDS GRACE PERIOD 1 SECOND ON b.auction = a.id",
@@ -172,7 +201,7 @@ def ottla_statements(workload: Workload, topics: dict[str, str], result: str) ->
 
 
 def flink_statements(workload: Workload, topics: dict[str, str], result: str, bootstrap: str) -> list[str]:
-    cluster = f"'properties.bootstrap.servers'='{bootstrap}'"
+    cluster = f"'properties.bootstrap.servers'='{bootstrap}', 'properties.request.timeout.ms'='{SUSPENDED_MS_MAX}'"
     event_time = ", ts TIMESTAMP_LTZ(3) METADATA FROM 'timestamp', WATERMARK FOR ts AS ts - INTERVAL '1' SECOND"
     sources = [
         f"CREATE TABLE {source} ({SOURCES[source].format(key='')}{event_time * ('INTERVAL' in workload.flink)}) "

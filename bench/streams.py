@@ -3,7 +3,7 @@
     python bench/streams.py [--workloads count join ...] [--engines ottla kafka-streams] [--rounds 1] [--earlier DIR]
 
 Each application (streams_applications/) is one process with one processing thread. It reads JSON records from four
-partitions and writes its results exactly once. All have the same commit interval and otherwise their default settings.
+partitions and writes its results exactly once. All have the same commit interval and timeouts, and otherwise defaults.
 After a run, its results are compared with those computed from the input that it has committed (streams_workloads.py).
 
     count, window    a count by key, and by key and 5-minute window; updates may be coalesced
@@ -13,11 +13,11 @@ After a run, its results are compared with those computed from the input that it
     stateless        a map, and a filter that keeps half of the records
     restore          the changelog of a count into an empty state directory
 
-Rates are those of the committed offsets, between two commits. They leave out start-up, a warm-up, and the commit at the
-end of the input, before which an application is idle. The warm-up lasts --warm-up seconds and is repeated until the
-JVM's compiler threads take under 5% of the CPU time, but it ends after 30 s or two thirds of the input. "JIT" is their
-share during the measurement. CPU time and peak resident memory are those of the whole process; the JVM's memory depends
-on --java-heap. "results" is the number of records written for each one read.
+The engines are warmed up once, and take turns (turns.py). Rates are those of the committed offsets, between two commits
+that are at least --seconds apart. The warm-up lasts --warm-up seconds and is repeated until the JVM's compiler threads
+take under 5% of the CPU time, or until --warm-up-max. "JIT" is their share during the measurement. CPU time and peak
+resident memory are those of the whole process; the JVM's memory depends on --java-heap. "results" is the number of
+records written for each one read.
 
 A restore happens once in a process, so it gets no warm-up. It is timed from the launch to the first results, which
 are checked, less the same time with a nearly empty changelog.
@@ -32,7 +32,7 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
@@ -59,11 +59,11 @@ from runs import (  # noqa: E402
     exit_status,
     in_checkout,
     java_command,
-    periods,
     report,
     running_broker,
 )
 from streams_workloads import EVENT, PARTITIONS, Input, Output  # noqa: E402
+from turns import Engine, take_turns  # noqa: E402
 
 APPLICATIONS = HERE / "streams_applications"
 QUIXSTREAMS = "quixstreams==3.28.1"
@@ -107,33 +107,38 @@ class Benchmark:
         for delivery in deliveries:
             await delivery
 
-    async def throughput(self, engine: str, workload: str, name: str) -> list[Result]:
-        await self._create(f"{name}-output")
-        with self._running(engine, workload, name, self.options.commit_interval_ms) as run:
-            committed = partial(self._committed, name)
-            first = await run.next_commit(committed, 0)
-            warm = await run.warm_up(committed, first, self.options, records=self.options.records)
-            commits = [warm]
-            # A period ends with a commit, and so may be shorter than the others by one interval.
-            seconds = self.options.periods * (self.options.seconds + self.options.commit_interval_ms / 1000)
-            run.timeout_seconds += seconds
-            while commits[-1].records < self.options.records and commits[-1].seconds - warm.seconds < seconds:
-                commits.append(await run.next_commit(committed, commits[-1].records))
-            if commits[-1].records == self.options.records:
-                commits.pop()
-            peak_megabytes = run.peak_megabytes()
-        await self._check_results(workload, name)
-        results_per_record = await self._written(f"{name}-output") / await self._committed(name)
-        return [
-            Result.of(
-                period,
-                peak_megabytes=peak_megabytes,
-                results_per_record=results_per_record,
-                start_up_seconds=first.seconds,
-                warm_up_seconds=warm.seconds - first.seconds,
-            )
-            for period in periods(commits, self.options.periods)
-        ]
+    async def throughput(self, workload: str, names: list[str]) -> dict[str, list[Result]]:
+        """Run a workload in the engines with these names, which take turns."""
+
+        async def whole_input(_: int) -> int:
+            return self.options.records
+
+        engines: dict[str, Engine] = {}
+        with ExitStack() as running:
+            # The JVM goes first, so that no engine is suspended during its long warm-up.
+            for name in sorted(names, key=lambda name: name != "kafka-streams"):
+                application = f"{name}-{workload}"
+                await self._create(f"{application}-output")
+                run = running.enter_context(self._running(name, workload, application, self.options.commit_interval_ms))
+                engines[name] = Engine(run=run, committed=partial(self._committed, application), supply=whole_input)
+                await engines[name].warm_up(self.options)
+            await take_turns(engines.values(), self.options)
+        results = {}
+        for name in names:
+            engine = engines[name]
+            await self._check_results(workload, engine.run.name)
+            results[name] = engine.results(await self._written(f"{engine.run.name}-output") / await engine.committed())
+        return results
+
+    async def restores(self, engines: list[str]) -> dict[str, list[Result]]:
+        """Restore in a new process for each round, with the engines in alternating order."""
+        results: dict[str, list[Result]] = defaultdict(list)
+        for number in range(self.options.rounds):
+            for engine in reversed(engines) if number % 2 else engines:
+                name = f"{engine}-restore-{number}"
+                results[engine].append(await self.restore(engine, name))
+                await self.delete_topics(name)
+        return results
 
     async def restore(self, engine: str, name: str) -> Result:
         empty, _ = await self._restored(engine, f"{name}-empty", PROBES)
@@ -164,7 +169,7 @@ class Benchmark:
         results = (self.source.results(workload, partition, offset) for partition, offset in offsets.items())
         expected = digest(chain.from_iterable(results))
         if (found := output.digest()) != expected:
-            raise RunFailed(f"the results are wrong: {found[0]:,} rows, and {expected[0]:,} are expected")
+            raise RunFailed(f"the results of {name} are wrong: {found[0]:,} rows, and {expected[0]:,} are expected")
 
     def _consumer(self, topic: str) -> Consumer[bytes, bytes]:
         return Consumer(self.bootstrap, topics=[topic], auto_offset_reset="earliest", isolation_level="read_committed")
@@ -197,6 +202,7 @@ class Benchmark:
             try:
                 yield run
             finally:
+                run.resume()
                 end(run.process)
 
     async def _committed(self, group: str) -> int:
@@ -224,7 +230,7 @@ def _partitions(topic: str) -> list[TopicPartition]:
 
 
 async def measure(benchmark: Benchmark) -> bool:
-    """Run the workloads, with the engines in alternating order, and print them. Return whether all runs succeeded."""
+    """Run the workloads and print them. Return whether all runs succeeded."""
     options, succeeded = benchmark.options, True
     if set(options.workloads) != {"restore"}:
         await benchmark.write_input()
@@ -234,20 +240,16 @@ async def measure(benchmark: Benchmark) -> bool:
     print(HEADER)
     for workload in options.workloads:
         engines = [engine for engine in (*WORKLOADS[workload], EARLIER) if engine in benchmark.commands]
-        results: dict[str, list[Result]] = defaultdict(list)
-        for number in range(options.rounds):
-            for engine in reversed(engines) if number % 2 else engines:
-                name = f"{engine}-{workload}-{number}"
-                try:
-                    if workload == "restore":
-                        results[engine].append(await benchmark.restore(engine, name))
-                    else:
-                        results[engine].extend(await benchmark.throughput(engine, workload, name))
-                except RunFailed as failure:
-                    print(f"{name} failed: {failure}", file=sys.stderr)
-                    succeeded = False
-                await benchmark.delete_topics(name)
-        report(workload, results, benchmark.samples)
+        try:
+            if workload == "restore":
+                results = await benchmark.restores(engines)
+            else:
+                results = await benchmark.throughput(workload, engines)
+            report(workload, results, benchmark.samples)
+        except RunFailed as failure:
+            print(f"{workload} failed: {failure}", file=sys.stderr)
+            succeeded = False
+        await benchmark.delete_topics(f"-{workload}-")
         benchmark.samples.save(options.save, versions)
     return succeeded
 
@@ -277,8 +279,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--workloads", nargs="+", choices=WORKLOADS, default=list(WORKLOADS))
     parser.add_argument("--engines", nargs="+", choices=ENGINES, default=ENGINES)
-    parser.add_argument("--rounds", type=int, default=1, help="how often each engine is started")
-    parser.add_argument("--periods", type=int, default=1, help="the consecutive measurements after each warm-up")
+    parser.add_argument("--rounds", type=int, default=1, help="how often each engine is measured")
     add_earlier_option(parser)
     parser.add_argument("--records", type=int, default=15_000_000, help="the length of the input")
     parser.add_argument("--keys", type=int, default=10_000, help="the number of keys in the input")

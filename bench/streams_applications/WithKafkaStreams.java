@@ -37,6 +37,10 @@ public final class WithKafkaStreams {
     config.put("state.dir", arguments[3]);
     config.put("commit.interval.ms", arguments[4]);
     config.put("processing.guarantee", "exactly_once_v2");
+    // The process is suspended during the turns of other engines (turns.py).
+    for (String timeout : new String[] {"session", "transaction", "request"}) {
+      config.put(timeout + ".timeout.ms", 100_000);
+    }
     if (workload.endsWith("-updates")) {
       config.put("statestore.cache.max.bytes", 0);
     }

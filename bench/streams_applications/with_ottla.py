@@ -57,7 +57,9 @@ def define(app: App, workload: str) -> None:
 
 def main() -> None:
     workload, name, bootstrap, state, interval_ms = sys.argv[1:]
-    app = App(name, bootstrap, exactly_once=True, state_dir=state, commit_interval_ms=int(interval_ms))
+    # The process is suspended during the turns of other engines (turns.py).
+    config = dict.fromkeys(["session.timeout.ms", "transaction.timeout.ms", "request.timeout.ms"], 100_000)
+    app = App(name, bootstrap, exactly_once=True, state_dir=state, commit_interval_ms=int(interval_ms), config=config)
     define(app, workload)
     app.run()
 

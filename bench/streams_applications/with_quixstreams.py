@@ -43,6 +43,9 @@ def main() -> None:
         state_dir=state,
         commit_interval=int(interval_ms) / 1000,
         processing_guarantee="exactly-once",
+        # The process is suspended during the turns of other engines (turns.py).
+        consumer_extra_config={"session.timeout.ms": 100_000},
+        producer_extra_config={"transaction.timeout.ms": 100_000},
         loglevel="WARNING",
     )
     define(app, workload, f"{name}-output")
