@@ -19,6 +19,7 @@ from ottla.groups.share import messages as share
 from ottla.groups.streams import messages as streams
 from ottla.model import Uuid
 from ottla.wire.errors import ErrorCode, KafkaError
+from ottla.wire.messages.streams_group_topology_value import Subtopology
 
 KEY = OffsetKey("g", "t", 0)
 OLD, NEW = Uuid(b"o" * 16), Uuid(b"n" * 16)
@@ -179,9 +180,11 @@ def join():
 
 def test_a_streams_group_with_members_is_listed_and_protected(bench):
     bench.commit(5)
-    bench.apply(stored(17), stored(19, member_id="m"))
+    topology = stored(23)
+    topology.value.subtopologies = [Subtopology(source_topics=["t"])]
+    bench.apply(stored(17), stored(19, member_id="m"), topology)
     [listed] = bench.shard.list_groups(frozenset(), frozenset()).response
-    assert (listed.kind, listed.state) == ("streams", "Stable")
+    assert (listed.kind, listed.state) == ("streams", "NotReady")
     assert bench.shard.describe_groups(["g"]).response[0].error is ErrorCode.GROUP_ID_NOT_FOUND
     [reply] = bench.shard.join(join(), 0, 1).replies
     assert reply.response.error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
@@ -189,15 +192,15 @@ def test_a_streams_group_with_members_is_listed_and_protected(bench):
     with pytest.raises(KafkaError) as refused:
         bench.commit(9)
     assert refused.value.code is ErrorCode.UNKNOWN_MEMBER_ID
-    with pytest.raises(KafkaError):
-        bench.shard.delete_offsets(DeleteOffsets(group_id="g", topics=(("t", (0,)),)))
+    deletion = bench.carry_out(bench.shard.delete_offsets(DeleteOffsets(group_id="g", topics=(("t", (0,)),))))
+    assert deletion.topics == (("t", ((0, ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC),)),)
     assert bench.shard.on_deadline(5_000).records == ()
     assert bench.fetch() == 5
 
 
 def test_an_empty_streams_group_is_deleted_key_by_key(bench):
     bench.commit(5)
-    records = [stored(17), stored(20)]
+    records = [stored(20), stored(17), stored(23)]
     bench.apply(*records, stored(19, member_id="m"), tombstone(19, member_id="m"))
     decision = bench.shard.delete_groups(["g"])
     assert [record.key for record in decision.records[1:]] == [record.key for record in records]

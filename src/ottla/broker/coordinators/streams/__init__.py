@@ -1,0 +1,1 @@
+"""The effects of streams groups outside the group coordinator."""
