@@ -9,6 +9,7 @@ Versions:
 
 Deviations:
 - A partition whose state cannot be read has that error. Apache Kafka answers as if it had no state.
+- Beyond Apache Kafka: a tagged field asks a partition's leader for the records in flight (``wire.in_flight``).
 """
 
 import asyncio
@@ -26,6 +27,7 @@ from ottla.metadata.image import ClusterImage
 from ottla.model import TopicPartition, Uuid
 from ottla.shares.state import StateSummary
 from ottla.wire.errors import ErrorCode, KafkaError
+from ottla.wire.in_flight import asks_in_flight
 from ottla.wire.messages.describe_share_group_offsets_request import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequestGroup,
@@ -49,6 +51,7 @@ class DescribeShareGroupOffsetsHandler(Struct, frozen=True, kw_only=True):
     coordinator: GroupCoordinator
     state: ShareGroupState
     end_offsets: EndOffsets
+    in_flight: Callable[[DescribeShareGroupOffsetsRequestGroup], DescribeShareGroupOffsetsResponseGroup]
     image: Callable[[], ClusterImage]
     is_enabled: Callable[[], bool]
 
@@ -62,6 +65,8 @@ class DescribeShareGroupOffsetsHandler(Struct, frozen=True, kw_only=True):
     async def _describe(
         self, group: DescribeShareGroupOffsetsRequestGroup, *, with_lag: bool
     ) -> DescribeShareGroupOffsetsResponseGroup:
+        if asks_in_flight(group.unknown_tagged_fields):
+            return self.in_flight(group)
         try:
             wanted = await self._wanted(group)
         except KafkaError as error:

@@ -1,6 +1,7 @@
 """The APIs for the membership and the administration of share groups. These rows are part of ``table``."""
 
 from collections.abc import Mapping
+from functools import partial
 
 from ottla.broker.parts import Build, Parts
 from ottla.broker.server.dispatch import Handler
@@ -24,12 +25,14 @@ def _share_group_describe(parts: Parts) -> Handler:
 def _describe_share_group_offsets(parts: Parts) -> Handler:
     from ottla.broker.coordinators.group.end_offsets import EndOffsets
     from ottla.broker.handlers.describe_share_group_offsets import DescribeShareGroupOffsetsHandler
+    from ottla.broker.shares.in_flight import describe_in_flight
 
     brokers = parts.shares.parts.channel("share-lag")
     return DescribeShareGroupOffsetsHandler(
         coordinator=parts.groups,
         state=parts.share_group_state,
         end_offsets=EndOffsets(node_id=parts.config.node_id, partitions=parts.partitions, brokers=brokers),
+        in_flight=partial(describe_in_flight, parts.shares),
         image=parts.image,
         is_enabled=parts.has_share_groups,
     )

@@ -348,6 +348,15 @@ class Admin:
 
         return await delete_share_group_offsets(self._cluster, group, topics)
 
+    async def share_group_in_flight(
+        self, group: str, partitions: Iterable[TopicPartition]
+    ) -> dict[TopicPartition, int]:
+        """Return how many records the members of a share group have acquired and not acknowledged. A partition is left
+        out if its leader does not report the number, as with Apache Kafka."""
+        from ottla.client._admin.in_flight import records_in_flight
+
+        return await records_in_flight(self._cluster, group, partitions)
+
     async def remove_members(
         self, group: str, *, member_ids: Iterable[str] = (), instance_ids: Iterable[str] = (), reason: str = ""
     ) -> dict[str, KafkaError | None]:

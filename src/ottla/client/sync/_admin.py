@@ -262,6 +262,12 @@ class Admin:
         """Delete the state of these topics in a share group that has no members."""
         return self._portal.run(self._client.delete_share_group_offsets(group, topics))
 
+    def share_group_in_flight(self, group: str, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, int]:
+        """Return how many records the members of a share group have acquired and not acknowledged. A partition is left
+        out if its leader does not report the number, as with Apache Kafka.
+        """
+        return self._portal.run(self._client.share_group_in_flight(group, partitions))
+
     def remove_members(
         self, group: str, *, member_ids: Iterable[str] = (), instance_ids: Iterable[str] = (), reason: str = ""
     ) -> dict[str, KafkaError | None]:

@@ -1,0 +1,71 @@
+"""The records in flight of share groups, which only Ottla's partition leaders report (``wire.in_flight``)."""
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Final
+
+from ottla.client._admin.routing import by_topic
+from ottla.client._cluster.cluster import Cluster
+from ottla.model import TopicPartition
+from ottla.net.peer import Peer
+from ottla.wire.apis import ApiKey
+from ottla.wire.errors import KafkaError
+from ottla.wire.in_flight import REQUEST_TAGS, decode_in_flight
+from ottla.wire.messages.describe_share_group_offsets_request import (
+    DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequestGroup,
+    DescribeShareGroupOffsetsRequestTopic,
+)
+
+LEADER_SECONDS: Final = 5.0
+
+
+async def records_in_flight(
+    cluster: Cluster, group_id: str, partitions: Iterable[TopicPartition]
+) -> dict[TopicPartition, int]:
+    """Return the numbers of the partitions whose leader reports one within ``LEADER_SECONDS``."""
+    wanted = set(partitions)
+    await cluster.refresh({partition.topic for partition in wanted})
+    led: dict[int, list[TopicPartition]] = {}
+    for partition in wanted:
+        if (leader := cluster.leader(partition)) >= 0:
+            led.setdefault(leader, []).append(partition)
+    counts: dict[TopicPartition, int] = {}
+
+    async def ask(node_id: int) -> None:
+        with suppress(OSError, KafkaError):
+            async with asyncio.timeout(LEADER_SECONDS):
+                by_group = await in_flight_at(await cluster.peer(node_id), {group_id: led[node_id]})
+            counts.update(by_group[group_id])
+
+    await asyncio.gather(*map(ask, led))
+    return counts
+
+
+async def in_flight_at(
+    leader: Peer, partitions_by_group: Mapping[str, Iterable[TopicPartition]]
+) -> dict[str, dict[TopicPartition, int]]:
+    """Return the numbers that one broker reports, by group."""
+    groups = [
+        DescribeShareGroupOffsetsRequestGroup(
+            group_id=group_id,
+            topics=[
+                DescribeShareGroupOffsetsRequestTopic(topic_name=name, partitions=numbers)
+                for name, numbers in by_topic(partitions).items()
+            ],
+            unknown_tagged_fields=REQUEST_TAGS,
+        )
+        for group_id, partitions in partitions_by_group.items()
+    ]
+    request = DescribeShareGroupOffsetsRequest(groups=groups)
+    response = await leader.request(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request)
+    return {
+        group.group_id: {
+            TopicPartition(topic.topic_name, result.partition_index): count
+            for topic in group.topics
+            for result in topic.partitions
+            if (count := decode_in_flight(result.unknown_tagged_fields)) is not None
+        }
+        for group in response.groups
+    }

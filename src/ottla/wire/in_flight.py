@@ -1,0 +1,30 @@
+"""The number of records that the members of a share group have acquired and not yet acknowledged.
+
+Only the leader of a partition knows it, and Kafka's protocol has no request for it. If a group of a
+DescribeShareGroupOffsets request has the tag below, an Ottla broker answers as the leader of the named partitions, not
+as the group's coordinator. Each partition that it leads then has the number in the same tag, as a big-endian int32.
+Other brokers ignore the tag, so their answers have no numbers.
+"""
+
+from typing import Final
+
+IN_FLIGHT_TAG: Final = 10_932
+
+Tags = tuple[tuple[int, bytes], ...]
+
+REQUEST_TAGS: Final[Tags] = ((IN_FLIGHT_TAG, b""),)
+
+
+def asks_in_flight(tags: Tags) -> bool:
+    """Return True if a group of a request with these tagged fields is meant for the partitions' leader."""
+    return IN_FLIGHT_TAG in dict(tags)
+
+
+def encode_in_flight(count: int) -> Tags:
+    return ((IN_FLIGHT_TAG, count.to_bytes(4)),)
+
+
+def decode_in_flight(tags: Tags) -> int | None:
+    """Return the number in the tagged fields of a response's partition, or None if the broker has not sent one."""
+    content = dict(tags).get(IN_FLIGHT_TAG)
+    return None if content is None else int.from_bytes(content)
