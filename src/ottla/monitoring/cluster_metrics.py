@@ -27,12 +27,15 @@ async def add_cluster_metrics(exposition: Exposition, snapshot: ClusterSnapshot,
     members = exposition.gauge("kafka_consumergroup_members", "Members of a group.")
     partition_counts = {topic.name: len(topic.partitions) for topic in snapshot.topics}
     async for name, group in time_sliced(sorted(snapshot.groups.items())):
+        _add_lag_seconds(exposition, snapshot, name, group.offsets, now_ms)
+        if group.type == "share":
+            _add_share_group(exposition, snapshot, name)
+            continue
         if group.members is not None:
             members.add(group.members, labels(consumergroup=name))
         for topic in sorted({partition.topic for partition in group.offsets} & partition_counts.keys()):
             partitions = [TopicPartition(topic, number) for number in range(partition_counts[topic])]
             _add_progress(exposition, snapshot, name, partitions)
-        _add_lag_seconds(exposition, snapshot, name, group.offsets, now_ms)
 
 
 def _add_brokers(exposition: Exposition, snapshot: ClusterSnapshot) -> None:
@@ -93,6 +96,22 @@ def _add_progress(
             lag_sum += lag
     gauge("kafka_consumergroup_current_offset_sum", "Sum of a group's offsets in a topic.").add(offset_sum, of_topic)
     gauge("kafka_consumergroup_lag_sum", "Sum of a group's lag in a topic.").add(lag_sum, of_topic)
+
+
+def _add_share_group(exposition: Exposition, snapshot: ClusterSnapshot, name: str) -> None:
+    gauge = exposition.gauge
+    group = snapshot.groups[name]
+    of_group = labels(group=name)
+    if group.members is not None:
+        gauge("ottla_share_group_members", "Members of a share group.").add(group.members, of_group)
+    for metric, values in (
+        (gauge("ottla_share_group_start_offset", "First offset that a share group has not finished."), group.offsets),
+        (gauge("ottla_share_group_backlog", "Offsets that a share group has not finished."), snapshot.lags(name)),
+        (gauge("ottla_share_group_in_flight", "Records that members of a share group hold."), group.in_flight),
+    ):
+        for partition, value in values.items():
+            if value is not None:
+                metric.add(value, f"{of_group},{partition_labels(*partition)}")
 
 
 def _add_lag_seconds(

@@ -1,8 +1,10 @@
-"""Groups of consumers with their offsets and lag."""
+"""Consumer groups, share groups and streams groups, with their offsets and lag."""
 
 from collections.abc import Collection, Iterable, Mapping
 
-from ottla.client import Admin, ErrorCode, KafkaError
+from msgspec.structs import replace
+
+from ottla.client import Admin, ErrorCode, KafkaError, MemberDescription, ShareGroupOffset
 from ottla.model import TopicPartition
 from ottla.operations.rows import GroupDescription, GroupMember, GroupPartition, GroupRow
 from ottla.operations.topics import existing_topics
@@ -26,26 +28,14 @@ async def describe_group(admin: Admin, name: str) -> GroupDescription:
         raise group
     if group.type == "classic" and group.state == "Dead":
         raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"group {name!r} does not exist")
-    committed = await committed_offsets(admin, name) if group.type in ("classic", "consumer") else {}
-    members = [
-        GroupMember(
-            member_id=member.member_id,
-            instance_id=member.instance_id,
-            client_id=member.client_id,
-            host=member.host,
-            epoch=member.epoch if member.epoch >= 0 else None,
-            partitions=[str(partition) for partition in member.assignment],
-        )
-        for member in group.members
-    ]
-    owners = {
-        key: member
-        for description, member in zip(group.members, members, strict=True)
-        for key in description.assignment
-    }
-    keys = sorted({*committed, *owners})
-    starts, ends = await bounds(admin, keys)
-    partitions = [_partition(key, committed.get(key), (starts, ends), owners.get(key)) for key in keys]
+    owners = {partition: member for member in group.members for partition in member.assignment}
+    if group.type == "share":
+        partitions = await _share_partitions(admin, name, owners)
+    else:
+        committed = await committed_offsets(admin, name)
+        keys = sorted({*committed, *owners})
+        limits = await bounds(admin, keys)
+        partitions = [_partition(key, committed.get(key), limits, owners.get(key)) for key in keys]
     return GroupDescription(
         group=name,
         type=group.type,
@@ -54,15 +44,49 @@ async def describe_group(admin: Admin, name: str) -> GroupDescription:
         coordinator=group.coordinator,
         epoch=group.epoch if group.epoch >= 0 else None,
         lag=sum(partition.lag or 0 for partition in partitions),
-        members=members,
+        members=[_member(member) for member in group.members],
         partitions=partitions,
+        in_flight=total_if_known([partition.in_flight for partition in partitions]),
     )
+
+
+def total_if_known(counts: Collection[int | None]) -> int | None:
+    """Return the sum, or None if there is no count or one is unknown."""
+    return None if not counts or None in counts else sum(filter(None, counts))
+
+
+async def type_of(admin: Admin, name: str) -> str | None:
+    """Return classic, consumer, share or streams, or None if the group does not exist."""
+    group = (await admin.describe_groups([name]))[name]
+    if not isinstance(group, KafkaError):
+        return group.type
+    if group.code is not ErrorCode.GROUP_ID_NOT_FOUND:
+        raise group
+    return None
+
+
+async def positions(admin: Admin, name: str) -> Offsets:
+    """Return the start offsets of a share group, or the committed offsets of another group."""
+    if await type_of(admin, name) != "share":
+        return await committed_offsets(admin, name)
+    offsets = {}
+    for partition, progress in (await admin.share_group_offsets(name)).items():
+        if isinstance(progress, KafkaError):
+            raise progress
+        offsets[partition] = progress.start_offset
+    return offsets
 
 
 async def committed_offsets(admin: Admin, name: str) -> Offsets:
     """Return the committed offsets of a group, without those that the coordinator answers with an error."""
     committed = await admin.group_offsets(name)
     return {partition: commit.offset for partition, commit in committed.items() if not isinstance(commit, KafkaError)}
+
+
+async def share_progress(admin: Admin, name: str) -> dict[TopicPartition, ShareGroupOffset]:
+    """Return the start offsets and the backlog of a share group, without the partitions that have an error."""
+    progress = await admin.share_group_offsets(name)
+    return {partition: known for partition, known in progress.items() if not isinstance(known, KafkaError)}
 
 
 async def bounds(admin: Admin, partitions: Collection[TopicPartition]) -> tuple[Offsets, Offsets]:
@@ -83,11 +107,43 @@ async def bounds(admin: Admin, partitions: Collection[TopicPartition]) -> tuple[
     )
 
 
+def _member(member: MemberDescription) -> GroupMember:
+    return GroupMember(
+        member_id=member.member_id,
+        instance_id=member.instance_id,
+        client_id=member.client_id,
+        host=member.host,
+        epoch=member.epoch if member.epoch >= 0 else None,
+        partitions=[str(partition) for partition in member.assignment],
+        process_id=member.process_id or None,
+        active_tasks=list(member.active_tasks),
+        standby_tasks=list(member.standby_tasks),
+        warmup_tasks=list(member.warmup_tasks),
+    )
+
+
+async def _share_partitions(admin: Admin, name: str, assigned: Iterable[TopicPartition]) -> list[GroupPartition]:
+    progress = await admin.share_group_offsets(name)
+    keys = sorted({*progress, *assigned})
+    limits = await bounds(admin, keys)
+    in_flight = await admin.share_group_in_flight(name, keys)
+    rows = []
+    for key in keys:
+        row = replace(_partition(key, None, limits, None), in_flight=in_flight.get(key))
+        if isinstance(known := progress.get(key), ShareGroupOffset):
+            row = replace(row, committed=known.start_offset, lag=known.lag)
+        elif row.end is not None and row.start == row.end:
+            # Apache Kafka stores a start offset only with the first acknowledgement.
+            row = replace(row, lag=0)
+        rows.append(row)
+    return rows
+
+
 def _partition(
     partition: TopicPartition,
     committed: int | None,
     limits: tuple[Mapping[TopicPartition, int], Mapping[TopicPartition, int]],
-    owner: GroupMember | None,
+    owner: MemberDescription | None,
 ) -> GroupPartition:
     starts, ends = limits
     end = ends.get(partition)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from ottla.metadata.features import FRESH_METADATA_VERSION
 from ottla.model.counts import count_text
 from ottla.operations.findings import not_checked, ok, problem, shown_names, warning
-from ottla.operations.rows import ClusterHealth, ClusterInfo, HealthRow, Quorum, QuorumReplica
+from ottla.operations.rows import ClusterHealth, ClusterInfo, GroupRow, HealthRow, Quorum, QuorumReplica
 
 if TYPE_CHECKING:
     from ottla.client import Admin, KafkaError, TopicMetadata
@@ -450,25 +450,34 @@ async def _groups(admin: "Admin") -> list[HealthRow]:
     if stuck:
         fix = "check again in a minute; a member that keeps joining and leaving triggers repeated rebalances."
         rows.append(warning("groups", f"{len(stuck)} of {len(groups)} are rebalancing: {shown_names(stuck)}", fix))
+    if not_ready := [row.group for row in groups if row.state == "NotReady"]:
+        fix = "a source topic is missing, or topics have the wrong partition counts; the application's log names them."
+        rows.append(warning("groups", f"streams groups cannot assign their tasks: {shown_names(not_ready)}", fix))
     # A group without a protocol never has members, because its consumers choose their partitions themselves.
-    idle = [
-        row.group
-        for row in groups
-        if row.state == "Empty" and row.protocol_type and row.type in ("classic", "consumer")
-    ]
+    idle = [row for row in groups if row.state == "Empty" and row.protocol_type]
     rows += await _idle_groups(admin, idle)
     return rows or [ok("groups", f"{len(groups)}, none rebalancing or inactive with lag")]
 
 
-async def _idle_groups(admin: "Admin", names: list[str]) -> list[HealthRow]:
+async def _idle_groups(admin: "Admin", groups: list[GroupRow]) -> list[HealthRow]:
     """Find groups without members that have lag, or whose committed offset was deleted by retention."""
-    from ottla.operations.groups import bounds, committed_offsets
+    from ottla.operations.groups import bounds, committed_offsets, share_progress, total_if_known
 
-    committed = {name: await committed_offsets(admin, name) for name in names}
+    committed = {}
+    backlogs = {}
+    for row in groups:
+        if row.type == "share":
+            progress = await share_progress(admin, row.group)
+            committed[row.group] = {partition: known.start_offset for partition, known in progress.items()}
+            backlogs[row.group] = total_if_known([known.lag for known in progress.values()])
+        else:
+            committed[row.group] = await committed_offsets(admin, row.group)
     starts, ends = await bounds(admin, {partition for offsets in committed.values() for partition in offsets})
     waiting, overtaken = [], []
     for name, offsets in committed.items():
-        lag = sum(max(0, ends[partition] - offset) for partition, offset in offsets.items() if partition in ends)
+        lag = backlogs.get(name)
+        if lag is None:
+            lag = sum(max(0, ends[partition] - offset) for partition, offset in offsets.items() if partition in ends)
         if lag:
             waiting.append(f"{name} ({count_text(lag, 'offset')} behind)")
         if any(partition in starts and offset < starts[partition] for partition, offset in offsets.items()):

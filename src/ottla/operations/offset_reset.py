@@ -63,7 +63,7 @@ async def plan(admin: "Admin", name: str, goal: ResetTarget, chosen: Chosen, war
     """Return the old and the new offset of each partition, without a change of the cluster."""
     from ottla.operations import groups
 
-    before = await groups.committed_offsets(admin, name)
+    before = await groups.positions(admin, name)
     if goal.position is not None:
         if not before and not chosen:
             raise OperationError(f"group {name!r} has committed no offsets", "select the topics with --topic.")
@@ -72,7 +72,7 @@ async def plan(admin: "Admin", name: str, goal: ResetTarget, chosen: Chosen, war
         alive = [partition for partition in partitions if partition in ends]
         after = await resolve(admin, goal.position, alive, starts, ends)
     else:
-        wanted = await groups.committed_offsets(admin, goal.group) if goal.group else dict(goal.offsets or {})
+        wanted = await groups.positions(admin, goal.group) if goal.group else dict(goal.offsets or {})
         if goal.group and not wanted:
             await groups.describe_group(admin, goal.group)
             raise OperationError(
@@ -106,6 +106,13 @@ async def carry_out(
             if isinstance(old, OffsetAndMetadata) and old.offset == offsets[partition].offset:
                 offsets[partition] = OffsetAndMetadata(old.offset, kept_metadata(old.metadata))
     raise_first(await admin.alter_group_offsets(name, offsets))
+
+
+async def restart_share_group(admin: "Admin", name: str, rows: Sequence[SeekRow]) -> None:
+    """Set the planned start offsets. Even one that does not move discards the acknowledgements of later records."""
+    offsets = {TopicPartition(row.topic, row.partition): row.after for row in rows if row.after is not None}
+    if offsets:
+        raise_first(await admin.alter_share_group_offsets(name, offsets))
 
 
 def parse_chosen(texts: Iterable[str]) -> Chosen:

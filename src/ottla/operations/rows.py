@@ -42,15 +42,24 @@ class GroupRow(Struct, frozen=True, kw_only=True):
 
 
 class GroupMember(Struct, frozen=True, kw_only=True):
+    """Only a member of a streams group has a process and tasks."""
+
     member_id: str
     instance_id: str | None
     client_id: str
     host: str
     epoch: int | None
     partitions: list[str]
+    process_id: str | None = None
+    active_tasks: list[str] = []
+    standby_tasks: list[str] = []
+    warmup_tasks: list[str] = []
 
 
 class GroupPartition(Struct, frozen=True, kw_only=True):
+    """In a share group, ``committed`` is the start offset, ``lag`` is the backlog, and no member owns the partition.
+    ``in_flight`` is None for other groups, and if the leader does not report it."""
+
     topic: str
     partition: int
     committed: int | None
@@ -60,6 +69,7 @@ class GroupPartition(Struct, frozen=True, kw_only=True):
     member_id: str | None
     client_id: str | None
     host: str | None
+    in_flight: int | None = None
 
 
 class GroupDescription(Struct, frozen=True, kw_only=True):
@@ -72,6 +82,7 @@ class GroupDescription(Struct, frozen=True, kw_only=True):
     lag: int
     members: list[GroupMember]
     partitions: list[GroupPartition]
+    in_flight: int | None = None
 
 
 class BrokerRow(Struct, frozen=True, kw_only=True):

@@ -55,3 +55,34 @@ async def test_a_scrape_succeeds_while_everything_is_down() -> None:
     samples = Samples(merge(await metrics.scrape_all()))
     metrics.close()
     assert (samples.values("ottla_cluster_up"), samples.values("ottla_node_up", url=node_url)) == ([0], [0])
+
+
+async def test_a_share_group_has_its_own_metrics_and_none_for_unknown_values() -> None:
+    """Partition 1 is empty, and the coordinator knows the backlog of partition 0 only."""
+    group = GroupSnapshot(
+        type="share",
+        members=2,
+        offsets={PARTITIONS[0]: 4},
+        backlog=dict(zip(PARTITIONS, (3, None, None), strict=True)),
+        in_flight={PARTITIONS[0]: 1},
+    )
+    snapshot = ClusterSnapshot(
+        brokers={},
+        topics=(),
+        start_offsets=dict.fromkeys(PARTITIONS, 0),
+        end_offsets=dict(zip(PARTITIONS, (10, 0, 5), strict=True)),
+        groups={"g": group},
+        timestamps={Position(PARTITIONS[0], 4): 7_500},
+    )
+    exposition = Exposition()
+    await add_cluster_metrics(exposition, snapshot, now_ms=10_000)
+    samples = Samples(exposition.text())
+    expected = {
+        "ottla_share_group_members": [2],
+        "ottla_share_group_start_offset": [4],
+        "ottla_share_group_backlog": [3, 0],
+        "ottla_share_group_in_flight": [1],
+        "kafka_consumergroup_members": [],
+        "kafka_consumergroup_group_max_lag_seconds": [2.5],
+    }
+    assert {name: samples.values(name) for name in expected} == expected

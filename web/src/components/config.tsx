@@ -8,7 +8,7 @@ import { LocalList } from "./table";
 import type { LossPreview, ShownSetting } from "../lib/responses";
 import { useRoute } from "../lib/router";
 
-type Kind = "topic" | "broker";
+type Kind = "topic" | "broker" | "group";
 
 const Value = ({ value, readable, sensitive }: ShownSetting) => (
   <>
@@ -24,7 +24,7 @@ const Consequences = ({ losses, inheriting, kind }: LossPreview & { kind: Kind }
       </p>
     )}
     <Losses losses={losses} named={kind === "broker"} />
-    {losses.length === 0 && <p>This change deletes no records.</p>}
+    {losses.length === 0 && kind !== "group" && <p>This change deletes no records.</p>}
   </>
 );
 
@@ -82,8 +82,8 @@ function unitExamples(name: string): string {
   return /\.(ms|seconds|minutes|hours)$/.test(name) ? " (a number, or a duration such as 12h or 7d)" : "";
 }
 
-/** The configuration of a topic or a broker. The settings that it overrides come first. */
-export function Configuration({ source, kind }: { source: string; kind: Kind }) {
+/** The configuration of a resource, or its settings whose `names` match. Those that it overrides come first. */
+export function Configuration({ source, kind, names }: { source: string; kind: Kind; names?: RegExp }) {
   const query = useQuery<ShownSetting[]>(source, 5000);
   const { changed } = useRoute().params;
   const isOwn = (entry: ShownSetting) => entry.source === kind;
@@ -91,7 +91,10 @@ export function Configuration({ source, kind }: { source: string; kind: Kind }) 
     <Loaded query={query}>
       {(entries) => (
         <LocalList
-          rows={entries.filter((entry) => !changed || !entry.default).sort((a, b) => +isOwn(b) - +isOwn(a))}
+          rows={entries
+            .filter((entry) => !names || names.test(entry.name))
+            .filter((entry) => !changed || !entry.default)
+            .sort((a, b) => +isOwn(b) - +isOwn(a))}
           text={(entry) => entry.name}
           rowKey={(entry) => entry.name}
           empty="All settings have their defaults."

@@ -6,6 +6,9 @@ const compactFormat = new Intl.NumberFormat("en-US", { notation: "compact", maxi
 
 export const count = (value: Long | null | undefined) => value?.toLocaleString("en-US") ?? UNKNOWN;
 
+/** For a number whose absence must not be read as "none". */
+export const countOrUnknown = (value: Long | null) => (value === null ? "unknown" : count(value));
+
 export const counted = (value: Long, noun: string) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
 
 /** Joins the first names, and counts the others. */

@@ -85,6 +85,7 @@ export interface GroupDescription {
   lag: Long;
   members: GroupMember[];
   partitions: GroupPartition[];
+  in_flight: Long | null;
 }
 
 export interface GroupDetail {
@@ -92,6 +93,7 @@ export interface GroupDetail {
   lag: Series;
 }
 
+/** Only a member of a streams group has a process and tasks. */
 export interface GroupMember {
   member_id: string;
   instance_id: string | null;
@@ -99,8 +101,13 @@ export interface GroupMember {
   host: string;
   epoch: number | null;
   partitions: string[];
+  process_id: string | null;
+  active_tasks: string[];
+  standby_tasks: string[];
+  warmup_tasks: string[];
 }
 
+/** In a share group, `committed` is the start offset, `lag` is the backlog, and no member owns the partition. `in_flight` is null for other groups, and if the leader does not report it. */
 export interface GroupPartition {
   topic: string;
   partition: number;
@@ -111,9 +118,10 @@ export interface GroupPartition {
   member_id: string | null;
   client_id: string | null;
   host: string | null;
+  in_flight: Long | null;
 }
 
-/** A row of the group list. `lag` is null if the coordinator returns an error, and does not include the `unknown` partitions, whose leader is missing or does not respond. */
+/** A row of the group list. `lag` is null if the coordinator returns an error, and does not include the `unknown` partitions, whose leader is missing or does not respond. `in_flight` is null unless the group is a share group and all leaders report it. */
 export interface GroupSummary {
   name: string;
   type: string;
@@ -123,6 +131,7 @@ export interface GroupSummary {
   unknown: number;
   rate: number;
   topics: TopicLag[];
+  in_flight: Long | null;
 }
 
 export interface HealthRow {

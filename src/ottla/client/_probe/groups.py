@@ -1,6 +1,6 @@
-"""The consumer groups that one broker coordinates, with their states, their sizes and their committed offsets."""
+"""The groups that one broker coordinates, with their states, their sizes and their committed offsets."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from msgspec import Struct
@@ -9,14 +9,22 @@ from ottla.client._admin.groups import BY_NAME_VERSION, MANY_GROUPS_VERSION
 from ottla.model import TopicPartition
 from ottla.net.peer import Peer
 from ottla.wire.apis import ApiKey
+from ottla.wire.codec import Message
 from ottla.wire.messages.consumer_group_describe_request import ConsumerGroupDescribeRequest
 from ottla.wire.messages.describe_groups_request import DescribeGroupsRequest
 from ottla.wire.messages.list_groups_request import ListGroupsRequest
 from ottla.wire.messages.list_groups_response import ListedGroup
 from ottla.wire.messages.offset_fetch_request import OffsetFetchRequest, OffsetFetchRequestGroup
+from ottla.wire.messages.share_group_describe_request import ShareGroupDescribeRequest
+from ottla.wire.messages.streams_group_describe_request import StreamsGroupDescribeRequest
 
 GROUPS_PER_REQUEST: Final = 200
 """Keeps each request short, because the broker serves its clients between them."""
+_DESCRIBE_APIS: Final[Mapping[str, tuple[ApiKey, Callable[..., Message]]]] = {
+    "consumer": (ApiKey.CONSUMER_GROUP_DESCRIBE, ConsumerGroupDescribeRequest),
+    "share": (ApiKey.SHARE_GROUP_DESCRIBE, ShareGroupDescribeRequest),
+    "streams": (ApiKey.STREAMS_GROUP_DESCRIBE, StreamsGroupDescribeRequest),
+}
 
 
 class GroupSnapshot(Struct, frozen=True, kw_only=True, gc=False):
@@ -28,33 +36,41 @@ class GroupSnapshot(Struct, frozen=True, kw_only=True, gc=False):
     type: str = "classic"
     state: str = ""
     protocol_type: str = ""
+    backlog: dict[TopicPartition, int | None] = {}
+    """For each partition of a share group, its unfinished offsets, or None. ``offsets`` has the start offsets."""
+    in_flight: dict[TopicPartition, int] = {}
+    """The acquired records of a share group, in the partitions whose leader reports them."""
 
 
 async def coordinated_groups(peer: Peer) -> dict[str, GroupSnapshot]:
-    """Return the groups of a broker by their ids. Share groups have no committed offsets, and are left out."""
+    """Return the groups of a broker by their ids. A share group has an error until ``shares.read_backlogs``."""
     response = await peer.request(ApiKey.LIST_GROUPS, ListGroupsRequest())
-    listed = [group for group in response.groups if _type(group) != "share"]
+    listed = response.groups
     groups = {}
     for start in range(0, len(listed), GROUPS_PER_REQUEST):
         chunk = listed[start : start + GROUPS_PER_REQUEST]
         members = await _member_counts(peer, chunk)
-        committed = await _committed(peer, [group.group_id for group in chunk])
+        committed = await _committed(peer, [group.group_id for group in chunk if _type(group) != "share"])
         for group in chunk:
-            fetched = committed[group.group_id]
+            fetched = committed.get(group.group_id)
             groups[group.group_id] = GroupSnapshot(
                 members=members.get(group.group_id),
-                offsets={
-                    TopicPartition(topic.name, result.partition_index): result.committed_offset
-                    for topic in fetched.topics
-                    for result in topic.partitions
-                    if not result.error_code and result.committed_offset >= 0
-                },
-                has_error=bool(fetched.error_code),
+                offsets={} if fetched is None else _offsets(fetched),
+                has_error=fetched is None or bool(fetched.error_code),
                 type=_type(group),
                 state=group.group_state,
                 protocol_type=group.protocol_type,
             )
     return groups
+
+
+def _offsets(fetched: Any) -> dict[TopicPartition, int]:
+    return {
+        TopicPartition(topic.name, result.partition_index): result.committed_offset
+        for topic in fetched.topics
+        for result in topic.partitions
+        if not result.error_code and result.committed_offset >= 0
+    }
 
 
 def _type(group: ListedGroup) -> str:
@@ -67,14 +83,16 @@ async def _member_counts(peer: Peer, groups: Sequence[ListedGroup]) -> dict[str,
     described = []
     if classic := [name for name, kind in types.items() if kind == "classic"]:
         described += (await peer.request(ApiKey.DESCRIBE_GROUPS, DescribeGroupsRequest(groups=classic))).groups
-    if modern := [name for name, kind in types.items() if kind == "consumer"]:
-        request = ConsumerGroupDescribeRequest(group_ids=modern)
-        described += (await peer.request(ApiKey.CONSUMER_GROUP_DESCRIBE, request)).groups
+    for wanted, (api_key, request_type) in _DESCRIBE_APIS.items():
+        if names := [name for name, kind in types.items() if kind == wanted]:
+            described += (await peer.request(api_key, request_type(group_ids=names))).groups
     return counts | {group.group_id: len(group.members) for group in described if not group.error_code}
 
 
 async def _committed(peer: Peer, names: Sequence[str]) -> dict[str, Any]:
     """Return each group's part of an OffsetFetch response, which has ``topics`` and an ``error_code``."""
+    if not names:
+        return {}
     version = min(peer.version_of(ApiKey.OFFSET_FETCH), BY_NAME_VERSION)
     if version < MANY_GROUPS_VERSION:
         return {

@@ -7,7 +7,7 @@ leaves out whatever a broker does not deliver within ``step_seconds``, and asks 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from msgspec import Struct, field
 
@@ -15,6 +15,7 @@ from ottla.client._admin.routing import by_topic
 from ottla.client._cluster.cluster import BrokerAddress, Cluster, TopicMetadata
 from ottla.client._config.translation import admin_options
 from ottla.client._probe.groups import GroupSnapshot, coordinated_groups
+from ottla.client._probe.shares import read_backlogs, read_in_flight
 from ottla.client._probe.timestamps import Position, TimestampReader
 from ottla.model import TopicPartition, Uuid
 from ottla.net.peer import Peer
@@ -24,6 +25,8 @@ from ottla.wire.errors import KafkaError
 from ottla.wire.messages.list_offsets_request import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic
 
 log = get_logger(__name__)
+
+T = TypeVar("T")
 
 STEP_SECONDS: Final = 3.0
 PARTITIONS_PER_REQUEST: Final = 1_000
@@ -45,6 +48,16 @@ class ClusterSnapshot(Struct, frozen=True, kw_only=True):
     """For committed offsets that lag, the timestamp of the next record; None if only transaction markers follow."""
     last_timestamps: dict[TopicPartition, int] = field(default_factory=dict)
     """The first timestamp in the last batch, for the partitions that were asked for."""
+
+    def lags(self, name: str) -> dict[TopicPartition, int | None]:
+        """Return the lag of a group, or the backlog of a share group, in each of its partitions; None if unknown."""
+        group = self.groups[name]
+        ends = self.end_offsets
+        if group.type != "share":
+            return {key: max(0, ends[key] - offset) if key in ends else None for key, offset in group.offsets.items()}
+        # Apache Kafka reports no backlog before the first acknowledgement, which an empty partition never gets.
+        empty = {key for key in group.backlog if key in ends and ends[key] == self.start_offsets.get(key)}
+        return {key: 0 if lag is None and key in empty else lag for key, lag in group.backlog.items()}
 
 
 class ClusterProbe:
@@ -75,7 +88,13 @@ class ClusterProbe:
         for topic in topics:
             for number, partition in topic.partitions.items():
                 led.get(partition.leader, []).append(TopicPartition(topic.name, number))
-        await self._ask_brokers(snapshot, led, partial(_read_groups, snapshot))
+        share_groups: dict[int, list[str]] = {node_id: [] for node_id in snapshot.brokers}
+        await self._ask_brokers(snapshot, share_groups, partial(_read_groups, snapshot))
+        if any(share_groups.values()):
+            # A coordinator waits for other brokers here, which must neither count against it nor delay later steps.
+            ask = partial(self._ask_brokers, snapshot, is_optional=True, connection="probe-shares")
+            await ask(share_groups, partial(read_backlogs, snapshot.groups))
+            await ask(led, partial(read_in_flight, snapshot.groups))
         await self._ask_brokers(snapshot, led, partial(_read_offsets, snapshot))
         await self._read_last_timestamps(snapshot, led, last_timestamps)
         if timestamps:
@@ -118,27 +137,31 @@ class ClusterProbe:
     async def _ask_brokers(
         self,
         snapshot: ClusterSnapshot,
-        led: Mapping[int, list[TopicPartition]],
-        ask: Callable[[Peer, list[TopicPartition]], Awaitable[None]],
+        subjects: Mapping[int, T],
+        ask: Callable[[Peer, T], Awaitable[None]],
         *,
         is_optional: bool = False,
+        connection: str = "probe",
     ) -> None:
-        """Call ``ask`` for all responsive brokers at once, with the partitions that each leads."""
+        """Call ``ask`` for all responsive brokers at once, each with its subject, such as the partitions it leads."""
 
         async def ask_broker(node_id: int) -> None:
             try:
                 async with asyncio.timeout(self._step_seconds):
-                    await ask(await self._cluster.peer(node_id, connection="probe"), led[node_id])
+                    await ask(await self._cluster.peer(node_id, connection=connection), subjects[node_id])
             except (OSError, KafkaError) as error:
                 log.debug("broker left out of a snapshot", broker=node_id, error=repr(error))
                 if isinstance(error, OSError) and not is_optional:
                     snapshot.unresponsive.add(node_id)
 
-        await asyncio.gather(*map(ask_broker, led.keys() - snapshot.unresponsive))
+        await asyncio.gather(*map(ask_broker, subjects.keys() - snapshot.unresponsive))
 
 
-async def _read_groups(snapshot: ClusterSnapshot, peer: Peer, _: list[TopicPartition]) -> None:
-    snapshot.groups.update(await coordinated_groups(peer))
+async def _read_groups(snapshot: ClusterSnapshot, peer: Peer, share_groups: list[str]) -> None:
+    """Add the groups of a coordinator to the snapshot, and the names of its share groups to the list."""
+    groups = await coordinated_groups(peer)
+    snapshot.groups.update(groups)
+    share_groups.extend(name for name, group in groups.items() if group.type == "share")
 
 
 async def _read_offsets(snapshot: ClusterSnapshot, peer: Peer, partitions: list[TopicPartition]) -> None:

@@ -1,4 +1,4 @@
-"""The rows of all consumer groups: state, lag and rates."""
+"""The rows of all consumer groups, share groups and streams groups: state, lag and rates."""
 
 from collections.abc import Mapping
 
@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from ottla.client import TopicPartition
 from ottla.client._internal import ClusterSnapshot
+from ottla.operations.groups import total_if_known
 
 
 class TopicLag(Struct, frozen=True, kw_only=True, gc=False):
@@ -18,7 +19,8 @@ class TopicLag(Struct, frozen=True, kw_only=True, gc=False):
 
 class GroupSummary(Struct, frozen=True, kw_only=True, gc=False):
     """A row of the group list. ``lag`` is None if the coordinator returns an error, and does not include the
-    ``unknown`` partitions, whose leader is missing or does not respond."""
+    ``unknown`` partitions, whose leader is missing or does not respond. ``in_flight`` is None unless the group
+    is a share group and all leaders report it."""
 
     name: str
     type: str
@@ -28,6 +30,7 @@ class GroupSummary(Struct, frozen=True, kw_only=True, gc=False):
     unknown: int
     rate: float
     topics: list[TopicLag]
+    in_flight: int | None = None
 
 
 def committed_offsets(snapshot: ClusterSnapshot) -> dict[tuple[str, TopicPartition], int]:
@@ -42,19 +45,19 @@ def committed_offsets(snapshot: ClusterSnapshot) -> dict[tuple[str, TopicPartiti
 def summarize_groups(
     snapshot: ClusterSnapshot, rates: Mapping[tuple[str, TopicPartition], float]
 ) -> dict[str, GroupSummary]:
-    """Return the consumer groups by name. A partition that was deleted has no lag."""
+    """Return the groups that consume topics, by name. A partition that was deleted has no lag."""
     partitions = {topic.name: topic.partitions for topic in snapshot.topics}
     summaries = {}
     for name, group in sorted(snapshot.groups.items()):
-        if group.protocol_type not in ("consumer", ""):
+        if group.protocol_type not in ("consumer", "share", "streams", ""):
             continue
         lags: dict[str, int] = {}
         topic_rates: dict[str, float] = {}
         unknown = 0
-        for partition, offset in group.offsets.items():
-            topic, end = partition.topic, snapshot.end_offsets.get(partition)
-            unknown += end is None and partition.partition in partitions.get(topic, ())
-            lags[topic] = lags.get(topic, 0) + max(0, (end or 0) - offset)
+        for partition, lag in snapshot.lags(name).items():
+            topic = partition.topic
+            unknown += lag is None and partition.partition in partitions.get(topic, ())
+            lags[topic] = lags.get(topic, 0) + (lag or 0)
             topic_rates[topic] = topic_rates.get(topic, 0) + rates.get((name, partition), 0)
         summaries[name] = GroupSummary(
             name=name,
@@ -65,5 +68,6 @@ def summarize_groups(
             unknown=unknown,
             rate=sum(topic_rates.values()),
             topics=[TopicLag(topic=topic, lag=lag, rate=topic_rates[topic]) for topic, lag in sorted(lags.items())],
+            in_flight=total_if_known([group.in_flight.get(partition) for partition in group.backlog]),
         )
     return summaries

@@ -1,4 +1,4 @@
-"""The configuration of topics and brokers: describe it, preview a change, and make it."""
+"""The configuration of topics, brokers and groups: describe it, preview a change, and make it."""
 
 from typing import Any, Final
 
@@ -41,9 +41,12 @@ async def alter(request: Request, backends: Backends) -> Any:
 
 
 async def _resource(request: Request, backends: Backends) -> tuple[str, str]:
-    """Return the kind and the name of the topic or the broker that the path names."""
+    """Return the kind and the name of the topic, group or broker that the path names."""
     if "topic" in request.path_params:
         return "topic", (await existing_topic(request, backends.admin)).name
+    if "group" in request.path_params:
+        # A group can have settings before it exists.
+        return "group", path_value(request, "group")
     name = path_value(request, "broker")
     if all(str(broker.node_id) != name for broker in (await backends.admin.describe_cluster()).brokers):
         raise HttpError(404, f"broker {name} does not exist or is not running")
@@ -57,4 +60,7 @@ ENDPOINTS: Final = (
     Endpoint("GET", "/api/v1/brokers/{broker}/config", describe),
     Endpoint("PATCH", "/api/v1/brokers/{broker}/config", alter),
     Endpoint("POST", "/api/v1/brokers/{broker}/config/preview", preview),
+    Endpoint("GET", "/api/v1/groups/{group}/config", describe),
+    Endpoint("PATCH", "/api/v1/groups/{group}/config", alter),
+    Endpoint("POST", "/api/v1/groups/{group}/config/preview", preview),
 )

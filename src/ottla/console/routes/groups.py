@@ -1,6 +1,8 @@
-"""Consumer groups: list, describe, reset or commit offsets, and delete."""
+"""Groups of every type: list, describe, reset or commit offsets, and delete."""
 
 import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
 from operator import attrgetter
 from typing import Any, Final
 
@@ -86,11 +88,11 @@ async def reset_offsets(request: Request, backends: Backends) -> OffsetReset:
         backends.admin, name, target, offset_reset.parse_chosen(wanted.topics), warnings.append
     )
     if not wanted.dry_run:
-        await _commit(
-            backends.admin,
-            name,
-            {TopicPartition(row.topic, row.partition): row.after or 0 for row in rows if row.change != 0},
-        )
+        with _without_members(name):
+            if await groups.type_of(backends.admin, name) == "share":
+                await offset_reset.restart_share_group(backends.admin, name, rows)
+            elif moved := [row for row in rows if row.change != 0]:
+                await offset_reset.carry_out(backends.admin, name, moved)
     return OffsetReset(rows=rows, warnings=warnings)
 
 
@@ -98,7 +100,9 @@ async def commit_cursor(request: Request, backends: Backends) -> Any:
     commit = await body(request, Commit)
     offsets = {TopicPartition(commit.topic, number): offset for number, offset in parse_cursor(commit.cursor).items()}
     await refuse_beyond_end(backends.admin, offsets)
-    await _commit(backends.admin, path_value(request, "group"), offsets)
+    name = path_value(request, "group")
+    with _without_members(name):
+        raise_first(await backends.admin.alter_group_offsets(name, offsets) if offsets else {})
     return commit
 
 
@@ -132,9 +136,11 @@ async def _refuse_running_sink(backends: Backends, name: str) -> list[str]:
     return []
 
 
-async def _commit(admin: Admin, name: str, offsets: dict[TopicPartition, int]) -> None:
+@contextmanager
+def _without_members(name: str) -> Iterator[None]:
+    """Raise 409 if a change of offsets fails because the group has members."""
     try:
-        raise_first(await admin.alter_group_offsets(name, offsets) if offsets else {})
+        yield
     except KafkaError as error:
         if error.code in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.REBALANCE_IN_PROGRESS, ErrorCode.NON_EMPTY_GROUP):
             raise HttpError(409, f"group {name} has active members: stop its consumers first") from None

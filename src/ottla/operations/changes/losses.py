@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from ottla.client import Admin, KafkaError, TopicPartition
 from ottla.model.counts import count_text
+from ottla.operations.changes.backlogs import backlog_warnings
 from ottla.operations.changes.inheritance import Changes, Effects, Transition, effects_of_default, effects_on_topic
 from ottla.operations.changes.policy import BROKER_KEYS, TOPIC_KEYS
 from ottla.operations.changes.units import binary_size_text, duration_text
@@ -91,6 +92,8 @@ async def _losses(admin: Admin, effects: Effects) -> list[Loss]:
     ]
     unknown = "Records may be deleted. The effect is unknown, because the settings that decide it cannot be read."
     losses += [Loss(topic=topic, message=unknown) for topic in effects.unknown]
+    backlogs = await backlog_warnings(admin, {loss.topic for loss in losses})
+    losses += [Loss(topic=topic, message=message) for topic, message in backlogs]
     return sorted(dict.fromkeys(losses), key=lambda loss: loss.topic)
 
 

@@ -1,13 +1,27 @@
-import { Action, type Preview } from "../../components/action";
 import { Chart } from "../../components/chart";
-import { type Fields, Input } from "../../components/fields";
-import { Card, Header, Loaded, Notice, Stats, Tabs, TopicLink } from "../../components/layout";
-import { PositionFields, positionOf } from "../../components/position";
-import { LocalList, Table } from "../../components/table";
-import { path, request, useQuery } from "../../lib/api";
-import { compact, count, counted, sum, UNKNOWN } from "../../lib/format";
-import type { GroupDescription, GroupDetail, OffsetReset, SeekRow } from "../../lib/responses";
-import { href, navigate } from "../../lib/router";
+import { Configuration } from "../../components/config";
+import { Card, Header, Loaded, Stats, Tabs, TopicLink } from "../../components/layout";
+import { type Column, LocalList, Table } from "../../components/table";
+import { path, useQuery } from "../../lib/api";
+import { compact, count, countOrUnknown, UNKNOWN } from "../../lib/format";
+import type { GroupDescription, GroupDetail, GroupMember, GroupPartition } from "../../lib/responses";
+import { href } from "../../lib/router";
+import { DeleteGroup, ResetOffsets } from "./actions";
+import { termsOf } from "./terms";
+
+/** The group settings that apply to each type. A classic group has none. */
+const SETTINGS: Record<string, RegExp> = { consumer: /^consumer\./, share: /^(share|errors)\./, streams: /^streams\./ };
+const OWNER: Column<GroupPartition> = { title: "Member", cell: (row) => row.client_id ?? UNKNOWN };
+const IN_FLIGHT: Column<GroupPartition> = {
+  title: "In flight",
+  numeric: true,
+  cell: (row) => countOrUnknown(row.in_flight),
+};
+const TASKS: Column<GroupMember>[] = [
+  { title: "Active tasks", cell: (row) => row.active_tasks.join(", ") },
+  { title: "Standby tasks", cell: (row) => row.standby_tasks.join(", ") },
+  { title: "Warm-up tasks", cell: (row) => row.warmup_tasks.join(", ") },
+];
 
 export function GroupPage({ name }: { name: string }) {
   const query = useQuery<GroupDetail>(path`groups/${name}`);
@@ -22,42 +36,52 @@ export function GroupPage({ name }: { name: string }) {
           </>
         )}
       </Header>
-      <Loaded query={query}>
-        {({ group, lag }) => (
-          <>
-            <Stats
-              values={{
-                "Lag (offsets)":
-                  (group.partitions.some((row) => row.committed !== null && row.lag === null) ? "≥ " : "") +
-                  count(group.lag),
-                Members: group.members.length,
-                Protocol: group.type,
-                Assignor: group.assignor || UNKNOWN,
-                Coordinator: `Broker ${group.coordinator}`,
-              }}
-            />
-            <Chart title="Lag (offsets)" series={lag} format={compact} />
-            <Tabs
-              tabs={{ offsets: ["Offsets", <Offsets {...group} />], members: ["Members", <Members {...group} />] }}
-            />
-          </>
-        )}
-      </Loaded>
+      <Loaded query={query}>{(detail) => <Sections {...detail} />}</Loaded>
     </>
   );
 }
 
-const Offsets = ({ partitions }: GroupDescription) => (
+function Sections({ group, lag }: GroupDetail) {
+  const isShare = group.type === "share";
+  const terms = termsOf(group.type);
+  const isPartial = group.partitions.some((row) => row.lag === null && (isShare || row.committed !== null));
+  const names = SETTINGS[group.type];
+  const settings = <Configuration kind="group" source={path`groups/${group.group}/config`} names={names} />;
+  return (
+    <>
+      <Stats
+        values={{
+          [terms.lag]: (isPartial ? "≥ " : "") + count(group.lag),
+          ...(isShare && { "In flight": countOrUnknown(group.in_flight) }),
+          Members: group.members.length,
+          Protocol: group.type,
+          Assignor: group.assignor || UNKNOWN,
+          Coordinator: `Broker ${group.coordinator}`,
+        }}
+      />
+      <Chart title={terms.lag} series={lag} format={compact} />
+      <Tabs
+        tabs={{
+          offsets: ["Offsets", <Offsets {...group} />],
+          members: ["Members", <Members {...group} />],
+          ...(names && { config: ["Configuration", settings] }),
+        }}
+      />
+    </>
+  );
+}
+
+const Offsets = ({ type, partitions }: GroupDescription) => (
   <LocalList
     rows={partitions}
     text={(row) => `${row.topic}-${row.partition}`}
-    empty="No committed offsets."
+    empty={`No ${termsOf(type).state}.`}
     columns={[
       { title: "Topic", cell: (row) => <TopicLink name={row.topic} /> },
       { title: "Partition", numeric: true, cell: (row) => row.partition },
-      { title: "Member", cell: (row) => row.client_id ?? UNKNOWN },
+      ...(type === "share" ? [] : [OWNER]),
       {
-        title: "Committed",
+        title: termsOf(type).position,
         numeric: true,
         cell: (row) =>
           row.committed === null ? (
@@ -76,15 +100,16 @@ const Offsets = ({ partitions }: GroupDescription) => (
       },
       { title: "End offset", numeric: true, cell: (row) => count(row.end) },
       {
-        title: "Lag (offsets)",
+        title: termsOf(type).lag,
         numeric: true,
         cell: (row) => <span class={row.lag ? "behind" : undefined}>{count(row.lag)}</span>,
       },
+      ...(type === "share" ? [IN_FLIGHT] : []),
     ]}
   />
 );
 
-const Members = ({ members }: GroupDescription) => (
+const Members = ({ type, members }: GroupDescription) => (
   <Card>
     <Table
       rows={members}
@@ -94,118 +119,8 @@ const Members = ({ members }: GroupDescription) => (
         { title: "Host", cell: (row) => row.host },
         { title: "Member", cell: (row) => <code>{row.instance_id ?? row.member_id}</code> },
         { title: "Assignment", cell: (row) => row.partitions.join(", ") },
+        ...(type === "streams" ? TASKS : []),
       ]}
     />
   </Card>
 );
-
-const ActiveMembers = ({ number }: { number: number }) => (
-  <Notice tone="warning">
-    {number > 0 && `The group has ${counted(number, "active member")}. Stop its consumers first.`}
-  </Notice>
-);
-
-/** Says what the consumers will miss, and what they will read twice. */
-function Movement({ rows }: { rows: SeekRow[] }) {
-  const changes = rows.map((row) => row.change ?? 0);
-  const skipped = Number(sum(changes.filter((change) => change > 0)));
-  const repeated = -Number(sum(changes.filter((change) => change < 0)));
-  return (
-    <>
-      <Notice tone="warning">
-        {skipped > 0 && `The group will never read the records of ${counted(skipped, "offset")}.`}
-      </Notice>
-      {repeated > 0 && <p>The group will read the records of {counted(repeated, "offset")} again.</p>}
-    </>
-  );
-}
-
-function ResetOffsets({ group, members }: GroupDescription) {
-  const target = path`groups/${group}/reset`;
-  async function preview(fields: Fields): Promise<Preview> {
-    const topics = fields.topics?.split(/[\s,]+/).filter(Boolean);
-    const { rows, warnings } = await request<OffsetReset>("POST", target, {
-      to: positionOf(fields),
-      to_group: fields.group,
-      topics,
-      dry_run: true,
-    });
-    const changed = rows.filter((row) => row.change !== 0);
-    async function apply() {
-      await request("POST", target, {
-        offsets: changed.map(({ topic, partition, after }) => ({ topic, partition, offset: after })),
-      });
-      return `Reset ${counted(changed.length, "offset")}.`;
-    }
-    const content = (
-      <>
-        <Notice tone="warning">{warnings.join(" ")}</Notice>
-        <Movement rows={changed} />
-        <Table
-          rows={changed}
-          empty="All offsets are already at the target."
-          columns={[
-            { title: "Partition", cell: (row) => `${row.topic}-${row.partition}` },
-            { title: "Before", numeric: true, cell: (row) => count(row.before) },
-            { title: "After", numeric: true, cell: (row) => count(row.after) },
-            {
-              title: "Change (offsets)",
-              numeric: true,
-              cell: (row) => `${(row.change ?? 0) > 0 ? "+" : ""}${count(row.change)}`,
-            },
-          ]}
-        />
-      </>
-    );
-    return { content, apply: changed.length ? apply : undefined };
-  }
-  return (
-    <Action id="group.reset" label="Reset offsets" confirm="Reset" tone="primary" destructive preview={preview}>
-      <ActiveMembers number={members.length} />
-      <PositionFields label="Reset to" kinds={["start", "end", "time", "offset", "back", "group"]} />
-      <Input
-        label="Topics"
-        name="topics"
-        placeholder="All with committed offsets"
-        hint="TOPIC or TOPIC:PARTITION, separated by commas."
-      />
-    </Action>
-  );
-}
-
-function DeleteGroup({ group, members, partitions }: GroupDescription) {
-  const committed = partitions.filter((row) => row.committed !== null);
-  async function apply() {
-    await request("DELETE", path`groups/${group}`);
-    navigate(href(["groups"]));
-    return `Deleted group ${group}.`;
-  }
-  return (
-    <Action
-      id="group.delete"
-      label="Delete"
-      title={`Delete ${group}`}
-      confirm="Delete group"
-      tone="danger"
-      apply={apply}
-    >
-      <ActiveMembers number={members.length} />
-      <p>
-        This permanently deletes the committed offsets of {counted(committed.length, "partition")}. Consumers that join
-        the group later start where their <code>auto.offset.reset</code> says: they skip the lag, or read everything
-        again.
-      </p>
-      <div class="preview">
-        <Table
-          rows={committed}
-          empty="No committed offsets."
-          columns={[
-            { title: "Partition", cell: (row) => `${row.topic}-${row.partition}` },
-            { title: "Committed", numeric: true, cell: (row) => count(row.committed) },
-            { title: "Lag (offsets)", numeric: true, cell: (row) => count(row.lag) },
-          ]}
-        />
-      </div>
-    </Action>
-  );
-}

@@ -1,6 +1,6 @@
 import { GroupLink, Header, State, TopicLink } from "../../components/layout";
 import { type Column, ServerList } from "../../components/table";
-import { count, rate } from "../../lib/format";
+import { count, countOrUnknown, rate } from "../../lib/format";
 import type { GroupSummary } from "../../lib/responses";
 
 const TOPICS_SHOWN = 3;
@@ -16,6 +16,7 @@ const topics = ({ topics }: GroupSummary) => (
 
 export const GROUP_COLUMNS = {
   name: { title: "Group", sort: "name", cell: (row) => <GroupLink name={row.name} /> },
+  type: { title: "Type", sort: "type", cell: (row) => row.type },
   state: { title: "State", sort: "state", cell: (row) => <State value={row.state} /> },
   topics: { title: "Topics", cell: topics },
   members: { title: "Members", sort: "members", numeric: true, cell: (row) => count(row.members) },
@@ -30,6 +31,12 @@ export const GROUP_COLUMNS = {
         {count(row.lag)}
       </span>
     ),
+  },
+  inFlight: {
+    title: "In flight",
+    sort: "in_flight",
+    numeric: true,
+    cell: (row) => row.type === "share" && countOrUnknown(row.in_flight),
   },
 } satisfies Record<string, Column<GroupSummary>>;
 

@@ -71,13 +71,22 @@ export function DeleteTopic({ topic }: { topic: TopicSummary }) {
   );
 }
 
+function describeConsumer({ name, type, members, topics, unknown }: GroupSummary, topic: string): string {
+  const facts = [counted(members, "member")];
+  if (type === "share") {
+    const backlog = topics.find((row) => row.topic === topic)?.lag ?? 0;
+    facts.push(`a backlog of ${unknown ? "at least " : ""}${counted(backlog, "offset")}`);
+  }
+  return `${name} (${facts.join(", ")})`;
+}
+
 function AffectedGroups({ topic }: { topic: string }) {
   return (
     <Loaded query={useQuery<Listing<GroupSummary>>(withParams("groups", { topic, sort: "-members", size: 5 }))}>
       {({ rows, total }) => (
         <Notice tone="warning">
           {total > 0 &&
-            `It is consumed by ${counted(total, "group")}: ${rows.map((group) => `${group.name} (${counted(group.members, "member")})`).join(", ")}${total > rows.length ? " and others" : ""}.`}
+            `It is consumed by ${counted(total, "group")}: ${rows.map((group) => describeConsumer(group, topic)).join(", ")}${total > rows.length ? " and others" : ""}.`}
         </Notice>
       )}
     </Loaded>

@@ -1,0 +1,49 @@
+"""The progress of share groups: start offsets and backlog from coordinators, records in flight from leaders."""
+
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
+from ottla.client._admin.in_flight import in_flight_at
+from ottla.client._probe.groups import GROUPS_PER_REQUEST, GroupSnapshot
+from ottla.model import TopicPartition
+from ottla.net.peer import Peer
+from ottla.wire.apis import ApiKey
+from ottla.wire.messages.describe_share_group_offsets_request import (
+    DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequestGroup,
+)
+from ottla.wire.messages.describe_share_group_offsets_response import DescribeShareGroupOffsetsResponseGroup
+
+
+async def read_backlogs(groups: dict[str, GroupSnapshot], coordinator: Peer, names: Sequence[str]) -> None:
+    """Add the start offsets and the backlog to the share groups with these names."""
+    for start in range(0, len(names), GROUPS_PER_REQUEST):
+        chunk = names[start : start + GROUPS_PER_REQUEST]
+        request = DescribeShareGroupOffsetsRequest(
+            groups=[DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None) for name in chunk]
+        )
+        response = await coordinator.request(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request)
+        for described in response.groups:
+            groups[described.group_id] = _with_progress(groups[described.group_id], described)
+
+
+async def read_in_flight(groups: Mapping[str, GroupSnapshot], leader: Peer, led: Sequence[TopicPartition]) -> None:
+    """Add the records in flight in the partitions of one leader to all share groups."""
+    own = set(led)
+    wanted = [(name, shared) for name, group in groups.items() if (shared := own.intersection(group.backlog))]
+    for start in range(0, len(wanted), GROUPS_PER_REQUEST):
+        for name, counts in (await in_flight_at(leader, dict(wanted[start : start + GROUPS_PER_REQUEST]))).items():
+            groups[name].in_flight.update(counts)
+
+
+def _with_progress(group: GroupSnapshot, described: DescribeShareGroupOffsetsResponseGroup) -> GroupSnapshot:
+    offsets = {}
+    backlog = {}
+    for topic in described.topics:
+        for result in topic.partitions:
+            partition = TopicPartition(topic.topic_name, result.partition_index)
+            backlog[partition] = None if result.error_code or result.lag < 0 else result.lag
+            if not result.error_code and result.start_offset >= 0:
+                offsets[partition] = result.start_offset
+    return replace(group, offsets=offsets, backlog=backlog, has_error=bool(described.error_code))
