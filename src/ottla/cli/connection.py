@@ -14,16 +14,21 @@ import click
 from msgspec import Struct
 
 if TYPE_CHECKING:
-    from ottla.client import Admin, Consumer, Producer
+    from ottla.client import Admin, Consumer, Producer, ShareConsumer
     from ottla.client._internal import Cluster
 
 DEFAULT_BOOTSTRAP: Final = "127.0.0.1:9092"
 CLIENT_ID: Final = "ottla-cli"
 OWN_ADDRESSES_ONLY: Final = "ottla.own.addresses.only"
 """In a profile. In a ``Connection`` it remains only while the credentials are those of such a current profile."""
+OF_CONSUMER_GROUPS: Final = (
+    *("auto.offset.reset", "enable.auto.commit", "group.protocol", "partition.assignment.strategy"),
+    *("session.timeout.ms", "heartbeat.interval.ms"),
+)
+"""Common in profiles, and refused by a share consumer. ``isolation.level`` stays an error."""
 T = TypeVar("T")
 
-Kind = Literal["producer", "consumer", "admin"]
+Kind = Literal["producer", "consumer", "share consumer", "admin"]
 
 
 class Connection(Struct, frozen=True, kw_only=True):
@@ -71,6 +76,16 @@ class Connection(Struct, frozen=True, kw_only=True):
 
         return Consumer(**(self._options("consumer") | arguments))
 
+    def share_consumer(self, **arguments: Any) -> "ShareConsumer":
+        """Return a share consumer. ``arguments`` come from the command line and override the settings."""
+        from ottla.cli.output.printing import say
+        from ottla.client import ShareConsumer
+
+        for name in OF_CONSUMER_GROUPS:
+            if name in self.config:
+                say(f"warning: {name} has no effect on a member of a share group")
+        return ShareConsumer(**(self._options("share consumer", without=OF_CONSUMER_GROUPS) | arguments))
+
     def producer(self, **arguments: Any) -> "Producer":
         """Return a producer. ``arguments`` come from the command line and override the settings."""
         from ottla.client import Producer
@@ -84,13 +99,13 @@ class Connection(Struct, frozen=True, kw_only=True):
         ignored = without_effect(self.config)
         return {name: value for name, value in self.config.items() if name not in ignored}
 
-    def _options(self, kind: Kind) -> dict[str, Any]:
+    def _options(self, kind: Kind, without: Sequence[str] = ()) -> dict[str, Any]:
         if len(self.config) == 1:
             # Without further settings, the module with their names does not have to be imported.
             return {"bootstrap_servers": self.bootstrap, "client_id": CLIENT_ID}
         from ottla.client._internal import applicable, client_options
 
-        config = self.effective_config()
+        config = {name: value for name, value in self.effective_config().items() if name not in without}
         # Use the defaults of Kafka's own tools, so that both send a key to the same partition.
         return {"client_id": CLIENT_ID} | client_options(kind, applicable(config, kind), "java")
 

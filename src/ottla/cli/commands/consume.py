@@ -1,10 +1,8 @@
-"""`ottla consume`: print topics to stdout, with or without a consumer group."""
+"""`ottla consume`: print topics to stdout, alone or as a member of a consumer group or a share group."""
 
-import io
-import select
 import sys
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
@@ -12,6 +10,7 @@ from msgspec import Struct
 
 from ottla.cli.connection import Connection, run_client
 from ottla.cli.options import HELP_NAMES, Number, complete_group, complete_topic, connection_options
+from ottla.cli.output.pipe import check_reader
 from ottla.cli.output.printing import Progress, emit, say
 from ottla.cli.records.filters import Matches, compile_filters
 from ottla.cli.records.schema_values import registry_option
@@ -32,10 +31,21 @@ Examples:
   ottla consume greetings -o @-1h -e -f json   # the last hour, as JSON
   ottla consume greetings -f '%k\\t%v\\n' -e     # key, tab, value
   ottla consume greetings -g billing           # in a consumer group
+  ottla consume jobs --share-group workers     # as a work queue
   ottla consume greetings -e --search hello    # as the console searches
 """
 DECODINGS: Final = ("auto", "text", "hex", "integer", "float", "msgpack", "protobuf")
 """``formats.display.decodings.Decoding``, which `--help` does not import."""
+_FILTER_REASON: Final = "no other member would get the records that it skips"
+NOT_FOR_SHARE_GROUPS: Final = {
+    "group": "the command joins one group",
+    "group_protocol": "share groups have their own protocol",
+    "partitions": "the group assigns the partitions",
+    "no_commit": "a record that is never accepted is dropped at the delivery limit",
+    "isolation": "it is a setting of the group: `ottla config set group GROUP share.isolation.level=read_committed`",
+    **dict.fromkeys(("search", "key_filter", "value_filter", "headers"), _FILTER_REASON),
+}
+"""The reason for each parameter that is refused with --share-group."""
 
 Show = Callable[["ConsumerRecord"], bytes]
 
@@ -57,6 +67,7 @@ class ConsumeOptions(Struct, frozen=True, kw_only=True):
     count: int | None
     partitions: tuple[int, ...]
     group: str | None
+    share_group: str | None
     group_protocol: str
     isolation: str
     commit: bool
@@ -97,6 +108,9 @@ class ConsumeOptions(Struct, frozen=True, kw_only=True):
     default="classic",
     show_default=True,
     help="Rebalance protocol of the group.",
+)
+@click.option(
+    "--share-group", metavar="GROUP", help="Consume as a member of this share group.", shell_complete=complete_group
 )
 @click.option("--no-commit", is_flag=True, help="Do not commit offsets.")
 @click.option(
@@ -157,13 +171,26 @@ def command(form: str, connection: Connection, **options: Any) -> None:
     Runs until -n records are printed, the end is reached (with -e or a range), or you press Ctrl-C. With -g,
     consumption resumes at the group's committed offsets, and -o (start or end) applies only where it has none. Only
     printed records are committed.
+
+    With --share-group, a record is accepted after it has been written. A pipe gets one record at a time, which is
+    accepted once the reader has taken it (on Linux). If the reader leaves, that record is released, which counts as a
+    delivery. A new share group starts at the end; -o start or -o end changes the group's share.auto.offset.reset.
+    -e waits until the whole group has reached the end.
     """
     from ottla.cli.records.display import DisplayOptions, Readable
 
     display = DisplayOptions(**{name: options.pop(name) for name in DisplayOptions.__struct_fields__})
     chosen = _options(**options)
     readable = Readable(display, connection.config, form)
-    run_client(_consume(connection, _PrintOptions(_printer(form), _filter(options), readable), chosen))
+    shown = _PrintOptions(_printer(form), _filter(options), readable)
+    if chosen.count == 0:
+        return
+    progress = Progress("read", shown=not sys.stdout.isatty(), total=chosen.count)
+    consume = _consume if chosen.share_group is None else _consume_shared
+    run_client(consume(connection, shown, chosen, progress))
+    progress.end()
+    if chosen.rate or (sys.stderr.isatty() and not sys.stdout.isatty()):
+        say(progress.text())
 
 
 def _options(*, offset: str, exit_at_end: bool, no_commit: bool, **rest: Any) -> ConsumeOptions:
@@ -171,6 +198,8 @@ def _options(*, offset: str, exit_at_end: bool, no_commit: bool, **rest: Any) ->
         begin, end = parse_range(offset)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="-o") from None
+    if rest["share_group"] is not None:
+        _check_share_options(begin, end)
     if rest["group"] is not None and (begin.kind not in ("start", "end") or end is not None or rest["partitions"]):
         raise click.UsageError(
             "with -g, -o must be start or end, and -p is not allowed: the group assigns the partitions"
@@ -180,6 +209,19 @@ def _options(*, offset: str, exit_at_end: bool, no_commit: bool, **rest: Any) ->
     for name in ("key_filter", "value_filter", "headers"):
         rest.pop(name)
     return ConsumeOptions(begin=begin, end=end, commit=not no_commit, **rest)
+
+
+def _check_share_options(begin: Position, end: Position | None) -> None:
+    for parameter in command.params:
+        name = parameter.name or ""
+        if name in NOT_FOR_SHARE_GROUPS and _is_given(name):
+            raise click.UsageError(f"{parameter.opts[-1]} conflicts with --share-group: {NOT_FOR_SHARE_GROUPS[name]}")
+    if begin.kind not in ("start", "end") or end is not None:
+        raise click.UsageError("with --share-group, -o must be start or end; `ottla group seek` sets other positions")
+
+
+def _is_given(parameter: str) -> bool:
+    return click.get_current_context().get_parameter_source(parameter) is not click.core.ParameterSource.DEFAULT
 
 
 def _filter(options: dict[str, Any]) -> Matches | None:
@@ -202,9 +244,7 @@ def _printer(form: str) -> Show:
         raise click.BadParameter(str(error), param_hint="-f") from None
 
 
-async def _consume(connection: Connection, shown: _PrintOptions, options: ConsumeOptions) -> None:
-    if options.count == 0:
-        return
+async def _consume(connection: Connection, shown: _PrintOptions, options: ConsumeOptions, progress: Progress) -> None:
     arguments: dict[str, Any] = {
         "topics": list(options.topics),
         "auto_offset_reset": "latest" if options.begin.kind == "end" else "earliest",
@@ -216,15 +256,40 @@ async def _consume(connection: Connection, shown: _PrintOptions, options: Consum
             "group_protocol": options.group_protocol,
             "enable_auto_commit": options.commit,
         }
-    progress = Progress("read", shown=not sys.stdout.isatty())
     async with connection.consumer(**arguments) as consumer:
         targets = await (_seek_to_begin(consumer, options) if options.group is None else _targets(consumer, options))
         progress.total = _expected(consumer, options, targets)
         if targets is None or targets:
             await _RecordPrinter(consumer, shown, options, targets, progress).run()
-    progress.end()
-    if options.rate or (sys.stderr.isatty() and not sys.stdout.isatty()):
-        say(progress.text())
+
+
+async def _consume_shared(
+    connection: Connection, shown: _PrintOptions, options: ConsumeOptions, progress: Progress
+) -> None:
+    from ottla.cli.records.share_printer import Backlog, SharePrinter
+    from ottla.operations.groups import type_of
+
+    async def render(records: "Sequence[ConsumerRecord]") -> bytes:
+        return b"".join(map(shown.print, await shown.readable.records(records)))
+
+    group = options.share_group
+    assert group is not None
+    reset = "latest" if options.begin.kind == "end" else "earliest"
+    consumer = connection.share_consumer(
+        group=group,
+        topics=list(options.topics),
+        acknowledgement_mode="explicit",
+        acquire_mode="record_limit",
+        group_config={"share.auto.offset.reset": reset} if _is_given("offset") else {},
+    )
+    async with connection.admin() as admin:
+        if (kind := await type_of(admin, group)) not in (None, "share"):
+            raise click.BadParameter(f"{group} is a {kind} group", param_hint="--share-group")
+        # A member would wait silently for a topic that does not exist.
+        topics = await admin.describe_topics(options.topics)
+        backlog = None if options.end is None else await Backlog.read(admin, group, topics)
+        async with consumer:
+            await SharePrinter(consumer, render, progress).run(options.count, backlog)
 
 
 async def _seek_to_begin(consumer: "Consumer", options: ConsumeOptions) -> dict[TopicPartition, int] | None:
@@ -312,7 +377,7 @@ class _RecordPrinter:
                 self._stop_at(first_left)
                 break
             flush()
-            _check_reader()
+            check_reader()
             if self._left == 0 or self._reached(late=loop.time() >= deadline):
                 return
             await asyncio.sleep(0)
@@ -356,16 +421,3 @@ class _RecordPrinter:
                 return late
             targets = {partition: end for partition, end in targets.items() if partition in mine}
         return all(self._consumer.position(partition) >= end for partition, end in targets.items())
-
-
-def _check_reader() -> None:
-    """Raise ``BrokenPipeError`` if stdout is a pipe without a reader, for example after ``| head`` has ended."""
-    try:
-        number = sys.stdout.fileno()
-    except io.UnsupportedOperation:
-        return
-    watched = select.poll()
-    # ``poll`` reports errors even without requested events.
-    watched.register(number, 0)
-    if any(event & select.POLLERR for _, event in watched.poll(0)):
-        raise BrokenPipeError

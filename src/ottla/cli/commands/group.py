@@ -16,18 +16,8 @@ from ottla.cli.options import (
     states_option,
     yes_option,
 )
-from ottla.cli.output.printing import (
-    RED,
-    YELLOW,
-    Column,
-    count_text,
-    print_columns,
-    print_data,
-    put,
-    say,
-    show_all,
-    style,
-)
+from ottla.cli.output.groups import lag_text, print_description
+from ottla.cli.output.printing import Column, count_text, print_columns, print_data, put, say, show_all
 from ottla.operations.rows import GroupDescription, GroupRow, SeekRow
 
 if TYPE_CHECKING:
@@ -44,26 +34,7 @@ GROUPS: Final = (
     Column("TYPE", lambda row: row.type),
     Column("PROTOCOL", lambda row: row.protocol_type, wide=True),
 )
-PARTITIONS: Final = (
-    Column("TOPIC", lambda row: row.topic),
-    Column("PARTITION", lambda row: row.partition),
-    Column("COMMITTED", lambda row: row.committed),
-    Column("END", lambda row: row.end),
-    Column("LAG", lambda row: row.lag),
-    Column("CLIENT", lambda row: row.client_id),
-    Column("HOST", lambda row: row.host),
-    Column("START", lambda row: row.start, wide=True),
-    Column("MEMBER", lambda row: row.member_id, wide=True),
-)
-MEMBERS: Final = (
-    Column("MEMBER", lambda row: row.member_id),
-    Column("INSTANCE", lambda row: row.instance_id),
-    Column("CLIENT", lambda row: row.client_id),
-    Column("HOST", lambda row: row.host),
-    Column("PARTITIONS", lambda row: len(row.partitions)),
-    Column("EPOCH", lambda row: row.epoch, wide=True),
-    Column("ASSIGNED", lambda row: row.partitions, wide=True),
-)
+SETTINGS: Final = (Column("SETTING", lambda row: row.name), Column("VALUE", lambda row: row.value))
 SEEKS: Final = (
     Column("TOPIC", lambda row: row.topic),
     Column("PARTITION", lambda row: row.partition),
@@ -85,7 +56,11 @@ watch_option: Final = click.option(
 
 @click.group(name="group", context_settings=HELP_NAMES)
 def command() -> None:
-    """List, describe and delete consumer groups, and reset their offsets."""
+    """List, describe and delete consumer groups, and reset their offsets.
+
+    These commands also apply to share groups and streams groups. `ottla config set group NAME KEY=VALUE` changes the
+    settings of a group.
+    """
 
 
 @command.command(name="list")
@@ -130,7 +105,13 @@ def list_groups(
 @connection_options
 @output_option(list[GroupDescription])
 def describe(names: tuple[str, ...], *, watch: float | None, connection: Connection, output: str) -> None:
-    """Describe groups: members, committed offsets, lag."""
+    """Describe groups: members, committed offsets, lag.
+
+    A share group has finished all records before its start offset (DONE-BEFORE; `committed` in JSON). Its backlog
+    (`lag`) counts the later offsets that are not finished, including the records in flight, which members have
+    acquired. Apache Kafka does not report the records in flight. The members of a streams group are shown
+    with their tasks.
+    """
 
     async def look(admin: "Admin") -> None:
         import msgspec
@@ -144,7 +125,9 @@ def describe(names: tuple[str, ...], *, watch: float | None, connection: Connect
         for index, group in enumerate(described):
             if index:
                 put("\n")
-            _print_description(group, wide=output == "wide")
+            print_description(group, wide=output == "wide")
+            if group.type in ("share", "streams"):
+                await _print_settings(admin, group.group)
 
     run_client(watching(connection, look, watch))
 
@@ -162,6 +145,7 @@ def describe(names: tuple[str, ...], *, watch: float | None, connection: Connect
     help="Read offsets from a file: `topic partition offset` lines, or the JSON of `group describe` or `group seek`.",
 )
 @click.option("--topic", "topics", multiple=True, metavar="TOPIC[:PARTITION]", help="Only this topic; repeatable.")
+@click.option("--share", is_flag=True, help="Create the group as a share group if it does not exist.")
 @click.option("--dry-run", is_flag=True, help="Show the changes without applying them.")
 @yes_option
 @connection_options
@@ -173,6 +157,7 @@ def seek(
     to_file: Any,
     *,
     topics: tuple[str, ...],
+    share: bool,
     dry_run: bool,
     yes: bool,
     connection: Connection,
@@ -183,19 +168,25 @@ def seek(
     Shows a preview and asks for confirmation. The group must have no active members. Without --topic, all partitions
     with a committed offset are reset (with --to-group and --to-file: all partitions of that source). A reset drops the
     offset's metadata; --to-group NAME clears the metadata and keeps the offsets.
+
+    A share group gets new start offsets, and receives all later records again, even those that it has accepted.
     """
     if sum(option is not None for option in (target, to_group, to_file)) != 1:
         raise click.UsageError("pass one of --to, --to-group and --to-file")
-    from ottla.operations import offset_reset
+    from ottla.operations import groups, offset_reset
 
     try:
         goal = offset_reset.ResetTarget.parse(target, to_group, None if to_file is None else to_file.read())
         chosen = offset_reset.parse_chosen(topics)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
+    kind = run_client(with_admin(connection, lambda admin: groups.type_of(admin, name)))
+    if share and kind not in (None, "share"):
+        raise click.UsageError(f"--share does not apply: {name} is a {kind} group")
+    is_share = share or kind == "share"
     rows = run_client(with_admin(connection, lambda admin: offset_reset.plan(admin, name, goal, chosen, say)))
     show_all(output, rows, SEEKS)
-    changed = [row for row in rows if row.change != 0 or to_group == name]
+    changed = [row for row in rows if row.change != 0 or to_group == name or is_share]
     if dry_run or not changed:
         say("nothing was changed" + ("" if changed else ": all offsets are already at the target"))
         return
@@ -206,7 +197,10 @@ def seek(
 
         # For a repartition topic of a streams application, a part of the position is in the metadata.
         kept_metadata = only_cursors
-    run_client(with_admin(connection, lambda admin: offset_reset.carry_out(admin, name, changed, kept_metadata)))
+    if is_share:
+        run_client(with_admin(connection, lambda admin: offset_reset.restart_share_group(admin, name, changed)))
+    else:
+        run_client(with_admin(connection, lambda admin: offset_reset.carry_out(admin, name, changed, kept_metadata)))
     say(f"reset {count_text(len(changed), 'offset')} of {name}")
 
 
@@ -222,7 +216,7 @@ def delete(names: tuple[str, ...], *, yes: bool, connection: Connection) -> int:
     if not yes:
         described = run_client(with_admin(connection, lambda admin: _describe_all(admin, names)))
         preview = [
-            f"{group.group}: {group.state}, {count_text(len(group.partitions), 'offset')}, lag {group.lag:,}"
+            f"{group.group}: {group.state}, {count_text(len(group.partitions), 'offset')}, {lag_text(group)}"
             for group in described
         ]
     confirm(f"Delete {', '.join(names)}?", preview, yes=yes)
@@ -244,15 +238,19 @@ def delete(names: tuple[str, ...], *, yes: bool, connection: Connection) -> int:
 def delete_offsets(name: str, topics: tuple[str, ...], *, yes: bool, connection: Connection) -> None:
     """Delete committed offsets of the group NAME.
 
-    The group must no longer subscribe to the topics.
+    The group must no longer subscribe to the topics. A share group must have no active members, and loses its state
+    for whole topics.
     """
     from ottla.operations import groups, offset_reset
     from ottla.operations.errors import raise_first
 
     chosen = offset_reset.parse_chosen(topics)
+    is_share = run_client(with_admin(connection, lambda admin: groups.type_of(admin, name))) == "share"
+    if is_share and any(number is not None for _, number in chosen):
+        raise click.UsageError("the offsets of a share group can be deleted only for whole topics")
 
     async def look(admin: "Admin") -> "dict[TopicPartition, int]":
-        committed = await groups.committed_offsets(admin, name)
+        committed = await groups.positions(admin, name)
         if not committed:
             await groups.describe_group(admin, name)
         return committed
@@ -267,7 +265,11 @@ def delete_offsets(name: str, topics: tuple[str, ...], *, yes: bool, connection:
         [f"{partition}: {committed[partition]}" for partition in partitions],
         yes=yes,
     )
-    results = run_client(with_admin(connection, lambda admin: admin.delete_group_offsets(name, partitions)))
+    if is_share:
+        names = {partition.topic for partition in partitions}
+        results = run_client(with_admin(connection, lambda admin: admin.delete_share_group_offsets(name, names)))
+    else:
+        results = run_client(with_admin(connection, lambda admin: admin.delete_group_offsets(name, partitions)))
     raise_first(results)
     say(f"deleted {count_text(len(partitions), 'offset')} of {name}")
 
@@ -297,15 +299,16 @@ async def _describe_all(admin: "Admin", names: Sequence[str]) -> list[GroupDescr
     return [await groups.describe_group(admin, name) for name in names]
 
 
-def _print_description(group: GroupDescription, *, wide: bool) -> None:
-    state = style(group.state, YELLOW) if group.state not in ("Stable", "Empty") else group.state
-    lag = style(f"lag {group.lag:,}", RED) if group.lag else "lag 0"
-    head = f"{group.group}  {state}  {group.type}  {lag}  coordinator {group.coordinator}"
-    if group.assignor:
-        head += f"  assignor {group.assignor}"
-    put(head + "\n")
-    if group.partitions:
-        print_columns(group.partitions, PARTITIONS, wide=wide)
-    if group.members:
+async def _print_settings(admin: "Admin", name: str) -> None:
+    """Print the settings in which a group differs from the broker's defaults."""
+    from ottla.client import KafkaError
+    from ottla.operations.configs import describe_config
+
+    try:
+        own = [entry for entry in await describe_config(admin, "group", name) if entry.source == "group"]
+    except KafkaError as error:
+        say(f"the settings of {name} are not shown: {error}")
+        return
+    if own:
         put("\n")
-        print_columns(group.members, MEMBERS, wide=wide)
+        print_columns(own, SETTINGS)

@@ -311,6 +311,7 @@ def delete(names: Sequence[str], *, yes: bool, connection: Connection) -> int:
             preview.append(
                 f"{topic.name}: {count_text(len(topic.partitions), 'partition')}, {count_text(held, 'offset')}"
             )
+        preview += run_client(_backlogs(connection, names))
     confirm(f"Delete {', '.join(names)} with all records?", preview, yes=yes)
     return say_outcomes("deleted", run_client(_delete(connection, names)))
 
@@ -400,6 +401,13 @@ def _with(topic: "TopicMetadata", partitions: "Mapping[int, PartitionMetadata]")
     from msgspec.structs import replace
 
     return replace(topic, partitions=partitions)
+
+
+async def _backlogs(connection: Connection, names: Sequence[str]) -> list[str]:
+    from ottla.operations.changes.backlogs import backlog_warnings
+
+    async with connection.admin() as admin:
+        return [f"{topic}: {warning}" for topic, warning in await backlog_warnings(admin, names)]
 
 
 async def _delete(connection: Connection, names: Sequence[str]) -> "dict[str, KafkaError | None]":
