@@ -38,6 +38,8 @@ ELSEWHERE = {
     "ignore-failed-flush": "test_disk",
     "end-transactions-of-any-epoch": "test_late_requests",
     "trust-what-recovery-found": "test_power",
+    "forget-share-state": "test_shares",
+    "accept-released-records": "test_shares",
 }
 
 

@@ -43,6 +43,27 @@ def forget_duplicates() -> None:
 
 
 @bug
+def forget_share_state() -> None:
+    """A new leader of a share partition starts at offset 0."""
+    from ottla.broker.coordinators.share.persister import Persister
+
+    original = Persister.read
+
+    async def read(self: Any, key: Any, **named: Any) -> Any:
+        return replace(await original(self, key, **named), start_offset=0, batches=())
+
+    Persister.read = read
+
+
+@bug
+def accept_released_records() -> None:
+    """A share group does not get a record again that was released, or whose consumer has died."""
+    from ottla.shares.delivery.ledger import ShareLedger
+
+    ShareLedger._release = ShareLedger._give_up
+
+
+@bug
 def window_of_one() -> None:
     """Only the last batch of a producer is recognised as a duplicate."""
     from ottla.transactions.producer_state import ProducerState
