@@ -106,13 +106,15 @@ class Point(Struct, frozen=True, kw_only=True):
     cut_ms: int = 0
     """When the last ``cut_offset`` had been read. The point has nothing that began later."""
     topics: tuple[TopicState, ...]
-    """With ``__consumer_offsets`` and ``__transaction_state``, if the source lets them be read."""
+    """With the topics of the coordinators, if the source lets them be read."""
     group_offsets: tuple[GroupOffset, ...] = ()
     """Only if ``__consumer_offsets`` is not among the topics."""
     acls: tuple[Acl, ...] = ()
     quotas: tuple[Quota, ...] = ()
     cluster_configs: Mapping[str, str] = {}
     """The dynamic defaults of all brokers."""
+    group_configs: Mapping[str, Mapping[str, str]] = {}
+    """The own settings of each group that has some."""
     omissions: tuple[str, ...] = ()
     """A sentence for each thing that the source has and does not reveal, and for each guarantee that it cannot give."""
 

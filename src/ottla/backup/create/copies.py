@@ -13,6 +13,7 @@ from ottla.backup.create.batches import Batches
 from ottla.backup.create.source import Topics
 from ottla.backup.layout import REPARTITION_SUFFIX, LogCopy
 from ottla.model import TopicPartition
+from ottla.model.internal_topics import SHARE_GROUP_STATE
 from ottla.operations.errors import Warn
 
 GROWTH_MAX: Final = 3
@@ -114,7 +115,7 @@ class Copies:
         elif end_offset < log.end_offset:
             self._warn(f"{partition} is copied again: it ends at {end_offset}, and its copy at {log.end_offset}")
         elif start_offset > log.end_offset:
-            if not log.topic.endswith(REPARTITION_SUFFIX):
+            if log.topic != SHARE_GROUP_STATE and not log.topic.endswith(REPARTITION_SUFFIX):
                 deleted = f"offsets {log.end_offset} to {start_offset - 1}"
                 self._warn(f"{partition}: {deleted} were deleted before they were copied")
         else:

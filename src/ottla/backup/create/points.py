@@ -27,7 +27,7 @@ from ottla.backup.create.visibility import describe_hidden, hidden_topics, hidde
 from ottla.backup.layout import Acl, Entry, GroupOffset, PartitionState, Point, TopicState
 from ottla.client import Admin
 from ottla.model import TopicPartition
-from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
+from ottla.model.internal_topics import CONSUMER_OFFSETS, INTERNAL_TOPICS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from ottla.wire.errors import ErrorCode, KafkaError
 
 
@@ -88,6 +88,7 @@ class PointMaker:
             acls=cluster_settings.acls,
             quotas=cluster_settings.quotas,
             cluster_configs=cluster_settings.configs,
+            group_configs=cluster_settings.group_configs,
             omissions=tuple(cut.omissions),
         )
         return await self._copier.writer.append_entry(self._copies, point)
@@ -172,7 +173,7 @@ class PointMaker:
     async def _note_omissions(self, cut: _Cut, acls: tuple[Acl, ...]) -> None:
         source = self._source
         note = cut.omissions.append
-        internal = {CONSUMER_OFFSETS, TRANSACTION_STATE}
+        internal = INTERNAL_TOPICS
         hidden = await hidden_topics(source.cluster, acls, source.all_names)
         unreadable = (hidden | source.denied) & internal
         if hidden - internal:
@@ -196,8 +197,8 @@ class PointMaker:
             note(f"The brokers cannot list transactions, so {incomplete}.")
         elif hidden_ids := await hidden_transactions(source.cluster, acls):
             note(f"The user may not describe some transactional ids ({describe_hidden(hidden_ids)}), so {incomplete}.")
-        if SHARE_GROUP_STATE in source.all_names:
-            note("The state of share groups is not copied.")
+        if SHARE_GROUP_STATE in unreadable:
+            note(f"{SHARE_GROUP_STATE} cannot be read, so the progress of share groups is missing.")
 
     def _topic_state(self, cut: _Cut, name: str) -> TopicState:
         topic = cut.topics[name]

@@ -38,6 +38,7 @@ class ClusterSettings(Struct, frozen=True, kw_only=True):
     acls: tuple[Acl, ...]
     quotas: tuple[Quota, ...]
     configs: Mapping[str, str]
+    group_configs: Mapping[str, Mapping[str, str]]
 
 
 async def read_topic_settings(admin: Admin, names: Iterable[str]) -> dict[str, TopicSettings]:
@@ -57,7 +58,7 @@ async def read_topic_settings(admin: Admin, names: Iterable[str]) -> dict[str, T
 
 
 async def read_cluster_settings(admin: Admin, cluster: Cluster, omissions: list[str]) -> ClusterSettings:
-    """Return the ACLs, quotas and dynamic defaults. Append to ``omissions`` what cannot be copied."""
+    """Return the ACLs, quotas, dynamic defaults and group settings. Append to ``omissions`` what is missing."""
     acls = await _optional(_acls(cluster), "ACLs", "Describe", omissions)
     quotas = await _optional(admin.describe_quotas(), "Quotas", "DescribeConfigs", omissions)
     configs = await _optional(
@@ -68,11 +69,15 @@ async def read_cluster_settings(admin: Admin, cluster: Cluster, omissions: list[
     if users:
         # All of them: after a disaster there is no other list.
         omissions.append(f"SCRAM credentials cannot be read. Create these users again: {', '.join(sorted(users))}.")
-    await _note_other_configs(admin, omissions)
+    resources = await _other_config_resources(admin)
+    if subscriptions := [resource.name for resource in resources if resource.kind == "client_metrics"]:
+        omissions.append(f"These client metrics subscriptions are not copied: {some_names(subscriptions)}.")
+    groups = [resource for resource in resources if resource.kind == "group"]
     return ClusterSettings(
         acls=acls or (),
         quotas=tuple(Quota(entity=dict(entity), values=values) for entity, values in (quotas or {}).items()),
         configs=configs or {},
+        group_configs=await _group_configs(admin, groups, omissions),
     )
 
 
@@ -106,14 +111,14 @@ def some_names(names: Iterable[str]) -> str:
 
 
 async def _group_ids(cluster: Cluster) -> list[str]:
-    """Return the groups of all brokers. The admin client would leave out those of a broker that does not answer."""
+    """Return the groups that can commit offsets. The admin client would skip a broker that does not answer."""
     found: set[str] = set()
     for node_id in list(cluster.brokers):
         peer = await cluster.peer(node_id)
         response = await peer.request(ApiKey.LIST_GROUPS, ListGroupsRequest())
         if response.error_code:
             raise TryAgain(f"the groups of broker {node_id}: {ErrorCode.of(response.error_code).name}")
-        found.update(group.group_id for group in response.groups)
+        found.update(group.group_id for group in response.groups if group.protocol_type != "share")
     return sorted(found)
 
 
@@ -182,14 +187,31 @@ async def _defaults(admin: Admin, omissions: list[str]) -> dict[str, str]:
     return {value.name: value.value for value in dynamic if value.value is not None}
 
 
-async def _note_other_configs(admin: Admin, omissions: list[str]) -> None:
+async def _other_config_resources(admin: Admin) -> Sequence[ConfigResource]:
     try:
-        resources = await admin.list_config_resources(("group", "client_metrics"))
+        return await admin.list_config_resources(("group", "client_metrics"))
     except KafkaError as error:
         if is_retriable(error):
             raise
         # Brokers before Apache Kafka 4.1 cannot list them. A missing permission is named for the dynamic settings.
-        return
-    if resources:
-        names = some_names(resource.name for resource in resources)
-        omissions.append(f"The settings of these groups and client metrics subscriptions are not copied: {names}.")
+        return []
+
+
+async def _group_configs(
+    admin: Admin, groups: Sequence[ConfigResource], omissions: list[str]
+) -> dict[str, dict[str, str]]:
+    found = {}
+    denied = []
+    for group, values in (await admin.describe_configs(groups)).items():
+        if not isinstance(values, KafkaError):
+            own = [value for value in values if value.source_name == "group"]
+            found[group.name] = {value.name: value.value for value in own if value.value is not None}
+        elif is_denied(values):
+            denied.append(group.name)
+        else:
+            raise values
+    if denied:
+        omissions.append(
+            f"The settings of these groups are missing, for lack of DescribeConfigs: {some_names(denied)}."
+        )
+    return found

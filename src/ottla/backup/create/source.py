@@ -12,7 +12,7 @@ from msgspec import Struct
 from ottla.backup.errors import BackupError
 from ottla.client._internal import Cluster
 from ottla.model import TopicPartition, Uuid
-from ottla.model.internal_topics import BACKUPS, REMOTE_LOG_METADATA, SHARE_GROUP_STATE
+from ottla.model.internal_topics import BACKUPS, REMOTE_LOG_METADATA
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.list_offsets_request import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic
@@ -21,7 +21,7 @@ from ottla.wire.messages.metadata_response import MetadataResponse
 
 LATEST: Final = -1
 EARLIEST: Final = -2
-NOT_COPIED: Final = frozenset({BACKUPS, REMOTE_LOG_METADATA, SHARE_GROUP_STATE})
+NOT_COPIED: Final = frozenset({BACKUPS, REMOTE_LOG_METADATA})
 METADATA_BROKERS: Final = 3
 METADATA_SECONDS: Final = 10.0
 PARTITIONS_PER_REQUEST: Final = 1_000

@@ -12,7 +12,7 @@ from typing import Final
 
 from ottla.backup.create.settings import TopicSettings
 from ottla.backup.create.source import Topics
-from ottla.model.internal_topics import CONSUMER_OFFSETS, is_sql_command_topic
+from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE, is_sql_command_topic
 
 # Only a service's configuration has the names of its topics. An ordinary topic that matches merely has its cut a
 # moment earlier or later than the others.
@@ -35,6 +35,9 @@ def in_stages(topics: Topics, settings: Mapping[str, TopicSettings]) -> list[Top
 def stage_of(name: str, settings: TopicSettings) -> Stage:
     if name == CONSUMER_OFFSETS:
         return Stage.GROUP_OFFSETS
+    if name == SHARE_GROUP_STATE:
+        # After the groups, so that each partition that a share group lists as initialized has its state.
+        return Stage.CONNECTOR_OFFSETS
     if is_sql_command_topic(name):
         return Stage.DEFINITIONS
     if settings.is_compacted or settings.is_denied:

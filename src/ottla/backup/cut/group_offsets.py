@@ -1,21 +1,24 @@
 """Reads the committed offsets as of the moment from a partition of ``__consumer_offsets``."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from ottla.groups.records import CommittedOffset, OffsetKey, OffsetRecord, decode_record
+from ottla.groups.records import CommittedOffset, MessageRecord, OffsetKey, OffsetRecord, decode_record
 from ottla.records.batch import BatchHeader
 from ottla.records.control import read_end_transaction
 from ottla.records.reader import Record, read_records
 
 _OFFSET_KEY_TYPES: Final = (b"\x00\x00", b"\x00\x01")
+_SHARE_PARTITIONS_KEY_TYPE: Final = b"\x00\x0f"
 
 
 class GroupOffsetsReader:
     """Implements ``BatchReader``. Keys and values are decoded only for the records that remain."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_share_partitions: Callable[[MessageRecord, int], None]) -> None:
+        """``on_share_partitions`` gets each record that lists the partitions of a share group, and its offset."""
+        self._on_share_partitions = on_share_partitions
         self._latest: dict[bytes | None, Record] = {}
         self._in_transaction: set[bytes | None] = set()
         self._pending: dict[int, list[Record]] = defaultdict(list)
@@ -32,9 +35,14 @@ class GroupOffsetsReader:
             elif end is not None and end.committed:
                 self._undecided[header.base_offset] = records
         elif header.is_transactional:
-            self._pending[header.producer_id] += _offset_records(batch)
+            self._pending[header.producer_id] += _of_types(read_records(batch), *_OFFSET_KEY_TYPES)
         elif is_certain:
-            self._apply(_offset_records(batch), in_transaction=False)
+            records = list(read_records(batch))
+            self._apply(_of_types(records, *_OFFSET_KEY_TYPES), in_transaction=False)
+            for record in _of_types(records, _SHARE_PARTITIONS_KEY_TYPE):
+                decoded = decode_record(record.key or b"", record.value)
+                if isinstance(decoded, MessageRecord):
+                    self._on_share_partitions(decoded, record.offset)
 
     def restore_transaction(self, marker_offset: int) -> None:
         self._apply(self._undecided.pop(marker_offset, []), in_transaction=True)
@@ -59,8 +67,8 @@ class GroupOffsetsReader:
                 self._in_transaction.discard(record.key)
 
 
-def _offset_records(batch: memoryview) -> list[Record]:
-    return [record for record in read_records(batch) if record.key and record.key.startswith(_OFFSET_KEY_TYPES)]
+def _of_types(records: Iterable[Record], *key_types: bytes) -> list[Record]:
+    return [record for record in records if record.key and record.key.startswith(key_types)]
 
 
 def _decoded(records: Iterable[Record]) -> Iterator[tuple[OffsetKey, CommittedOffset]]:

@@ -12,6 +12,7 @@ that it took to read the offsets of the restore point. Transactions that are ope
 
 from collections import defaultdict
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from msgspec import Struct
@@ -20,13 +21,14 @@ from ottla.backup.cut.errors import CutError
 from ottla.backup.cut.group_offsets import GroupOffsetsReader
 from ottla.backup.cut.scan import BatchReader, PartitionScan
 from ottla.backup.cut.schemas import SCHEMAS_TOPIC, LaterSchemasReader
+from ottla.backup.cut.share_groups import ShareGroupsReader, ShareProgress
 from ottla.backup.cut.target import Target, moment_text
 from ottla.backup.cut.transaction_log import TransactionLogReader
 from ottla.backup.cut.transactions import Transactions
 from ottla.groups.records import NO_LEADER_EPOCH, CommittedOffset, OffsetKey
 from ottla.model import TopicPartition, Uuid
 from ottla.model.counts import count_text
-from ottla.model.internal_topics import CONSUMER_OFFSETS, TRANSACTION_STATE
+from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from ottla.operations.findings import shown_names
 from ottla.records.control import EndTransaction, end_transaction_batch
 
@@ -67,6 +69,7 @@ class PartitionPlan(Struct, frozen=True, kw_only=True):
 class Plan(Struct, frozen=True, kw_only=True):
     partitions: Mapping[TopicPartition, PartitionPlan]
     group_offsets: Mapping[OffsetKey, CommittedOffset]
+    share_progress: tuple[ShareProgress, ...]
     next_producer_id: int
     notices: tuple[str, ...]
 
@@ -81,13 +84,17 @@ class Planner:
         self._group_readers: dict[TopicPartition, GroupOffsetsReader] = {}
         self._transaction_readers: list[TransactionLogReader] = []
         self._later_schemas = LaterSchemasReader()
+        self._share_groups = ShareGroupsReader(target)
 
     def scan(self, topic: str, index: int) -> PartitionScan:
         partition = TopicPartition(topic, index)
         state = self._topics[topic].partitions[index]
         reader: BatchReader | None = None
         if topic == CONSUMER_OFFSETS:
-            reader = self._group_readers[partition] = GroupOffsetsReader()
+            on_share_partitions = partial(self._share_groups.read_partition_metadata, partition)
+            reader = self._group_readers[partition] = GroupOffsetsReader(on_share_partitions)
+        elif topic == SHARE_GROUP_STATE:
+            reader = self._share_groups
         elif topic == TRANSACTION_STATE:
             reader = TransactionLogReader(self._target, state)
             self._transaction_readers.append(reader)
@@ -108,14 +115,16 @@ class Planner:
             ends[TopicPartition(SCHEMAS_TOPIC, 0)] = self._later_schemas.end_offset
         self._close(ends, transactions)
         group_offsets, group_notices = self._offsets_within(ends)
+        share_progress, share_notices = self._share_groups.progress_within(ends)
         highest_producer_id = max((scan.highest_producer_id for scan in self._scans.values()), default=0)
         return Plan(
             partitions={
                 partition: self._partition_plan(partition, end, transactions) for partition, end in ends.items()
             },
             group_offsets=group_offsets,
+            share_progress=share_progress,
             next_producer_id=highest_producer_id + _PRODUCER_ID_GAP,
-            notices=(*self._check_whole(transactions), *group_notices, *self._timestamp_notices(ends)),
+            notices=(*self._check_whole(transactions), *group_notices, *share_notices, *self._timestamp_notices(ends)),
         )
 
     def _close(self, ends: dict[TopicPartition, int], transactions: Transactions) -> None:

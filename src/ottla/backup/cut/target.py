@@ -8,8 +8,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.backup.cut.errors import CutError
-from ottla.backup.layout import REPARTITION_SUFFIX, Point, Slice, TopicState
+from ottla.backup.layout import REPARTITION_SUFFIX, PartitionState, Point, Slice, TopicState
 from ottla.model import TopicPartition
+from ottla.model.internal_topics import SHARE_GROUP_STATE
 
 FindSlices = Callable[[int, int, int], Sequence[Slice]]
 """Returns the slices of a log id from a start offset to an end offset."""
@@ -33,6 +34,8 @@ class Target(Struct, frozen=True, kw_only=True):
     """The offsets below which batches are known to precede the moment. Timestamps decide up to ``cut_offset``."""
     interval: Interval | None = None
     """None if the moment is that of a restore point."""
+    pruned_share_state: frozenset[int] = frozenset()
+    """The partitions of ``__share_group_state`` that end at the earlier restore point, or are empty without one."""
     notices: tuple[str, ...] = ()
 
 
@@ -84,6 +87,8 @@ def _loss_between(earlier: Point | None, later: Point, find_slices: FindSlices) 
         successor = later_topics.get(topic.name)
         if successor is None or successor.topic_id != topic.topic_id:
             return f"the topic {topic.name} was deleted before the next restore point"
+        if topic.name == SHARE_GROUP_STATE:
+            continue
         for index, (before, after) in enumerate(zip(topic.partitions, successor.partitions, strict=False)):
             if after.log_id != before.log_id and after.start_offset > before.end_offset:
                 return f"records of {topic.name}-{index} were removed before they were copied"
@@ -96,6 +101,8 @@ def _loss_between(earlier: Point | None, later: Point, find_slices: FindSlices) 
 def _loss_in_logs(later: Point, floors: Mapping[int, int], find_slices: FindSlices, *, is_first: bool) -> str | None:
     """Return which log lacks records from its floor on. ``floors`` has the log ids of the earlier point."""
     for topic in later.topics:
+        if topic.name == SHARE_GROUP_STATE:
+            continue
         for index, partition in enumerate(topic.partitions):
             lacks_start = partition.log_id not in floors and partition.start_offset > 0
             if lacks_start and not is_first:
@@ -116,6 +123,7 @@ def _between(earlier: Point | None, later: Point, at_ms: int) -> Target:
     earlier_topics = {topic.name: topic for topic in earlier.topics} if earlier else {}
     topics = []
     floors = {}
+    pruned: dict[int, PartitionState] = {}
     for topic in later.topics:
         before = earlier_topics.get(topic.name, replace(topic, partitions=()))
         partitions = list(topic.partitions)
@@ -125,6 +133,10 @@ def _between(earlier: Point | None, later: Point, at_ms: int) -> Target:
                 floor = before.partitions[index].cut_offset
                 partitions[index] = replace(partition, start_offset=before.partitions[index].start_offset)
             floors[TopicPartition(topic.name, index)] = floor
+        if topic.name == SHARE_GROUP_STATE:
+            # Brokers prune it every few minutes. That is no reason to restore all other topics to an earlier time.
+            pruned = _before_pruning(before, topic)
+            partitions = [pruned.get(index, partition) for index, partition in enumerate(partitions)]
         topics.append(replace(before, partitions=tuple(partitions)))
     point = earlier or later
     notices = [f"topic settings, ACLs and quotas are those of the restore point {moment_text(point.moment_ms)}"]
@@ -142,5 +154,18 @@ def _between(earlier: Point | None, later: Point, at_ms: int) -> Target:
         topics=tuple(topics),
         floors=floors,
         interval=Interval(start_ms=earlier.moment_ms if earlier else None, end_ms=max(later.moment_ms, later.cut_ms)),
+        pruned_share_state=frozenset(pruned),
         notices=tuple(notices),
     )
+
+
+def _before_pruning(earlier: TopicState, later: TopicState) -> dict[int, PartitionState]:
+    """Return the earlier state of each partition that lacks records between two points. It is empty for a new one."""
+    pruned = {}
+    for index, after in enumerate(later.partitions):
+        if index < len(earlier.partitions):
+            if earlier.partitions[index].log_id != after.log_id:
+                pruned[index] = earlier.partitions[index]
+        elif after.start_offset > 0:
+            pruned[index] = replace(after, cut_offset=after.start_offset, end_offset=after.start_offset)
+    return pruned

@@ -98,6 +98,7 @@ def restored_image(
     cluster_configs: Mapping[str, str],
     security: Security,
     *,
+    group_configs: Mapping[str, Mapping[str, str]],
     directory_id: Uuid,
     next_producer_id: int,
     rng: Random,
@@ -116,6 +117,7 @@ def restored_image(
         log_dirs=(directory_id,),
     )
     configs = {ConfigResource(ResourceType.TOPIC, topic.name): topic.configs for topic in topics}
+    configs |= {ConfigResource(ResourceType.GROUP, group_id): own for group_id, own in group_configs.items()}
     acls = [acl_record(Uuid.random(rng), acl).message for acl in security.acls]
     return ClusterImage(
         features=features,

@@ -18,6 +18,7 @@ class Report(Struct, frozen=True, kw_only=True):
     replication_factor: int
     """The highest one in the source. Restored partitions have one replica."""
     group_offsets: int
+    share_groups: int = 0
     acls: int
     quotas: int
     paused_connectors: tuple[str, ...]

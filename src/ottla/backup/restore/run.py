@@ -1,7 +1,8 @@
 """The steps of a restore, in their order."""
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import chain
 from random import Random, SystemRandom
 from typing import Final
 from urllib.parse import unquote, urlsplit
@@ -15,14 +16,15 @@ from ottla.backup.layout import PartitionState, TopicState
 from ottla.backup.restore import directory, metadata
 from ottla.backup.restore.copying import OPEN_LOGS_MAX, Copier, PartitionCopy
 from ottla.backup.restore.group_offsets import GroupOffsets
-from ottla.backup.restore.logs import LogWriter, WrittenLog
+from ottla.backup.restore.logs import KeyValue, LogWriter, WrittenLog
 from ottla.backup.restore.report import Report
 from ottla.backup.restore.selection import COORDINATOR_TOPICS, Selection, select
 from ottla.backup.restore.service_topics import Role, ServiceTopics, connect_options, service_notices
 from ottla.backup.restore.settings import UNLIMITED, Settings, exceeded_limits
+from ottla.backup.restore.share_groups import ShareGroups
 from ottla.backup.restore.write_behind import WriteBehindDisk
 from ottla.backup.store import BackupStore
-from ottla.broker.cluster.internal_topics import consumer_offsets
+from ottla.broker.cluster.internal_topics import InternalTopic, consumer_offsets, share_group_state
 from ottla.config.broker import BrokerConfig
 from ottla.config.log import LogConfig
 from ottla.metadata.controller.topics import topic_name_problem
@@ -173,7 +175,9 @@ class Restore:
         found = ServiceTopics([topic for topic in self._target.topics if topic.name in self._topics])
         plan = await self._copy(found, on_progress)
         connectors = self._pause_connectors(found)
-        group_offsets = self._write_group_offsets(plan)
+        share_groups = ShareGroups(plan.share_progress, {topic.name: topic.topic_id for topic in restored})
+        group_offsets = self._write_groups(plan, share_groups)
+        self._write_share_state(share_groups)
         held = {} if self._request.apply_retention else self._hold_retention()
         security = metadata.restored_security(self._target.point.acls, self._target.point.quotas)
         cluster_id = self._write_cluster(security, plan.next_producer_id)
@@ -188,6 +192,7 @@ class Restore:
             size=sum(log.size for topic in restored for log in topic.logs),
             replication_factor=max((topic.replication_factor for topic in self._target.topics), default=1),
             group_offsets=group_offsets,
+            share_groups=len(share_groups),
             acls=len(security.acls),
             quotas=len(security.quotas),
             paused_connectors=tuple(connectors),
@@ -240,8 +245,8 @@ class Restore:
             found.dismiss(Role.CONNECT_OFFSETS, connectors.own_offsets_topics(paused.values()))
         return names
 
-    def _write_group_offsets(self, plan: Plan) -> int:
-        """Write ``__consumer_offsets`` if there are any; return their number."""
+    def _write_groups(self, plan: Plan, share_groups: ShareGroups) -> int:
+        """Write ``__consumer_offsets`` if there are any groups; return the number of committed offsets."""
         internal = consumer_offsets(BrokerConfig.parse({}).groups, brokers=1)
         sources = [topic for topic in self._target.topics if topic.name in self._topics]
         offsets = GroupOffsets(
@@ -250,13 +255,24 @@ class Restore:
             replaced_ids={Uuid.parse(topic.topic_id): self._topics[topic.name].topic_id for topic in sources},
             partitions=internal.partitions,
         )
-        if offsets:
+        if offsets or share_groups:
             now_ms = self._clock.now_ms()
-            topic = self._add_topic(internal.name, internal.configs, [0] * internal.partitions)
-            for index, writer in enumerate(topic.writers):
-                writer.append_records(offsets.records(index, now_ms), now_ms)
-                writer.close()
+            shares = enumerate(share_groups.group_records(internal.partitions))
+            self._write_internal(
+                internal, [chain(offsets.records(index, now_ms), records) for index, records in shares]
+            )
         return len(offsets)
+
+    def _write_share_state(self, share_groups: ShareGroups) -> None:
+        if share_groups:
+            internal = share_group_state(BrokerConfig.parse({}).groups, brokers=1, active=1)
+            self._write_internal(internal, share_groups.state_records(internal.partitions, self._clock.now_ms()))
+
+    def _write_internal(self, internal: InternalTopic, partitions: Sequence[Iterable[KeyValue]]) -> None:
+        topic = self._add_topic(internal.name, internal.configs, [0] * internal.partitions)
+        for writer, records in zip(topic.writers, partitions, strict=True):
+            writer.append_records(records, self._clock.now_ms())
+            writer.close()
 
     def _hold_retention(self) -> dict[str, dict[str, str]]:
         """Lift the limits that would delete restored records right away. Return their values by topic."""
@@ -279,6 +295,10 @@ class Restore:
             topics,
             self._settings.cluster,
             security,
+            group_configs={
+                group_id: self._settings.of_group(group_id, configs)
+                for group_id, configs in self._target.point.group_configs.items()
+            },
             directory_id=directory_id,
             next_producer_id=next_producer_id,
             rng=self._rng,

@@ -15,11 +15,11 @@ from ottla.backup.layout import Point, TopicState
 from ottla.backup.restore.service_topics import Role, ServiceTopics
 from ottla.backup.store import BackupStore
 from ottla.model.counts import count_text
-from ottla.model.internal_topics import CONSUMER_OFFSETS, TRANSACTION_STATE
+from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from ottla.operations.findings import shown_names
 from ottla.services.state_topics import is_state_topic
 
-COORDINATOR_TOPICS: Final = (CONSUMER_OFFSETS, TRANSACTION_STATE)
+COORDINATOR_TOPICS: Final = (CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE)
 """They are read to find the cut, and not copied."""
 
 

@@ -1,4 +1,4 @@
-"""The settings of the restored cluster and of its topics. Pure.
+"""The settings of the restored cluster, its topics and its groups. Pure.
 
 A restored topic behaves as in the source. The exceptions concern the source's brokers and bucket, and retention that
 would delete restored records right away.
@@ -12,9 +12,10 @@ from typing import Final
 from ottla.backup.layout import TopicState
 from ottla.backup.restore.logs import WrittenLog
 from ottla.config.broker import BrokerConfig
-from ottla.config.definitions import broker_key, topic_key
+from ottla.config.definitions import broker_key, require_group_key, topic_key
 from ottla.config.describe import ConfigLayers
 from ottla.config.dynamic import check_broker_settings
+from ottla.config.groups.checks import check_group_settings
 from ottla.config.key import ConfigError, Effect
 from ottla.config.log import LogConfig, effective_topic_values
 from ottla.metadata.controller.configs import MIN_ISR
@@ -37,7 +38,8 @@ class Settings:
         """The dynamic defaults of all brokers."""
         self._refused_defaults: list[str] = []
         self._unsupported: defaultdict[str, list[str]] = defaultdict(list)
-        """The topics that have a setting, by ``name=value``."""
+        """The topics and groups that have a setting, by ``name=value``."""
+        self._group_notices: list[str] = []
         self._tiered: list[str] = []
         self._growing = BrokerConfig.parse({}).topics.growing
         # The topics keep the source's minimum. As a default it would keep the internal topics from growing.
@@ -67,6 +69,22 @@ class Settings:
                 configs[name] = text
         return configs
 
+    def of_group(self, group_id: str, source: Mapping[str, str]) -> dict[str, str]:
+        """Return the settings of a group. Those that need other broker settings are kept, with a notice."""
+        configs = {}
+        for name, text in source.items():
+            try:
+                require_group_key(name).parse(text)
+            except ConfigError:
+                self._unsupported[f"{name}={text}"].append(f"group {group_id}")
+            else:
+                configs[name] = text
+        try:
+            check_group_settings(self.cluster, configs)
+        except ConfigError as error:
+            self._group_notices.append(f"The settings of group {group_id} need the source's broker settings: {error}")
+        return configs
+
     def omissions(self) -> list[str]:
         sentences = [
             f"Ottla does not support the setting {setting} of {shown_names(topics)}."
@@ -80,12 +98,12 @@ class Settings:
 
     def notices(self) -> list[str]:
         if not self._tiered:
-            return []
+            return self._group_notices
         notice = (
             f"Tiered storage is off for {shown_names(self._tiered)}: all records are on the disk. To turn it on again, "
             f"start the broker with a new bucket prefix, and set {ENABLE}=true and the local retention."
         )
-        return [notice]
+        return [notice, *self._group_notices]
 
     def _restore_defaults(self, configs: Mapping[str, str]) -> None:
         layers = ConfigLayers(static={}, cluster={}, broker={})

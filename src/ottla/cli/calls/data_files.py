@@ -25,7 +25,7 @@ from ottla.cli.output.rows import (
     StoredRecord,
     TimeIndexRow,
 )
-from ottla.model.internal_topics import CONSUMER_OFFSETS, TRANSACTION_STATE
+from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from ottla.records.batch import BATCH_OVERHEAD, MAGIC, BatchHeader, read_header, verify_crc
 from ottla.records.control import control_type, read_control_messages, read_end_transaction
 from ottla.records.errors import CorruptRecord
@@ -256,6 +256,8 @@ def _record(position: int, record: Record, topic: str) -> StoredRecord:
             kind, value = type(metadata.message).__name__, _plain(metadata.message)
         elif topic == CONSUMER_OFFSETS and record.key is not None:
             kind, key, value = _group_record(record.key, record.value)
+        elif topic == SHARE_GROUP_STATE and record.key is not None:
+            kind, key, value = _share_record(record.key, record.value)
         elif topic == TRANSACTION_STATE and record.key is not None:
             from ottla.transactions.records import decode_record as decode_transaction
 
@@ -296,6 +298,16 @@ def _group_record(key: bytes, value: bytes | None) -> tuple[str, Any, Any]:
         case _:
             *name, content = decoded
             return type(decoded).__name__, name[0] if len(name) == 1 else _plain(name), _plain(content)
+
+
+def _share_record(key: bytes, value: bytes | None) -> tuple[str, Any, Any]:
+    from ottla.shares.coordinator.records import ShareUpdate, decode_record
+
+    decoded = decode_record(key, value)
+    if decoded is None:
+        return "unknown", _text(key), _text(value)
+    kind = "ShareUpdate" if isinstance(decoded.value, ShareUpdate) else "ShareSnapshot"
+    return kind, _plain(decoded.key), _plain(decoded.value)
 
 
 def _plain(value: Any) -> Any:

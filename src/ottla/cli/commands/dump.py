@@ -48,8 +48,8 @@ def command(paths: tuple[Path, ...], *, records: bool, count: int | None, output
     snapshot (.checkpoint), leader-epoch-checkpoint, *-offset-checkpoint, quorum-state, meta.properties or
     partition.metadata. For a partition directory or a whole data directory, the segments are verified and listed.
 
-    Records of __cluster_metadata, __consumer_offsets and __transaction_state are decoded. Exits with 1 if a file is
-    corrupt.
+    Records of __cluster_metadata, __consumer_offsets, __transaction_state and __share_group_state are decoded. Exits
+    with 1 if a file is corrupt.
     """
     from ottla.cli.calls.data_files import NotADataFile
 

@@ -19,6 +19,7 @@ def print_report(report: "Report") -> None:
             ("Cluster id", f"{report.cluster_id} (the source had {report.source_cluster_id})"),
             ("Topics", topics),
             ("Group offsets", report.group_offsets),
+            ("Share groups", report.share_groups),
             ("ACLs", report.acls),
             ("Quotas", report.quotas),
             ("Paused connectors", report.paused_connectors),

@@ -67,6 +67,7 @@ class StateChanges:
             group = ShareGroup(group_id)
         group.check_empty()
         epoch = group.epoch + 1 if start_offsets else group.epoch
+        _announce_reset(group, start_offsets, step)
         return self._begin_initializing(group, epoch, start_offsets, step)
 
     def begin_deletion(self, group_id: str, topic_ids: Collection[Uuid] | None, now_ms: int) -> ShardDecision:
@@ -177,6 +178,20 @@ def _write_epoch(group: ShareGroup, epoch: int, step: Step) -> None:
         step.write(records.epoch_record(group.group_id, epoch, group.metadata_hash))
         if group.is_empty:
             step.write(records.assignment_epoch_record(group.group_id, epoch, 0))
+
+
+def _announce_reset(group: ShareGroup, start_offsets: Mapping[PartitionId, int], step: Step) -> None:
+    """List the partitions as initializing, as Apache Kafka does, and take that back in the same batch.
+
+    A restore learns from this record that the share state of an earlier backup no longer applies.
+    """
+    announced = dict(group.state_topics)
+    for topic_id, indexes in by_topic(start_offsets).items():
+        if topic_id in announced:
+            announced[topic_id] = announced[topic_id]._replace(initializing=frozenset(indexes))
+    if announced != group.state_topics:
+        step.write(records.state_topics_record(group.group_id, announced))
+        step.write(records.state_topics_record(group.group_id, group.state_topics))
 
 
 def _write_topics(group: ShareGroup, topics: Mapping[Uuid, StateTopic], step: Step) -> None:
