@@ -9,11 +9,13 @@ import pytest
 from harness import seeds
 from harness.nodes import TOPIC, Client, config_of, create
 from harness.share_state import StateModel
+from harness.tiering import eventually, tiered
 from ottla.broker.coordinators.machine_driver import read_region
 from ottla.broker.node import Node
 from ottla.model.internal_topics import SHARE_GROUP_STATE
 from ottla.records.batch import iter_headers
 from ottla.shares.state import SharePartitionKey, StateUpdate
+from ottla.testing.crash_images import PowerCut, RecordingDisk
 from ottla.wire.errors import KafkaError
 
 SETTINGS = {
@@ -113,3 +115,49 @@ async def test_a_topic_that_cannot_be_created_ends_in_an_error(tmp_path):
     async with running(tmp_path, **settings) as node:
         with pytest.raises(KafkaError, match="COORDINATOR_NOT_AVAILABLE"):
             await node._shares.persister.read_summary(keys_of(node)[0])
+
+
+@pytest.mark.slow
+async def test_a_power_cut_after_pruning_keeps_the_state(tmp_path):
+    (tmp_path / "data").mkdir()
+    disk = RecordingDisk(str(tmp_path / "data"))
+    async with running(tmp_path / "data", disk) as node:
+        keys = await initialized(node)
+        partition = node.partitions.get(SHARE_GROUP_STATE, 0)
+        await partition.flush()
+        for offset in range(1, 9):
+            await asyncio.gather(*(node._shares.persister.write(key, moved_to(offset)) for key in keys))
+        await node._shares.coordinator.prune()
+        assert partition.log.log_start_offset > len(keys)
+        await node._housekeeping.checkpoint_log_starts()
+        PowerCut(list(disk.record)).write_image(str(tmp_path / "image"), Random(0), keep=0.0)
+    async with running(tmp_path / "image") as node:
+        for key in keys:
+            assert (await node._shares.persister.read(key, leader_epoch=0)).start_offset == 8
+
+
+@pytest.mark.slow
+async def test_state_is_reached_from_any_broker_and_survives_pruning_and_failover(tmp_path):
+    rng = Random(seeds.seed())
+    async with tiered(tmp_path, SETTINGS, count=3) as cluster:
+        nodes = cluster.nodes
+        await cluster.admin.create_topic(TOPIC, partitions=3)
+        await eventually(lambda: all(TOPIC in node.partitions.image.topics for node in nodes.values()))
+        models = {key: StateModel() for key in keys_of(nodes[1])}
+        for node in nodes.values():
+            await run_burst(node._shares.persister._begin, models, rng)
+
+        coordinator_id = nodes[1]._shares.coordinator.broker_of(next(iter(models)))
+        await nodes[coordinator_id]._shares.coordinator.prune()
+        logs = [node.partitions.get(SHARE_GROUP_STATE, 0).log for node in nodes.values()]
+        await eventually(lambda: all(log.log_start_offset > 0 for log in logs))
+        assert all(log.recovery_point == log.log_end_offset for log in logs), "each replica flushes before it prunes"
+
+        stopping = asyncio.create_task(cluster.stop(coordinator_id))
+        survivor = next(node for node_id, node in nodes.items() if node_id != coordinator_id)
+        while not stopping.done():
+            await check_state(survivor, models)
+            await asyncio.wait([stopping], timeout=0.005)
+        await stopping
+        await run_burst(survivor._shares.persister._begin, models, rng)
+        await check_state(survivor, models)
