@@ -17,6 +17,7 @@ nav:
   - index.md
   - tutorial.md
   - client.md
+  - work-queues.md
   - schemas.md
   - csv.md
   - Services:

@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from ottla.client import Admin, Consumer, Producer
+from ottla.client import Admin, Consumer, Producer, ShareConsumer
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "client.md"
 WITHOUT_DEFAULT = {"client_id"}
@@ -16,7 +16,7 @@ WITHOUT_DEFAULT = {"client_id"}
 
 def arguments(kind: type) -> dict[str, Any]:
     found = {name: one.default for name, one in inspect.signature(kind).parameters.items()}
-    return {name: default for name, default in found.items() if name != "bootstrap_servers"}
+    return {name: default for name, default in found.items() if default is not inspect.Parameter.empty}
 
 
 def described(heading: str) -> dict[str, str]:
@@ -36,6 +36,7 @@ def test_the_tables_are_the_signatures() -> None:
         ("Every client", shared),
         ("Producer", arguments(Producer)),
         ("Consumer", arguments(Consumer)),
+        ("ShareConsumer", arguments(ShareConsumer)),
     ):
         wanted = {name: default for name, default in expected.items() if expected is shared or name not in shared}
         found = described(heading)

@@ -64,7 +64,7 @@ def test_pages_are_found() -> None:
     named |= {"migrating.md", "operations.md", "writing-connectors.md", "statements.md"}
     named |= {"aggregations.md", "joins.md", "queries.md", "transforms.md", "state.md", "windows.md"}
     named |= {"values.md", "extensions.md", "processors.md", "monitoring.md", "quotas.md", "tls.md", *OWN_TESTS}
-    named |= {"testcontainers.md"}
+    named |= {"testcontainers.md", "work-queues.md"}
     assert named == {page.name for page in PAGES}
 
 
