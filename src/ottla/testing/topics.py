@@ -127,7 +127,9 @@ async def _remove_consumers(admin: Admin, topics: Collection[str]) -> None:
     A consumer that was killed, or closed during an outage, has not left its group. The next consumer of that group
     would wait for its session timeout. A consumer that still runs joins again.
     """
-    active = [group.group_id for group in await admin.list_groups() if group.state not in ("Empty", "Dead")]
+    # LeaveGroup does not apply to share groups and streams groups.
+    groups = await admin.list_groups(types=["classic", "consumer"])
+    active = [group.group_id for group in groups if group.state not in ("Empty", "Dead")]
     if not active:
         return
     for group in (await admin.describe_groups(active)).values():
