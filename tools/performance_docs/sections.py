@@ -19,6 +19,7 @@ PRODUCERS = {
 PARTITIONS = {f"produce to {count:,} partitions": f"200 B to {count:,} partitions" for count in (12, 100, 1000)}
 CONSUME = "consume 1000 B, librdkafka"
 ONE_BY_ONE = "produce one by one"
+SHARE_CONSUMERS = {f"consumers: {count}": str(count) for count in (1, 20)}
 QUERIES = {
     "filter": "filter",
     "group-by": "`GROUP BY`",
@@ -39,6 +40,7 @@ PAIRINGS = {
     "both flush": ("ottla-default", "apache-sync"),
     "neither flushes": ("ottla-never", "apache"),
 }
+EQUAL_DURABILITY = ("both flush", "neither flushes")
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +88,16 @@ def _partitions(results: Results) -> Iterator[str]:
     )
     rows = [_broker_row(load.label, load, RATE) for load in workloads(results, PARTITIONS)]
     yield table(["records/s", *BROKERS.values(), *PAIRINGS], rows)
+    yield conditions(results)
+
+
+def _shares(results: Results) -> Iterator[str]:
+    yield "confluent-kafka accepts records of 100 B."
+    rows = []
+    for load in workloads(results, SHARE_CONSUMERS):
+        ratios = (times(load.ratio(RATE, *PAIRINGS[name])) for name in EQUAL_DURABILITY)
+        rows.append([load.label, load.figure(RATE, "ottla-default"), *ratios])
+    yield table(["consumers", "records/s", *EQUAL_DURABILITY], rows)
     yield conditions(results)
 
 
@@ -189,6 +201,7 @@ def _command(results: Results) -> Iterator[str]:
 SECTIONS = {
     "broker": Section("One broker", "throughput, latency, start and memory, compared with Apache Kafka", _broker),
     "partitions": Section("Many partitions", "producing to many partitions", _partitions),
+    "shares": Section("Share groups", "share groups, compared with Apache Kafka", _shares),
     "failover": Section("Three brokers", "the failover of a partition's leader", _failover),
     "streams": Section("Streams", "applications, compared with Kafka Streams", _streams),
     "sql": Section("SQL", "queries, compared with Flink SQL", _sql),
