@@ -7,6 +7,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -64,13 +65,16 @@ def queue(ottla: Ottla) -> Iterator[Queue]:
         yield Queue(ottla, admin)
 
 
-def test_a_count_uses_up_no_delivery_of_other_records(queue: Queue, tmp_path: Path) -> None:
+def test_a_count_uses_up_no_delivery_of_other_records(ottla: Ottla, queue: Queue, tmp_path: Path) -> None:
     path = tmp_path / "jobs"
-    for options, total in ((["-n2"], 2), (["-n2"], 4), (["-n2"], 6), (["-e"], len(JOBS))):
-        with path.open("ab") as file, queue.consuming(file, *options) as process:
-            assert process.wait(90) == 0
-        assert len(path.read_bytes().split()) == total
-    assert sorted(path.read_bytes().split()) == JOBS
+    with path.open("wb") as file, queue.consuming(file, "-n7") as process:
+        assert process.wait(90) == 0
+    printed = path.read_bytes().split()
+    assert len(printed) == 7
+    with ShareConsumer(ottla.bootstrap, group=queue.group, topics=[queue.topic]) as consumer:
+        rest = list(islice(consumer, len(JOBS) - 7))
+    assert sorted(printed + [record.value for record in rest]) == JOBS
+    assert {record.delivery_count for record in rest} == {1}
 
 
 def test_a_reader_that_leaves_loses_no_record(queue: Queue) -> None:
