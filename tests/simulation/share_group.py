@@ -151,6 +151,8 @@ class Worker(Client):
             if topic_id is None:
                 await asyncio.sleep(PAUSE_SECONDS)
                 continue
+            if self.dice.random() < 0.02:
+                await asyncio.sleep(self.dice.uniform(0, 8))  # A backlog forms, and the leader may change meanwhile.
             acquired = await self._fetch(wire, topic_id)
             await asyncio.sleep(self.dice.expovariate(1 / PAUSE_SECONDS))
             # The lock of a record without an outcome expires.

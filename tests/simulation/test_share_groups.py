@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import count
 from typing import Any
 
 import pytest
 
 from harness import seeds
 from ottla.broker.coordinators.share.persister import Persister
+from ottla.model import Uuid
 from ottla.shares.state import SharePartitionKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.alter_share_group_offsets_request import AlterShareGroupOffsetsRequest
@@ -19,13 +21,16 @@ from ottla.wire.messages.describe_share_group_offsets_request import (
     DescribeShareGroupOffsetsRequestGroup,
 )
 from ottla.wire.messages.find_coordinator_request import FindCoordinatorRequest
+from ottla.wire.messages.share_fetch_request import AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest
 from ottla.wire.messages.share_group_describe_request import ShareGroupDescribeRequest
 from ottla.wire.messages.share_group_heartbeat_request import ShareGroupHeartbeatRequest
 from ottla.wire.messages.update_features_request import FeatureUpdateKey, UpdateFeaturesRequest
 from simulation.bugs import SHARE_BUGS
 from simulation.cluster import Cluster, running
+from simulation.machines import Machine
 from simulation.requests import Requests, requests_to
 from simulation.run import Plan, run
+from simulation.share_group import ACCEPT
 
 pytestmark = pytest.mark.timeout(600)  # The test may get a fraction of a core.
 
@@ -53,7 +58,9 @@ def test_one_node_keeps_acknowledgements_through_power_cuts() -> None:
 def test_a_planted_bug_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     bug = SHARE_BUGS[name]
     bug.plant(monkeypatch)
-    outcomes = (run(Plan(seed=seed, nodes=bug.nodes, faults=bug.faults, share_group=True)) for seed in range(20))
+    outcomes = (
+        run(Plan(seed=seed, seconds=15, nodes=bug.nodes, faults=bug.faults, share_group=True)) for seed in range(20)
+    )
     assert any(bug.assertion in outcome.report for outcome in outcomes)
 
 
@@ -62,15 +69,16 @@ class Coordinator:
 
     def __init__(self, cluster: Cluster, client: Requests) -> None:
         self.world = cluster.world
-        self._client = client
-        client.create("jobs", cluster.voters)
+        self.client = client
+        self.cluster = cluster
+        client.create("jobs", [cluster.only_broker, *cluster.voters[:2]])
         while (found := client.ask(cluster.only_broker, FindCoordinatorRequest(key="g"), 3)).error_code:
             self.world.run(1)
         self._machine = cluster.machines[found.node_id - 1]
         self.world.run(1)
 
     def ask(self, request: Any) -> Any:
-        return self._client.ask(self._machine, request, request.HIGHEST_VERSION)
+        return self.client.ask(self._machine, request, request.HIGHEST_VERSION)
 
     def is_assigned_within(self, seconds: float) -> bool:
         deadline = self.world.now + seconds
@@ -130,3 +138,53 @@ def test_the_apis_need_the_feature(coordinator: Coordinator) -> None:
         coordinator.ask(DeleteShareGroupOffsetsRequest(group_id="g")),
     ]
     assert {answer.error_code for answer in answers} == {ErrorCode.UNSUPPORTED_VERSION}
+
+
+def test_a_paused_leader_does_not_deliver_a_record_that_its_successor_has_completed(coordinator: Coordinator) -> None:
+    cluster, client = coordinator.cluster, coordinator.client
+    former = cluster.only_broker
+    assert coordinator.is_assigned_within(2)
+    topic_id = coordinator.ask(JOIN).assignment.topic_partitions[0].topic_id
+    at_former = Session(client, former, topic_id)
+    assert at_former.fetch() == []
+    assert client.produce(former, "jobs", acks=-1) is ErrorCode.NONE
+
+    assert former.process is not None
+    former.process.pause()
+    assert cluster.is_fenced_within(20, former)
+    cluster.world.run(0.3)
+    at_successor = Session(client, cluster.voters[0], topic_id)
+    assert any(at_successor.fetch() == [0] for _ in range(100))
+    at_successor.fetch(AcknowledgementBatch(first_offset=0, last_offset=0, acknowledge_types=[ACCEPT]))
+
+    # The request is waiting when the former leader resumes, so it comes before the new metadata.
+    cluster.world.after(0.01, former.process.resume)
+    assert at_former.fetch() == []
+
+
+class Session:
+    """A share session for the first partition of a topic."""
+
+    def __init__(self, client: Requests, machine: Machine, topic_id: Uuid) -> None:
+        self._client = client
+        self._wire = client.run(lambda: client.connect(machine))
+        self._topic_id = topic_id
+        self._epochs = count()
+
+    def fetch(self, *acknowledgements: AcknowledgementBatch) -> list[int]:
+        """Return the first offset of each acquired range."""
+        wanted = FetchPartition(acknowledgement_batches=list(acknowledgements))
+        request = ShareFetchRequest(
+            group_id="g",
+            member_id="m",
+            share_session_epoch=next(self._epochs),
+            max_wait_ms=100,
+            max_records=1,
+            batch_size=1,
+            topics=[FetchTopic(topic_id=self._topic_id, partitions=[wanted])],
+        )
+        response = self._client.run(lambda: self._wire.call(request, 2))
+        partitions = [partition for topic in response.responses for partition in topic.partitions]
+        assert response.error_code == ErrorCode.NONE
+        assert not any(partition.acknowledge_error_code for partition in partitions)
+        return [acquired.first_offset for partition in partitions for acquired in partition.acquired_records]

@@ -97,6 +97,7 @@ class Model:
                 assert client.assigned <= self.stored.keys() & self.partitions(client.topics)
                 assert self.change is None or client.assigned.isdisjoint(self.change.start_offsets)
                 self.consumed |= client.assigned
+            assert client.assigned == set(partitions_of(self.bench.shard.share.groups[GROUP].current[name].assigned))
         if result.needs_initialization:
             assert self.change is None
             self.change = self.bench.carry_out(self.state.begin_initialization(GROUP, self.bench.now_ms))
