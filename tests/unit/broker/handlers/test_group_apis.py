@@ -166,6 +166,7 @@ class Broker:
         request = decode(request_class, encode(build(request_class, fields), version), version)
         handler_class = HANDLERS[key]
         options = {
+            "share_state": None,
             "coordinator": self.coordinator,
             "image": lambda: self.image,
             "lookups": {0: lambda: self.coordinator.topic},
