@@ -15,7 +15,7 @@ compression.zstd.level | int | 3 | medium | cluster-wide | -131072..22 | active
     Compression level when the broker compresses with zstd.
 delete.retention.ms | long | 86400000 | medium | cluster-wide | 0.. | active
     How long a tombstone stays in a compacted log. It stays longer while a replica is out of sync.
-errors.deadletterqueue.group.enable | boolean | false | medium | cluster-wide | any | planned
+errors.deadletterqueue.group.enable | boolean | false | medium | cluster-wide | any | active
     Allow share groups to use the topic as a dead-letter queue.
 file.delete.delay.ms | long | 60000 | medium | cluster-wide | 0.. | active
     Delay before the file of a deleted segment is removed.
