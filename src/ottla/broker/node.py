@@ -457,7 +457,6 @@ class Node:
             client_image=self._client_image,
             channel=self._new_other_brokers,
             creator=creator,
-            checkpoint=lambda: self._housekeeping.checkpoint_log_starts(),  # noqa: PLW0108 - it is made later
             counters=self._counters,
             clock=self._clock,
             supervisor=self._supervisor,

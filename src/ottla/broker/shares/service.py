@@ -1,6 +1,6 @@
 """The parts of a broker that serve share groups. Each is built on first use, so other brokers do not import them."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import cached_property
 from typing import TYPE_CHECKING, Protocol
 
@@ -35,8 +35,6 @@ class ShareParts(Struct, frozen=True, kw_only=True):
     channel: Callable[[str], BrokerChannel]
     """Opens a channel to the other brokers for a purpose. The node closes it."""
     creator: TopicCreator
-    checkpoint: Callable[[], Awaitable[None]]
-    """Stores the log start offsets."""
     counters: BrokerCounters
     clock: Clock
     supervisor: Supervisor

@@ -114,7 +114,7 @@ class Rebalance:
 
     def _assign(self, epoch: int, assignable: Assignment, step: Step) -> TargetAssignments:
         group = self._group
-        subscriptions = {member.topics for member in self._members.values()}
+        subscriptions = dict.fromkeys(member.topics for member in self._members.values())
         topic_ids = {names: frozenset(topics_by_id(self._topics, names)) for names in subscriptions}
         specs = {
             member_id: MemberSpec(topics=topic_ids[member.topics], target=group.targets.get(member_id, {}))
