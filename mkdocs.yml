@@ -18,6 +18,7 @@ nav:
   - tutorial.md
   - client.md
   - work-queues.md
+  - streams-groups.md
   - schemas.md
   - csv.md
   - Services:
