@@ -29,11 +29,13 @@ from harness.differential.authentication import (
 from harness.differential.authorization import (
     CONTROLLER_PROBES,
     EXISTING,
+    MEMBER_ID,
     PROBES,
     TOKEN_SECRET,
     TOKENS,
     USERS,
     build,
+    joining_streams,
     quota,
     versions_for,
 )
@@ -50,12 +52,15 @@ from ottla.wire.apis import API_SPECS, ApiKey
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.create_acls_request import CreateAclsRequest
 
+PROTOCOLS = ("consumer", "share", "streams")
 CONFIG = {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
-    "group.consumer.assignment.interval.ms": "0",
-    "group.consumer.max.session.timeout.ms": "900000",
-    "group.consumer.session.timeout.ms": "900000",
+    "share.coordinator.state.topic.num.partitions": "1",
+    "group.streams.initial.rebalance.delay.ms": "0",
+    **{f"group.{protocol}.assignment.interval.ms": "0" for protocol in PROTOCOLS},
+    **{f"group.{protocol}.max.session.timeout.ms": "900000" for protocol in PROTOCOLS},
+    **{f"group.{protocol}.session.timeout.ms": "900000" for protocol in PROTOCOLS},
     "delegation.token.secret.key": TOKEN_SECRET,
     "controller.quorum.append.linger.ms": "0",
     **authentication.CONFIG,
@@ -66,9 +71,21 @@ IGNORED = frozenset(("error_message", "producer_id", "transaction_start_time_ms"
 """Ottla's messages name the missing permission; the other values depend on the node or on the time."""
 DENIALS = frozenset(code for code in ErrorCode if code.name.endswith(("_AUTHORIZATION_FAILED", "_OWNER_MISMATCH")))
 ONLY_DENIALS = frozenset(
-    (ApiKey.API_VERSIONS, ApiKey.DESCRIBE_QUORUM, ApiKey.DESCRIBE_LOG_DIRS, ApiKey.UNREGISTER_CONTROLLER)
+    (
+        ApiKey.API_VERSIONS,
+        ApiKey.DESCRIBE_QUORUM,
+        ApiKey.DESCRIBE_LOG_DIRS,
+        ApiKey.UNREGISTER_CONTROLLER,
+        ApiKey.SHARE_FETCH,
+    )
 )
-"""The allowed responses describe the node itself, so only the authorization errors are compared."""
+"""The allowed responses describe the node itself or depend on timing, so only the authorization errors are compared."""
+ALSO_IGNORED = {
+    # In Ottla a reset of the offsets raises the epoch of the group.
+    ApiKey.SHARE_GROUP_DESCRIBE: frozenset(("group_epoch", "assignment_epoch")),
+    # Ottla does not disclose the id of a denied topic.
+    ApiKey.ALTER_SHARE_GROUP_OFFSETS: frozenset(("topic_id",)),
+}
 FOR_EVERY_USER = frozenset((ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE))
 
 Answers = dict[str, Any]
@@ -95,7 +112,8 @@ class Side:
 
     def ask(self, user: str, key: ApiKey, version: int, fields: dict[str, Any], listener: str = "USERS") -> Any:
         """Return the response in the form in which it is compared."""
-        return in_order(without_ignored(self.twin.plain(self.call(user, key, version, fields, listener))))
+        response = self.twin.plain(self.call(user, key, version, fields, listener))
+        return in_order(without_fields(response, IGNORED.union(ALSO_IGNORED.get(key, ()))))
 
     def administer(self, key: ApiKey, version: int, /, **fields: Any) -> Any:
         """Send a request as the super user until it succeeds, because coordinators and leaders start later."""
@@ -125,6 +143,15 @@ class Side:
             assert token.error_code == 0
             self.twin.ids[label] = Uuid.parse(token.token_id)
 
+    def create_share_groups(self, prefix: str) -> None:
+        """Create two share groups that only have offsets, and one with a member that is assigned both topics."""
+        partitions = [{"partition_index": index, "start_offset": 1} for index in (0, 1)]
+        topics = [{"topic_name": name, "partitions": partitions} for name in EXISTING]
+        for role in ("queue", "idle", "workers"):
+            self.administer(ApiKey.ALTER_SHARE_GROUP_OFFSETS, 0, group_id=f"{prefix}-{role}", topics=topics)
+        member = {"group_id": f"{prefix}-workers", "member_id": MEMBER_ID, "subscribed_topic_names": list(EXISTING)}
+        self.administer(ApiKey.SHARE_GROUP_HEARTBEAT, 1, **member)
+
     def fill(self) -> None:
         """Start the node, and give it users, topics, groups with offsets or with members, and open transactions."""
         self.secured.node.start()
@@ -142,6 +169,8 @@ class Side:
             offsets = [{"name": topic, "partitions": [{"committed_offset": 1}]} for topic in EXISTING]
             self.administer(ApiKey.OFFSET_COMMIT, 8, group_id=name, topics=offsets)
             self.administer(ApiKey.CONSUMER_GROUP_HEARTBEAT, 1, **joining(f"{name}-members", topics=list(EXISTING)))
+            self.create_share_groups(name)
+            self.administer(ApiKey.STREAMS_GROUP_HEARTBEAT, 0, **joining_streams(f"{name}-streams", list(EXISTING)))
             producer = self.administer(
                 ApiKey.INIT_PRODUCER_ID, 4, transactional_id=name, transaction_timeout_ms=900_000
             )
@@ -170,10 +199,10 @@ def joining(group_id: str, *, topics: list[str] | None = None, regex: str | None
     }
 
 
-def without_ignored(value: Any) -> Any:
+def without_fields(value: Any, names: frozenset[str]) -> Any:
     if isinstance(value, dict):
-        return {key: without_ignored(item) for key, item in value.items() if key not in IGNORED}
-    return [without_ignored(item) for item in value] if isinstance(value, list) else value
+        return {key: without_fields(item, names) for key, item in value.items() if key not in names}
+    return [without_fields(item, names) for item in value] if isinstance(value, list) else value
 
 
 def error_codes(value: Any) -> Iterator[int]:

@@ -17,6 +17,7 @@ from harness.differential.fresh_node import prepare
 from harness.features import raise_features
 from harness.recordings import Recording, fingerprint
 from harness.twins import Case, Twin, differences, run
+from ottla.wire.apis import API_SPECS
 
 HARNESS = Path(__file__).parents[1] / "harness"
 AREAS = (
@@ -26,6 +27,7 @@ AREAS = (
     "cluster",
     "groups",
     "consumer_groups",
+    "share_groups",
     "transactions",
     "admin",
     "moves",
@@ -37,6 +39,8 @@ CONFIG = {
     "offsets.topic.num.partitions": "3",
     "group.initial.rebalance.delay.ms": "0",
     "group.consumer.assignment.interval.ms": "0",
+    "group.share.assignment.interval.ms": "0",
+    "share.coordinator.state.topic.num.partitions": "3",
     # Apache Kafka's controller would wait 25 ms before each of the thousands of configuration changes.
     "controller.quorum.append.linger.ms": "0",
 }
@@ -90,6 +94,21 @@ DELIBERATE = (
     Deliberate(r"configs.broker_rules", r"policy twice of .*", ".*", "Ottla drops duplicates, as both do for topics"),
     Deliberate(r"configs.groups", r"streams.rack.aware.assignment.tags more.*", ".*", "Ottla appends to this list too"),
     Deliberate(r"configs.groups", r"broker key", r"\[0\]", "only the wording differs"),
+    Deliberate(
+        r"share_groups.members", "joins, pending", r"\.heartbeat_interval_ms", "Ottla asks for an early heartbeat"
+    ),
+    Deliberate(
+        r"share_groups.members",
+        "previous epoch",
+        r"\.assignment",
+        "Ottla repeats an assignment that may have been lost",
+    ),
+    Deliberate(
+        r"share_groups.(refusals|start_offsets)",
+        r"(no|long) member|.*(altered|deleted)",
+        r".*\.error_message",
+        "only the wording differs",
+    ),
     Deliberate(r"produce.damage", ".* null", "", "Apache Kafka fails inside and leaves the client waiting"),
     Deliberate(r"quotas.validation", "v. address and user", r".*\.error_message", "Apache Kafka omits a space"),
     Deliberate(r"acls\..*", "v. unknown", "", "Apache Kafka closes the connection; Ottla says SECURITY_DISABLED"),
@@ -150,6 +169,22 @@ def test_answers_as_apache_kafka_does(
         if not deliberate(name, label, path)
     ]
     assert not found, f"{len(found)} differences\n" + "\n".join(found)
+
+
+def test_each_api_of_apache_kafka_is_served_or_listed_with_a_reason(
+    ottla_twin: Twin, recording: Recording, request: pytest.FixtureRequest
+) -> None:
+    def advertised() -> list[int]:
+        with request.getfixturevalue("apache_twin").node.connect() as link:
+            return sorted(link.api_versions())
+
+    assert recording.answer(program(), "APIs", advertised) == sorted(ottla_twin.served)
+    # Apache Kafka advertises further APIs if it has a plugin for them.
+    possible = {key for key, spec in API_SPECS.items() if "broker" in spec.listeners}
+    page = (HARNESS.parents[1] / "docs" / "differences.md").read_text()
+    _, _, section = page.partition("## APIs that are not served")
+    listed = re.findall(r"^\| \w+ \((\d+)\) \| \w.+ \|$", section, re.MULTILINE)
+    assert set(map(int, listed)) == possible - ottla_twin.served
 
 
 @functools.cache

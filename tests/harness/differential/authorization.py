@@ -31,6 +31,9 @@ NAMED = (ResourceType.TOPIC, ResourceType.GROUP, ResourceType.TRANSACTIONAL_ID)
 EXISTING = ("ok", "no")
 NAMES = (*EXISTING, "ok-missing", "no-missing")
 UNKNOWN_ID = Uuid(bytes(range(16)))
+MEMBER_ID = str(UNKNOWN_ID)
+QUEUES = ("ok-queue", "no-queue")
+"""Share groups without members, which have read partition 1 of the existing topics."""
 METADATA_TOPIC = "__cluster_metadata"
 OTHER_CLUSTER = "another-cluster"
 TOKEN_SECRET = "secret"
@@ -233,6 +236,72 @@ def offset_fetch(version: int, ids: Ids) -> Variants:
             yield from ((f"{label} {group['group_id']}", group) for group in groups)
 
 
+# -- share groups and streams groups ----------------------------------------------------------------------------------
+
+
+def share_group_heartbeat(_version: int, _ids: Ids) -> Variants:
+    for topics in (["ok"], ["ok", "no"], ["ok", "no-missing"]):
+        fields = {"member_id": MEMBER_ID, "member_epoch": 5, "subscribed_topic_names": topics}
+        for group in QUEUES:
+            yield f"{group} {topics}", {"group_id": group, **fields}
+
+
+def share_fetch(_version: int, ids: Ids) -> Variants:
+    """Open a session at the end of the logs, and acknowledge a record that the member does not have."""
+    batches = [{"first_offset": 5, "last_offset": 5, "acknowledge_types": [1]}]
+    for group in QUEUES:
+        for epoch, acknowledged in ((0, []), (1, batches)):
+            partitions = [{"partition_index": 1, "acknowledgement_batches": acknowledged}]
+            topics = [{"topic_id": ids[name], "partitions": partitions} for name in EXISTING]
+            session = {"group_id": group, "member_id": MEMBER_ID, "share_session_epoch": epoch}
+            yield f"{group} {epoch}", {**session, "max_records": 1, "batch_size": 1, "topics": topics}
+
+
+def share_acknowledge(_version: int, _ids: Ids) -> Variants:
+    return _for_each("group_id", member_id=MEMBER_ID, share_session_epoch=1)
+
+
+def share_state(_version: int, _ids: Ids) -> Variants:
+    yield "", {"group_id": "ok", "topics": [{"topic_id": UNKNOWN_ID, "partitions": [{"partition": 0}]}]}
+
+
+def describe_share_offsets(_version: int, _ids: Ids) -> Variants:
+    for label, topics in {"names": _topics("topic_name", partitions=[1]), "all": None}.items():
+        yield label, {"groups": [{"group_id": group, "topics": topics} for group in ("ok-idle", "no-idle")]}
+
+
+def alter_share_offsets(_version: int, _ids: Ids) -> Variants:
+    topics = _topics("topic_name", partitions=[{"partition_index": 1, "start_offset": 1}])
+    for group in ("ok-idle", "no-idle"):
+        yield group, {"group_id": group, "topics": topics}
+
+
+def delete_share_offsets(_version: int, _ids: Ids) -> Variants:
+    for group in ("ok-idle", "no-idle"):
+        yield group, {"group_id": group, "topics": [{"topic_name": name} for name in NAMES[2:]]}
+
+
+def joining_streams(group: str, topics: list[str]) -> dict[str, Any]:
+    """Return the first heartbeat of a member of a streams group."""
+    return {
+        "group_id": group,
+        "member_id": MEMBER_ID,
+        "process_id": "process",
+        "rebalance_timeout_ms": 900_000,
+        "topology": {"subtopologies": [{"subtopology_id": "0", "source_topics": topics}]},
+        "active_tasks": [],
+        "standby_tasks": [],
+        "warmup_tasks": [],
+    }
+
+
+def streams_group_heartbeat(_version: int, _ids: Ids) -> Variants:
+    """An allowed heartbeat fails, because these groups are of another type."""
+    for topics in (["ok"], ["ok", "no"], ["ok", "no-missing"]):
+        for group in QUEUES:
+            yield f"{group} {topics}", joining_streams(group, topics)
+
+
 # -- transactions -----------------------------------------------------------------------------------------------------
 
 
@@ -331,6 +400,25 @@ PROBES: Mapping[ApiKey, Callable[[int, Ids], Variants]] = {
     ApiKey.OFFSET_DELETE: lambda *_: (
         (name, {"group_id": name, "topics": _topics(partitions=[{"partition_index": 1}])}) for name in NAMES
     ),
+    ApiKey.SHARE_GROUP_HEARTBEAT: share_group_heartbeat,
+    ApiKey.SHARE_GROUP_DESCRIBE: _just(
+        group_ids=[*NAMES, *QUEUES, "ok-workers", "no-workers"], include_authorized_operations=True
+    ),
+    ApiKey.SHARE_FETCH: share_fetch,
+    ApiKey.SHARE_ACKNOWLEDGE: share_acknowledge,
+    ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS: describe_share_offsets,
+    ApiKey.ALTER_SHARE_GROUP_OFFSETS: alter_share_offsets,
+    ApiKey.DELETE_SHARE_GROUP_OFFSETS: delete_share_offsets,
+    ApiKey.INITIALIZE_SHARE_GROUP_STATE: share_state,
+    ApiKey.READ_SHARE_GROUP_STATE: share_state,
+    ApiKey.WRITE_SHARE_GROUP_STATE: share_state,
+    ApiKey.DELETE_SHARE_GROUP_STATE: share_state,
+    ApiKey.READ_SHARE_GROUP_STATE_SUMMARY: share_state,
+    ApiKey.STREAMS_GROUP_HEARTBEAT: streams_group_heartbeat,
+    ApiKey.STREAMS_GROUP_DESCRIBE: _just(
+        group_ids=[*NAMES, "ok-streams", "no-streams"], include_authorized_operations=True
+    ),
+    ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: lambda *_: _for_each("group_id", member_id=MEMBER_ID),
     ApiKey.INIT_PRODUCER_ID: init_producer_id,
     ApiKey.ADD_PARTITIONS_TO_TXN: add_partitions_to_txn,
     ApiKey.ADD_OFFSETS_TO_TXN: lambda *_: in_transaction(),
