@@ -36,6 +36,11 @@ _KEY: Final = re.compile(rf"{_GAP}(?P<name>{_NAME}(?:\.{_NAME})*+){_GAP}(?P<equa
 _AFTER_VALUE: Final = rf"{_GAP}(?:(?P<comma>,)|(?P<close>\)){_GAP}(?=;|\Z|AS\b|SELECT\b)|(?=;|\Z))"
 _VALUE: Final = re.compile(rf"(?P<value>{_STRING}|{_CONSTANT}){_AFTER_VALUE}", _FLAGS)
 _UNQUOTED_VALUE: Final = re.compile(rf"(?P<value>\w++){_AFTER_VALUE}", _FLAGS)
+_FIRST_KEYWORDS: Final = (
+    "ALTER|ASSERT|CREATE|DEFINE|DESCRIBE|DROP|EXPLAIN|INSERT|LIST|PAUSE"
+    "|PRINT|RESUME|RUN|SELECT|SET|SHOW|TERMINATE|UNDEFINE|UNSET|WITH"
+)
+_NO_STATEMENT: Final = re.compile(rf"(?:;{_GAP})++(?!\Z|(?:{_FIRST_KEYWORDS})\b)", _FLAGS)
 _SETTERS: Final = (["set"], ["define"], ["alter", "system"])
 _PLACE: Final = re.compile(r"line (\d+):(\d+): ")
 _QUOTATION: Final = re.compile(r"""(?<!\w)(?:'(?:[^'\\]|\\.)*+'|"(?:[^"\\]|\\.)*+")""")
@@ -124,7 +129,9 @@ def _assignments(text: str, position: int, *, is_list: bool) -> tuple[list[_Assi
 
 
 def _is_end_of_statement(text: str, position: int) -> bool:
-    """Return False if the quotes that follow do not pair up, as in ``SET 'password'='a';b';``."""
+    """Return False if no statement follows or the quotes do not pair up, as in ``SET 'password'='a';b';``."""
+    if _NO_STATEMENT.match(text, position):
+        return False
     rest = text[position : position + 1000]
     return position + len(rest) < len(text) or "'" not in re.sub(rf"{_COMMENT}|{_NAME}", "", rest, flags=_FLAGS)
 

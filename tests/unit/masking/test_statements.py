@@ -3,6 +3,7 @@
 import pytest
 
 from ottla.masking.statements import LENGTH_MAX, masked_statements
+from ottla.sql.parser.statements import _STATEMENTS
 
 
 @pytest.mark.parametrize(
@@ -24,6 +25,12 @@ def test_a_string_that_is_not_closed_or_is_cut_is_masked() -> None:
     beginning = "CREATE SINK CONNECTOR c WITH ('a'="
     for rest in ("'secret);", f"'{'secret' * LENGTH_MAX}');"):
         assert masked_statements(beginning + rest) == f"{beginning}'[hidden]'"
+
+
+def test_the_text_after_a_secret_is_masked_unless_it_begins_a_statement() -> None:
+    assert masked_statements("SET 'sasl.password'='se';cret; SHOW STREAMS;") == "SET 'sasl.password'='[hidden]'"
+    for keyword in _STATEMENTS:
+        assert masked_statements(f"SET 'sasl.password'='secret'; {keyword} kept;").endswith(f"{keyword} kept;")
 
 
 def test_a_variable_is_masked_if_another_one_passes_it_to_a_secret() -> None:
