@@ -125,6 +125,11 @@ async def test_an_exact_snapshot_of_an_idle_broker_changes_nothing(tmp_path: Pat
         await live.assert_readable(0, 17)
 
 
+def _all_replicas_are_in_sync(cluster: Tiered) -> bool:
+    images = [node.partitions.image for node in cluster.nodes.values()]
+    return all(len(image.topics[TOPIC].partitions[0].isr) == len(images) for image in images)
+
+
 @pytest.mark.soak
 async def test_a_cluster_that_is_put_back_changes_nothing_until_its_takeover(tmp_path: Path) -> None:
     async with tiered(tmp_path, count=3) as cluster:
@@ -142,6 +147,7 @@ async def test_a_cluster_that_is_put_back_changes_nothing_until_its_takeover(tmp
         await cluster.start(3)
         for node in cluster.nodes.values():
             await eventually(lambda node=node: node.tiered and node.tiered.owner.status().foreign)
+        await eventually(lambda: _all_replicas_are_in_sync(cluster))
         await cluster.fill(12, 23)
         session = session_in((await finding(cluster, "another copy")).fix)
         assert contents(cluster) == before
