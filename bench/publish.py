@@ -40,7 +40,7 @@ PARTS = {
         BROKER_SMOKE,
     ),
     "partitions": Part("compare.py --line partitions --warm-up-max 15", BROKER_SMOKE),
-    "shares": Part("shares.py", "--seconds 0.3 --warm-up 0 --warm-up-max 0 --records 3000000"),
+    "shares": Part("shares.py --warm-up-max 90", "--seconds 0.3 --warm-up 0 --warm-up-max 0 --records 3000000"),
     "sql": Part(
         "sql.py --workloads filter group-by group-by-6 window join --seconds 10 --warm-up 4 --warm-up-max 40",
         "--scale 0.1 --seconds 0.5 --warm-up-max 0 --commit-interval-ms 200",
