@@ -18,6 +18,7 @@ from harness.mysql_cdc.servers import binlog_server
 from ottla.connect.api import DataType, Default, RetriableError, SinkRecord, TopicPartition, array_of, struct_of
 from ottla.connect.connectors.jdbc.sink.destinations import TableError
 from ottla.connect.connectors.jdbc.sink.waiting import resolver
+from ottla.connect.connectors.jdbc.sink.waiting.store import WaitingStore
 from ottla.connect.testing import SinkTester
 
 INT, LONG, TEXT = DataType("int32"), DataType("int64"), DataType("string")
@@ -47,6 +48,12 @@ def target(request: pytest.FixtureRequest) -> Iterator[Db]:
     with closing(server.connect(name)) as connection:
         parameters = f"user={mariadb.USER}&password={mariadb.PASSWORD}"
         yield Db("mysql", f"jdbc:mysql://127.0.0.1:{server.port}/{name}?{parameters}", connection)
+
+
+@pytest.fixture
+def no_sweeps(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A slow task puts off its checks of all waiting changes, so its own writes have to make the right ones due."""
+    monkeypatch.setattr(WaitingStore, "sweep", lambda *_: None)
 
 
 class Topics:
@@ -174,6 +181,43 @@ def test_constraints_converge_in_any_order_and_across_restarts(target: Db, seed:
             for table, columns in shop.TYPES:
                 rows = shop.rows[table].items()
                 assert target.rows(table) == sorted((key, *(row[name] for name in columns)) for key, row in rows)
+
+
+@pytest.mark.usefixtures("no_sweeps")
+@pytest.mark.parametrize(("key", "codes"), [(3, [2, 1, 9]), (2, [2, 9, 1])])
+def test_a_swap_continues_when_one_of_two_rows_gives_up_a_value(target: Db, key: int, codes: list[int]) -> None:
+    target.run("CREATE TABLE t (id INT PRIMARY KEY, code INT UNIQUE)", "INSERT INTO t VALUES (1, 1), (2, 2)")
+    topics = Topics()
+    with target.sink(COPY, DEBEZIUM_SINK) as sink:
+        sink.put([topics.write("t", id=(INT, row), code=(INT, code)) for row, code in [(1, 2), (2, 1), (3, 1)]])
+        assert sink.waiting is not None
+        sink.put([topics.write("t", id=(INT, key), code=(INT, 9))])
+        settle(sink)
+    assert target.rows() == list(enumerate(codes, 1))
+
+
+@pytest.mark.usefixtures("no_sweeps")
+def test_a_row_that_loses_a_freed_value_waits_for_the_winner(target: Db) -> None:
+    target.run("CREATE TABLE t (id INT PRIMARY KEY, code INT UNIQUE)", "INSERT INTO t VALUES (1, 1)")
+    topics = Topics()
+    with target.sink(COPY, DEBEZIUM_SINK) as sink:
+        sink.put([topics.write("t", id=(INT, key), code=(INT, code)) for key, code in [(1, 5), (2, 1), (3, 1)]])
+        assert "the row id=2 already has code=1" in str(sink.waiting)
+        sink.put([topics.write("t", id=(INT, 2), code=(INT, 9))])
+        settle(sink)
+    assert target.rows() == [(1, 5), (2, 9), (3, 1)]
+
+
+def test_a_swap_never_borrows_a_number_that_another_row_takes(target: Db) -> None:
+    target.run(
+        "CREATE TABLE t (id INT PRIMARY KEY, a INT NOT NULL UNIQUE, b INT NOT NULL UNIQUE, unwritten INT)",
+        "INSERT INTO t (id, a, b) VALUES (1, 1, 1), (2, 2, 2), (3, 3, 3), (4, 4, 4)",
+    )
+    topics, rows = Topics(), [(1, 2, 2), (2, 1, 3), (3, 5, 4), (4, 6, 1)]
+    with target.sink(COPY, DEBEZIUM_SINK) as sink:
+        sink.put([topics.write("t", id=(INT, key), a=(INT, a), b=(INT, b)) for key, a, b in rows])
+        settle(sink)
+    assert target.rows(columns="id, a, b") == rows
 
 
 def test_a_missing_parent_is_named_and_holds_the_offset(target: Db, monkeypatch: pytest.MonkeyPatch) -> None:

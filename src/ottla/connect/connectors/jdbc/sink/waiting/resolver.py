@@ -68,11 +68,16 @@ class Resolver:
             obstacles = (obstacle for change in group for obstacle in current.obstacles[change.identity])
             # Foreign keys are not checked for a group, so it must not rely on a change that has failed.
             if any(obstacle.identity in failed for obstacle in obstacles):
-                self._apply_each(group, reject)
+                self._apply_apart(group, reject)
             else:
                 groups.append(group)
         self._apply_groups(groups, current.obstacles, reject)
-        return before - sum(self._store.counts().values())
+        applied = before - sum(self._store.counts().values())
+        if applied:
+            # A change that failed against the plan may have lost a value to one of these. A new lookup shows to which.
+            with self._store.transaction():
+                self._store.make_due(current.changes.keys() - plan.blocked.keys() - done)
+        return applied
 
     def _gather(self) -> _Round:
         """Return due changes with their obstacles, the changes that wait for them, and those that they wait for."""
@@ -162,7 +167,13 @@ class Resolver:
             self._apply_groups(groups[: len(groups) // 2], obstacles, reject)
             self._apply_groups(groups[len(groups) // 2 :], obstacles, reject)
         else:
-            self._apply_each(changes, reject)
+            self._apply_apart(changes, reject)
+
+    def _apply_apart(self, group: list[Pending], reject: Reject) -> None:
+        """Apply what is possible of a group that fails as a whole, as when two of its rows want one unique value."""
+        self._apply_each(group, reject)
+        with self._store.transaction():
+            self._store.link([change.identity for change in group])
 
 
 def _rows_of(change: Pending) -> list[Row]:

@@ -117,6 +117,14 @@ class WaitingStore:
         update = "UPDATE changes SET is_due = 0, awaited = ?, reason = ? WHERE identity = ?"
         self._connection.execute(update, (awaited, reason, identity))
 
+    def link(self, identities: list[str]) -> None:
+        """Make blocked changes wait for each other in a ring, so that a change of any one brings back all of them."""
+        ring = zip(identities, identities[1:] + identities[:1], strict=True)
+        self._connection.executemany("UPDATE changes SET awaited = ? WHERE identity = ?", ring)
+
+    def make_due(self, identities: Iterable[str]) -> None:
+        self._connection.executemany("UPDATE changes SET is_due = 1 WHERE identity = ?", zip(identities))
+
     def wake(self, identities: Iterable[str]) -> None:
         """Make the changes due that wait for these rows."""
         self._connection.executemany("UPDATE changes SET is_due = 1 WHERE awaited = ?", zip(identities))

@@ -3,20 +3,26 @@
 All of this happens in the group's transaction, before its writes give each row its real values.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import date, timedelta
+from functools import cache, partial
 from itertools import count
 from typing import Any, Final
 from uuid import NAMESPACE_OID, uuid5
 
+from msgspec.structs import replace
+
 from ottla.connect.connectors.jdbc.databases.model import Column, Database
 from ottla.connect.connectors.jdbc.sink.batches import Row, Table, statement
+from ottla.connect.connectors.jdbc.sink.waiting.identity import comparable
 from ottla.connect.connectors.jdbc.sink.waiting.plan import Obstacle
 from ottla.connect.connectors.jdbc.sink.waiting.store import Pending
 
 _FIRST_DAY: Final = date(1971, 1, 1)
 """Within the range of every temporal type."""
 _NUMBERS: Final = ("integer", "decimal", "float")
+_FreeNumbers = Callable[[str, str], Iterator[int]]
+"""Returns the one iterator for a table and a column."""
 
 
 class Vacating:
@@ -35,12 +41,12 @@ class Vacating:
             for obstacle in obstacles[change.identity]
             if obstacle.kind == "holder"
         )
-        largest: dict[tuple[str, str], int] = {}
+        free = cache(partial(self._free_numbers, writes.values()))
         for identity, columns in needed:
-            if identity in writes and (row := self._vacate(writes[identity], columns, largest)) is not None:
+            if identity in writes and (row := self._vacate(writes[identity], columns, free)) is not None:
                 yield row
 
-    def _vacate(self, row: Row, unique: Sequence[Column], largest: dict[tuple[str, str], int]) -> Row | None:
+    def _vacate(self, row: Row, unique: Sequence[Column], free: _FreeNumbers) -> Row | None:
         table, keys = row.statement.table, row.statement.keys
         key = row.values[: len(keys)]
         referenced = {name for foreign_key in table.constraints.children for name in foreign_key.referenced}
@@ -57,23 +63,29 @@ class Vacating:
             return Row(row.record, statement("delete", table, keys, len(keys)), key)
         referring = {name for foreign_key in table.constraints.parents for name in foreign_key.columns}
         for column in sorted(columns, key=lambda column: column.name in referring):
-            if (value := self._unused_value(table, column, largest)) is not None:
+            if (value := self._unused_value(table, column, free)) is not None:
                 return update(column, value)
         return None
 
-    def _unused_value(self, table: Table, column: Column, largest: dict[tuple[str, str], int]) -> Any:
+    def _free_numbers(self, writes: Iterable[Row], table: str, name: str) -> Iterator[int]:
+        """Return the numbers that no row has in a column, and that none of these writes gives it."""
+        taken = {
+            comparable(replace(column, is_loose=False), value)
+            for row in writes
+            for column, value in zip(row.statement.columns, row.values, strict=True)
+            if (row.statement.table.sql, column.name) == (table, name)
+        }
+        ((largest,),) = self._database.execute(f"SELECT max({self._database.quote(name)}) FROM {table}")  # noqa: S608
+        return (number for number in count(int(largest or 0) + 1) if str(number) not in taken)
+
+    def _unused_value(self, table: Table, column: Column, free: _FreeNumbers) -> Any:
         """Return a value that probably no row has. If one does, the next attempt has another."""
         number = next(self._numbers)
         token = uuid5(NAMESPACE_OID, str(number))
         if column.is_array:
             return None
         if column.family in _NUMBERS:
-            place = (table.sql, column.name)
-            if place not in largest:
-                query = f"SELECT max({self._database.quote(column.name)}) FROM {table.sql}"  # noqa: S608
-                largest[place] = int(self._database.execute(query)[0][0] or 0)
-            largest[place] += 1
-            return largest[place]
+            return next(free(table.sql, column.name))
         if column.family == "text" or column.type in ("uuid", "citext"):
             return token.hex[: column.length]
         if column.family == "binary":
