@@ -3,8 +3,9 @@
 Records are acquired only in the call that answers the fetch, so no lock runs down while a request waits.
 """
 
-from collections.abc import Callable
-from typing import TypeAlias
+import asyncio
+from collections.abc import Callable, Iterator
+from typing import Final, TypeAlias
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,6 +17,9 @@ from ottla.shares.delivery.selection import Demand
 from ottla.shares.delivery.sessions import ShareSession
 from ottla.shares.state import SharePartitionKey
 from ottla.wire.errors import KafkaError
+
+REFRESH_WAIT_MS: Final = 250
+"""Bounds the time for which a slow share coordinator delays the records of other partitions."""
 
 Fetched: TypeAlias = dict[SharePartitionKey, Delivery | KafkaError]
 
@@ -46,19 +50,21 @@ class ShareFetch:
         self._limits = limits
         self._find = find
         self._timeouts = timeouts
+        self._has_begun = False
         self._fetched: Fetched = {}
         self._watched: list[SharePartition] = []
 
     def start(self) -> None:
-        if self._limits.max_wait_ms <= 0 or not self._session.partitions():
-            self._finish()
-            return
-        self.attempt()
-        if not self.result.is_over:
-            self._timeouts.add(self._limits.max_wait_ms, self._finish)
-            self._watched = [self._find(key) for key in self._session.partitions()]
-            for partition in self._watched:
-                partition.add_waiting(self)
+        """Read the stored states that are due, and then begin to acquire.
+
+        Otherwise a member with slow jobs would only ever find the partition ready that it has just acknowledged.
+        """
+        if reads := list(self._refresh()):
+            self._timeouts.add(REFRESH_WAIT_MS, self._begin)
+            all_read = asyncio.gather(*reads, return_exceptions=True)
+            all_read.add_done_callback(lambda _: self._begin())
+        else:
+            self._begin()
 
     def attempt(self) -> None:
         """Answer if there are enough records, or an error."""
@@ -79,6 +85,30 @@ class ShareFetch:
         for partition in self._watched:
             partition.discard_waiting(self)
         self.result.set(self._fetched)
+
+    def _refresh(self) -> Iterator[asyncio.Task[None]]:
+        for key in self._session.partitions():
+            try:
+                read = self._find(key).stored.refresh()
+            except KafkaError:
+                continue  # The acquisition reports the error.
+            if read is not None:
+                yield read
+
+    def _begin(self) -> None:
+        if self._has_begun:
+            return
+        self._has_begun = True
+        self._timeouts.discard(REFRESH_WAIT_MS, self._begin)
+        if self._limits.max_wait_ms <= 0 or not self._session.partitions():
+            self._finish()
+            return
+        self.attempt()
+        if not self.result.is_over:
+            self._timeouts.add(self._limits.max_wait_ms, self._finish)
+            self._watched = [self._find(key) for key in self._session.partitions()]
+            for partition in self._watched:
+                partition.add_waiting(self)
 
     def _finish(self) -> None:
         if not self.result.is_over:

@@ -81,7 +81,7 @@ class StoredLedger:
         """Return the ledger if records may be acquired from it. Otherwise ``on_checked`` will be called."""
         if self._needs_read or self._is_reading or self._is_in_doubt:
             return None
-        if self.ledger is None or self._clock.monotonic() >= self._trusted_until:
+        if self._is_stale:
             self.check()
             return None
         return self.ledger
@@ -90,6 +90,13 @@ class StoredLedger:
         """Read the stored state before the next record is acquired."""
         self._needs_read = True
         self._start()
+
+    def refresh(self) -> asyncio.Task[None] | None:
+        """Begin a read if one is due, unless the coordinator is being called or has failed. Return its task."""
+        if self.is_busy or self.failures or not self._is_stale:
+            return None
+        self.check()
+        return self._task
 
     def store(self) -> None:
         """Begin to write the ledger's changes, if it has any."""
@@ -106,6 +113,10 @@ class StoredLedger:
             self._task.cancel()
         self._drop(error)
 
+    @property
+    def _is_stale(self) -> bool:
+        return self.ledger is None or self._clock.monotonic() >= self._trusted_until
+
     def _start(self) -> None:
         if self._task is None:
             self._task = self._shares.parts.supervisor.spawn(self._run(), name="share state")
@@ -121,7 +132,7 @@ class StoredLedger:
         self._task = None
 
     async def _synchronize(self) -> None:
-        is_read_due = self._needs_read or self.ledger is None or self._clock.monotonic() >= self._trusted_until
+        is_read_due = self._needs_read or self._is_stale
         if is_read_due and not self._is_in_doubt:
             await self._read()
             self._on_checked(None)

@@ -22,6 +22,22 @@ def append(queue, partition, size):
     queue.leader.partitions.get(TOPIC, partition).append(batch, origin=Origin.CLIENT, required_acks=1, now_ms=FIRST_MS)
 
 
+async def member_with_backlogs(queue):
+    """Return a member whose session has two loaded partitions, with ten records each."""
+    member = await queue.member()
+    await member.fetch(partitions=range(2), max_wait_ms=0)
+    await eventually(lambda: all(led.stored.checked() for led in queue.leader._shares.delivery.partitions))
+    for partition in range(2):
+        append(queue, partition, 10)
+    await eventually(lambda: all(led.partition.high_watermark for led in queue.leader._shares.delivery.partitions))
+    return member
+
+
+def end_trust(queue):
+    for led in queue.leader._shares.delivery.partitions:
+        led.stored._trusted_until = 0.0
+
+
 async def test_a_response_has_only_the_batches_of_its_acquired_records(tmp_path):
     async with work_queue(tmp_path) as queue:
         await queue.produce(3, 400, 3, 3)
@@ -167,3 +183,30 @@ async def test_a_waiting_fetch_learns_that_its_topic_is_deleted(tmp_path):
         with pytest.raises(KafkaError, match="UNKNOWN_TOPIC"):
             await fetch
         assert not list(shares.delivery.partitions)
+
+
+@pytest.mark.parametrize("max_wait_ms", [0, 10_000])
+async def test_partitions_take_turns_although_each_job_outlasts_the_trust_in_their_state(
+    tmp_path, monkeypatch, max_wait_ms
+):
+    monkeypatch.setattr("ottla.broker.shares.delivery.fetch.REFRESH_WAIT_MS", 60_000)
+    async with work_queue(tmp_path, partitions=2, broker={"broker.session.timeout.ms": "600000"}) as queue:
+        member = await member_with_backlogs(queue)
+        served = []
+        for _ in range(4):
+            ((offset, _, _),) = await member.fetch(max_records=1, share_acquire_mode=1, max_wait_ms=max_wait_ms)
+            served += [data.partition_index for data in partitions_of(member.response)]
+            end_trust(queue)
+            await member.acknowledge((offset, offset, ACCEPT), partition=served[-1])
+        assert served == [0, 1, 0, 1]
+
+
+async def test_a_silent_coordinator_of_one_partition_does_not_stop_the_others(tmp_path, monkeypatch):
+    async with work_queue(tmp_path, partitions=2) as queue:
+        member = await member_with_backlogs(queue)
+        read = queue.persister.read
+        monkeypatch.setattr(
+            queue.persister, "read", lambda key, **epoch: read(key, **epoch) if key.partition else asyncio.Future()
+        )
+        end_trust(queue)
+        assert await member.fetch() == [(0, 9, 1)]
