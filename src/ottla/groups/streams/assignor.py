@@ -69,6 +69,7 @@ class _Placement:
             for task in spec.assigned.all.union(spec.offsets):
                 self._with_state[task].append(member)
         self._by_load = list(self._processes.values())
+        self._distinct_tags = len({process.tags for process in self._by_load})
         self._copies: dict[Task, list[_Process]] = defaultdict(list)
         """The processes that have each task. The first has the active task."""
         self._share = 0
@@ -149,12 +150,16 @@ class _Placement:
     def _best_for_standby(self, task: Task) -> _Process:
         """Return the least loaded of the processes that share the fewest tags with the task's copies."""
         by_shared_tags: dict[int, _Process] = {}
+        seen_tags = set()
         for process in self._by_load:
-            if process not in self._copies[task]:
-                shared = self._shared_tags(task, process)
-                if shared == 0:
-                    return process
-                by_shared_tags.setdefault(shared, process)
+            # Of the processes with equal tags, only the least loaded can be the best.
+            if process.tags in seen_tags or process in self._copies[task]:
+                continue
+            seen_tags.add(process.tags)
+            shared = self._shared_tags(task, process)
+            by_shared_tags.setdefault(shared, process)
+            if shared == 0 or len(seen_tags) == self._distinct_tags:
+                break
         return by_shared_tags[min(by_shared_tags)]
 
     def _shared_tags(self, task: Task, process: _Process) -> int:
