@@ -19,6 +19,9 @@ from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.streams_group_topology_value import Subtopology, TopicInfo
 
 TOPICS_NAMED_MAX = 3
+SUBTOPOLOGIES_MAX = 2_000
+TASKS_MAX = 50_000
+"""Topologies are sized and assigned on the event loop, and a small request can describe millions of tasks."""
 
 
 class ConfiguredTopology(Struct, frozen=True, kw_only=True):
@@ -56,7 +59,7 @@ class ConfiguredTopology(Struct, frozen=True, kw_only=True):
 
 
 def configure(topology: Topology, topics: Topics) -> ConfiguredTopology:
-    """Raise STREAMS_INVALID_TOPOLOGY if the topology cannot run on any topics."""
+    """Raise STREAMS_INVALID_TOPOLOGY if the topology cannot run on any topics, or is too large."""
     _check_structure(topology)
     names = required_topics(topology)
     existing = {topic.name: topic.partitions for topic in map(topics.named, names) if topic is not None}
@@ -74,6 +77,8 @@ def configure(topology: Topology, topics: Topics) -> ConfiguredTopology:
         problem = Status(StatusCode.MISSING_INTERNAL_TOPICS, f"Internal topics are missing: {_summary(missing)}")
         return replace(result, problem=problem, missing_topics=tuple(missing.values()))
     task_counts = {subtopology.subtopology_id: sizes.task_count(subtopology) for subtopology in sized}
+    if (total := sum(task_counts.values())) > TASKS_MAX:
+        raise invalid_topology(f"The topology has {total} tasks. The limit is {TASKS_MAX}.")
     return replace(result, topology=replace(topology, subtopologies=sized), task_counts=task_counts)
 
 
@@ -178,6 +183,8 @@ class _Sizes:
 def _check_structure(topology: Topology) -> None:
     if topology.epoch < 0:
         raise invalid_topology("Topology epoch must be non-negative.")
+    if (count := len(topology.subtopologies)) > SUBTOPOLOGIES_MAX:
+        raise invalid_topology(f"The topology has {count} subtopologies. The limit is {SUBTOPOLOGIES_MAX}.")
     if len({subtopology.subtopology_id for subtopology in topology.subtopologies}) < len(topology.subtopologies):
         raise invalid_topology("Subtopology ids must be unique.")
     for topic in _internal_topics(topology.subtopologies):

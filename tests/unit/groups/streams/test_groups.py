@@ -104,3 +104,12 @@ def test_a_malformed_topology_is_refused_and_leaves_no_group(coordinator, subtop
         Thread(coordinator, Topology(subtopologies=subtopologies), "a", "a").heartbeat()
     assert refused.value.code is ErrorCode.STREAMS_INVALID_TOPOLOGY
     assert coordinator.shard.streams.groups == {}
+
+
+@pytest.mark.parametrize(
+    ("count", "partitions", "reason"), [(2001, 1, "2001 subtopologies"), (51, 1000, "51000 tasks")]
+)
+def test_a_topology_that_would_block_the_broker_is_refused(count, partitions, reason):
+    readers = [Subtopology(subtopology_id=str(number), source_topics=["in"]) for number in range(count)]
+    with pytest.raises(KafkaError, match=reason):
+        Thread(Coordinator({"in": partitions}), Topology(subtopologies=readers), "a", "a").heartbeat()
