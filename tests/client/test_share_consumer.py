@@ -345,8 +345,7 @@ def test_a_new_group_warns_that_it_skips_records_and_can_be_reset(
             assert values(consumer.get_many(1, 60)) == [2]
         assert "share.auto.offset.reset" not in caplog.text
 
-        with pytest.raises(KafkaError, match="is a share group"):
-            admin.group_offsets(queue.group)
+        assert admin.group_offsets(queue.group) == {}
         assert admin.alter_group_offsets(queue.group, {partition: 0})[partition] is not None
         assert admin.delete_group_offsets(queue.group, [partition])[partition] is not None
         assert admin.delete_share_group_offsets(queue.group, [queue.topic]) == {queue.topic: None}

@@ -178,16 +178,7 @@ async def group_offsets(
             found[TopicPartition(topic.name, result.partition_index)] = outcome(
                 result.error_code, None, f"offset of group {group_id!r}", value
             )
-    if not found:
-        await _refuse_share_group(cluster, group_id)
     return found
-
-
-async def _refuse_share_group(cluster: Cluster, group_id: str) -> None:
-    """Raise for a share group. OffsetFetch answers for it as for a consumer group that has read nothing."""
-    if isinstance(await _described_as(cluster, group_id, "share"), GroupDescription):
-        message = f"{_group(group_id)} is a share group, which has no committed offsets: use share_group_offsets()"
-        raise error_of(ErrorCode.GROUP_ID_NOT_FOUND, message)
 
 
 async def alter_group_offsets(
@@ -500,7 +491,7 @@ async def ask_coordinator(
     the coordinator's node id.
     """
     link = CoordinatorLink(cluster, CoordinatorKind.GROUP, group_id)
-    if api_key in (ApiKey.OFFSET_COMMIT, ApiKey.OFFSET_FETCH, ApiKey.SHARE_GROUP_DESCRIBE):
+    if api_key in (ApiKey.OFFSET_COMMIT, ApiKey.OFFSET_FETCH):
         # Programs that follow a group's progress, such as streams applications, ask several times a second.
         link.reuse_recent_lookup()
     try:

@@ -223,7 +223,7 @@ class Admin:
         """Return the committed offsets of a group, for all partitions or for these. A partition without an offset is
         left out.
 
-        ``require_stable`` waits for open transactions that commit offsets. Raises ``KafkaError`` for a share group,
+        ``require_stable`` waits for open transactions that commit offsets. The result is empty for a share group,
         which has ``share_group_offsets`` instead.
         """
         return self._portal.run(self._client.group_offsets(group, places, require_stable=require_stable))
