@@ -24,6 +24,7 @@ from ottla.client import (
     TopicMetadata,
     TopicPartition,
 )
+from ottla.runtime.supervisor import Supervisor
 
 POLL_SECONDS: Final = 0.5
 BATCH_RECORDS_MAX: Final = 500
@@ -111,7 +112,7 @@ class SharePrinter:
         """Keep the record's lock until the reader has taken its text."""
         lock_ms = self._consumer.acquisition_lock_timeout_ms
         renewal_seconds = None if lock_ms is None else lock_ms / 1000 / RENEWALS_PER_LOCK
-        writing = asyncio.ensure_future(hand_over(data))
+        writing = Supervisor(log_failure=False).spawn(hand_over(data), name="write to the pipe")
         try:
             while not (await asyncio.wait([writing], timeout=renewal_seconds))[0]:
                 self._consumer.acknowledge(record, "renew")

@@ -22,6 +22,7 @@ from ottla.client._share.records import AcknowledgeType, ShareRecord
 from ottla.client._share.requests import ShareSettings
 from ottla.client._share.worker import Worker
 from ottla.model import TopicPartition, Uuid
+from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
@@ -149,8 +150,9 @@ class ShareConsumer(Generic[KeyT, ValueT]):
         except BaseException:
             self._cluster.close()
             raise
-        self._heartbeats = asyncio.create_task(self._supervise(self._membership.run), name="share heartbeats")
-        self._sessions = asyncio.create_task(self._supervise(self._fetcher.run), name="share sessions")
+        supervisor = Supervisor()
+        self._heartbeats = supervisor.spawn(self._report_failure(self._membership.run), name="share heartbeats")
+        self._sessions = supervisor.spawn(self._report_failure(self._fetcher.run), name="share sessions")
         self._state = "open"
 
     async def close(self, *, handed_out_is_done: bool = False) -> None:
@@ -318,7 +320,7 @@ class ShareConsumer(Generic[KeyT, ValueT]):
         """Keep records from being accepted after a blocking call was interrupted, and may have dropped them."""
         self._acknowledge_implicitly(AckType.RELEASE)
 
-    async def _supervise(self, work: Callable[[], Awaitable[None]]) -> None:
+    async def _report_failure(self, work: Callable[[], Awaitable[None]]) -> None:
         try:
             await work()
         except Exception as failure:

@@ -48,11 +48,11 @@ class ShareFetcher:
 
     async def run(self) -> None:
         """Run the sessions until they have ended after ``close``."""
-        async with asyncio.TaskGroup() as tasks:
-            refreshing = tasks.create_task(self._keep_metadata_fresh(), name="share metadata")
+        async with asyncio.TaskGroup() as group:
+            refreshing = group.create_task(self._keep_metadata_fresh(), name="share metadata")
             while not self._closing:
                 self._reroute.clear()
-                self._route(tasks)
+                self._route(group)
                 await self._reroute.wait()
             refreshing.cancel()
 
@@ -175,7 +175,7 @@ class ShareFetcher:
     def _leader_count(self) -> int:
         return sum(1 for session in self._sessions.values() if session.partitions)
 
-    def _route(self, tasks: asyncio.TaskGroup) -> None:
+    def _route(self, group: asyncio.TaskGroup) -> None:
         by_leader = defaultdict(list)
         for partition in self.assigned():
             leader = self.cluster.leader(partition.by_name)
@@ -185,7 +185,7 @@ class ShareFetcher:
             self.refresh_metadata()
         for node_id in by_leader.keys() - self._sessions.keys():
             self._sessions[node_id] = ShareSession(self, node_id, Ledger(node_id, self._record_outcomes))
-            tasks.create_task(self._sessions[node_id].run(), name=f"share session {node_id}")
+            group.create_task(self._sessions[node_id].run(), name=f"share session {node_id}")
         for node_id, session in self._sessions.items():
             session.partitions = frozenset(by_leader[node_id])
         self.distribute_demand()

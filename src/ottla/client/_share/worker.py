@@ -17,6 +17,7 @@ from ottla.client._share.fetcher import ShareFetcher
 from ottla.client._share.ledger import AckType
 from ottla.client._share.records import RejectRecord, ShareRecord
 from ottla.runtime.futures import wait_for
+from ottla.runtime.supervisor import Supervisor
 
 REGISTRY_BACKOFF_SECONDS: Final = 1.0
 
@@ -39,6 +40,7 @@ class Worker:
         self._stopping = stopping
         self._retry_backoff_seconds = retry_backoff_seconds
         self._group_id = fetcher.settings.group_id
+        self._supervisor = Supervisor()
         self._running: dict[asyncio.Task[None], ShareRecord] = {}
         self._paused_slots: deque[float] = deque()
         """When the backoff ends, for each slot whose record could not be deserialized."""
@@ -82,7 +84,7 @@ class Worker:
             return
         for record in records:
             # Not in a task group, which would cancel the handlers at once when ``run`` is cancelled.
-            task = asyncio.create_task(self._handle(record), name="share handler")
+            task = self._supervisor.spawn(self._handle(record), name="share handler")
             task.add_done_callback(self._finished)
             self._running[task] = record
         if not records:
@@ -100,7 +102,10 @@ class Worker:
         except RejectRecord as reason:
             logger.warning("share group %s: rejected %s: %s", self._group_id, _described(record), reason)
             self._deliveries.acknowledge(record, AckType.REJECT)
-        except Exception:
+        except (Exception, asyncio.CancelledError) as error:
+            # Before a stop, a cancellation comes from something that the handler has awaited.
+            if isinstance(error, asyncio.CancelledError) and self._stopping.is_set():
+                raise
             logger.exception("share group %s: the handler failed for %s", self._group_id, _described(record))
             # The broker redelivers at once. Without a pause, a short outage would use up the attempts of all records.
             await wait_for(self._stopping, self._retry_backoff_seconds)

@@ -221,12 +221,16 @@ async def test_a_cancelled_worker_waits_for_handlers_and_releases_those_that_han
     assert brokers.acquired.total() == 2
 
 
-@pytest.mark.parametrize("deserializer", [bytes, bytes.fromhex], ids=["handler", "deserializer"])
-async def test_failures_slow_the_worker_down(deserializer: Any) -> None:
+@pytest.mark.parametrize(
+    ("deserializer", "error"),
+    [(bytes, ConnectionError), (bytes, asyncio.CancelledError), (bytes.fromhex, ConnectionError)],
+    ids=["handler", "cancelled", "deserializer"],
+)
+async def test_failures_slow_the_worker_down(deserializer: Any, error: type[BaseException]) -> None:
     brokers = ShareBrokers(100)
 
     async def handle(_record: Any) -> None:
-        raise ConnectionError
+        raise error
 
     async with brokers, brokers.consumer(value_deserializer=deserializer) as consumer:
         working = asyncio.create_task(consumer.run(handle, concurrency=2, retry_backoff_ms=600_000))
