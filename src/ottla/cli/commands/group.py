@@ -16,7 +16,6 @@ from ottla.cli.options import (
     states_option,
     yes_option,
 )
-from ottla.cli.output.groups import lag_text, print_description
 from ottla.cli.output.printing import Column, count_text, print_columns, print_data, put, say, show_all
 from ottla.operations.rows import GroupDescription, GroupRow, SeekRow
 
@@ -112,6 +111,7 @@ def describe(names: tuple[str, ...], *, watch: float | None, connection: Connect
     acquired. Apache Kafka does not report the records in flight. The members of a streams group are shown
     with their tasks.
     """
+    from ottla.cli.output.groups import print_description
 
     async def look(admin: "Admin") -> None:
         import msgspec
@@ -214,6 +214,8 @@ def delete(names: tuple[str, ...], *, yes: bool, connection: Connection) -> int:
 
     preview = []
     if not yes:
+        from ottla.cli.output.groups import lag_text
+
         described = run_client(with_admin(connection, lambda admin: _describe_all(admin, names)))
         preview = [
             f"{group.group}: {group.state}, {count_text(len(group.partitions), 'offset')}, {lag_text(group)}"
