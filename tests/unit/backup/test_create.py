@@ -475,6 +475,7 @@ async def test_each_missing_permission_is_an_omission(tmp_path: Path) -> None:
             "at least once, not exactly once",
             "KIP-890",
             "may not describe some transactional ids",
+            "progress of share groups is missing",
         ]
         for omission, text in zip(point.omissions, expected, strict=True):
             assert text in omission
@@ -486,9 +487,11 @@ async def test_each_missing_permission_is_an_omission(tmp_path: Path) -> None:
         await grant("transactional_id", "*", "describe")
         await grant("cluster", "kafka-cluster", "describe", "describe_configs")
         await grant("topic", "hidden", "all", permission="deny")
+        await admin.alter_configs({ConfigResource("group", "workers"): {"share.auto.offset.reset": "earliest"}})
         point = await backup.create()
         assert point.omissions == (
             f"SCRAM credentials cannot be read. Create these users again: {', '.join(users)}.",
+            "The settings of these groups are missing, for lack of DescribeConfigs: workers.",
             "Topics that the user may not describe are missing: hidden.",
         )
         assert [topic.name for topic in point.topics] == ["__consumer_offsets", "described", TOPIC]

@@ -9,7 +9,7 @@ from typing import Final
 from ottla.backup.create.settings import some_names
 from ottla.backup.layout import Acl
 from ottla.client._internal import Cluster
-from ottla.model.internal_topics import CONSUMER_OFFSETS, TRANSACTION_STATE
+from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.security.acls.model import PatternType, ResourceType
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode
@@ -21,7 +21,7 @@ ANY_NAME: Final = "0ttla-backup-probe"
 
 async def hidden_topics(cluster: Cluster, acls: Iterable[Acl], visible: set[str]) -> set[str]:
     """Return the names and patterns of topics that the user may not describe."""
-    patterns = _probes(acls, ResourceType.TOPIC) | {name: name for name in (CONSUMER_OFFSETS, TRANSACTION_STATE)}
+    patterns = _probes(acls, ResourceType.TOPIC) | {name: name for name in INTERNAL_TOPICS}
     errors = await cluster.refresh(patterns.keys() - visible)
     return {patterns[name] for name, code in errors.items() if code is ErrorCode.TOPIC_AUTHORIZATION_FAILED}
 
