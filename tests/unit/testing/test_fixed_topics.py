@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from ottla.client import KafkaError, TopicPartition
-from ottla.client.sync import Admin, Consumer, Producer
+from ottla.client.sync import Admin, Consumer, Producer, ShareConsumer
 from ottla.formats.registry_client import RegistryClient
 from ottla.testing import KafkaBroker
 
@@ -70,3 +70,18 @@ def test_only_schemas_that_are_newer_than_the_topic_go_with_it(kafka: KafkaBroke
 def test_an_invalid_topic_is_refused(kafka: KafkaBroker) -> None:
     with pytest.raises(KafkaError, match="no spaces"):
         kafka.create_topic("no spaces")
+
+
+@pytest.mark.slow
+def test_a_live_share_member_holds_up_neither_a_new_topic_nor_the_stop() -> None:
+    with KafkaBroker() as broker:
+        topic = broker.create_topic("jobs")
+        with Producer(broker.bootstrap_servers) as producer:
+            producer.send(topic, b"old")
+        config = {"share.auto.offset.reset": "earliest"}
+        member = ShareConsumer(broker.bootstrap_servers, group="workers", topics=[topic], group_config=config)
+        member.start()
+        assert member.get_many(seconds=60)
+        broker.create_topic(topic)
+        broker.reset()
+    member.close()
