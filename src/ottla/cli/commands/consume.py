@@ -10,7 +10,6 @@ from msgspec import Struct
 
 from ottla.cli.connection import Connection, run_client
 from ottla.cli.options import HELP_NAMES, Number, complete_group, complete_topic, connection_options
-from ottla.cli.output.pipe import check_reader
 from ottla.cli.output.printing import Progress, emit, say
 from ottla.cli.records.filters import Matches, compile_filters
 from ottla.cli.records.schema_values import registry_option
@@ -360,6 +359,8 @@ class _RecordPrinter:
 
     async def run(self) -> None:
         import asyncio
+
+        from ottla.cli.output.pipe import check_reader
 
         flush = sys.stdout.buffer.flush
         loop = asyncio.get_running_loop()
