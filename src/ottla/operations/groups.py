@@ -60,6 +60,11 @@ async def type_of(admin: Admin, name: str) -> str | None:
     group = (await admin.describe_groups([name]))[name]
     if not isinstance(group, KafkaError):
         return group.type
+    if group.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+        # A description needs Describe on all topics of the members. The list does not.
+        for listed in await admin.list_groups():
+            if listed.group_id == name:
+                return listed.type
     if group.code is not ErrorCode.GROUP_ID_NOT_FOUND:
         raise group
     return None
