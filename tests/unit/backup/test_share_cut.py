@@ -7,13 +7,16 @@ import pytest
 from harness import seeds
 from harness.built_backups import BuiltLog
 from ottla.backup.cut import Planner, choose_target
+from ottla.backup.cut.share_groups import ShareGroupsReader
 from ottla.backup.layout import PartitionState, Point, TopicState
 from ottla.backup.restore.settings import Settings
 from ottla.groups import records as group_records
 from ottla.model import TopicPartition, Uuid
 from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE
+from ottla.records.batch import iter_headers
+from ottla.records.builder import build_batch
 from ottla.shares.coordinator.commands import Delete, Initialize
-from ottla.shares.coordinator.records import encode_record
+from ottla.shares.coordinator.records import ShareRecord, ShareSnapshot, encode_record
 from ottla.shares.coordinator.shard import ShareShard
 from ottla.shares.state import DeliveryState, SharePartitionKey, StateBatch, StateUpdate
 from ottla.wire.messages.share_group_state_partition_metadata_key import ShareGroupStatePartitionMetadataKey
@@ -143,6 +146,19 @@ def test_groups_begin_at_the_start_if_the_backup_has_no_share_state():
     plan, done = history.restore(STEPS)
     assert done == {group: set() for group in history.done_at[STEPS]}
     assert "from the start of a partition" in plan.notices[0]
+
+
+def test_a_group_without_a_start_offset_is_named():
+    history = History(Random(1), hidden=(CONSUMER_OFFSETS,))
+    reader = ShareGroupsReader(choose_target(history.points, STEPS, lambda *_: []))
+    record = ShareRecord(SharePartitionKey("new", Uuid.ONE, 0), ShareSnapshot())
+    batch = memoryview(build_batch([(STEPS, *encode_record(record))]))
+    for _, header in iter_headers(batch):
+        reader.read(batch, header, is_certain=True, follows_hole=False)
+    _, (notice,) = reader.progress_within({JOBS: STEPS})
+    assert notice.endswith("sets one: new")
+    _, notices = reader.progress_within({JOBS: 0})
+    assert notices == []
 
 
 def test_group_settings_that_do_not_apply_are_named():

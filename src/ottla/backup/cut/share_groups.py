@@ -88,6 +88,12 @@ class ShareGroupsReader:
             for groups, since in ((outdated, "the earlier restore point"), (unknown, "the start of a partition"))
             if groups
         ]
+        unstarted = {share.group_id for share in progress if share.start_offset == UNSET and ends[share.partition] > 0}
+        if unstarted:
+            notices.append(
+                "these share groups have no start offset in a partition with records, and skip those records if their "
+                f"share.auto.offset.reset is latest; `ottla group seek` sets one: {shown_names(sorted(unstarted))}"
+            )
         return tuple(progress), notices
 
     def _keys_at_moment(self) -> set[SharePartitionKey]:
