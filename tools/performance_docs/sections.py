@@ -92,7 +92,7 @@ def _partitions(results: Results) -> Iterator[str]:
 
 
 def _shares(results: Results) -> Iterator[str]:
-    yield "confluent-kafka accepts records of 100 B."
+    yield "confluent-kafka's threads accept 100 B records from six partitions. Ratios are to Kafka."
     rows = []
     for load in workloads(results, SHARE_CONSUMERS):
         ratios = (times(load.ratio(RATE, *PAIRINGS[name])) for name in EQUAL_DURABILITY)
