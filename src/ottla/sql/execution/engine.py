@@ -377,7 +377,8 @@ class Engine:
         sources = await authorize_select(caller, select, self.catalog)
         start: Start = "earliest" if properties.get(OFFSET_RESET) == "earliest" else "latest"
         if select.emit is None:
-            if is_lookup(select) and self._needs_store(sources.find(select.source.name)):
+            known = sources.definitions.get(select.source.name)  # The planner reports where an unknown name is.
+            if known is not None and is_lookup(select) and self._needs_store(known.relation):
                 return await self._pull(select, properties, text, caller)
             start = "snapshot"
         schemas = schemas_for(caller, self.cluster.schemas, refuse_values=True)

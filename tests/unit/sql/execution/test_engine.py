@@ -122,6 +122,13 @@ async def test_a_statement_that_another_server_has_overtaken_is_decided_again(en
         await engine.run("CREATE STREAM other AS SELECT * FROM timed;")
 
 
+@pytest.mark.parametrize("clause", ["", "WHERE id = 1", "ORDER BY id", "EMIT CHANGES"])
+async def test_a_query_of_an_unknown_source_is_rejected_with_its_position(engine: OfflineEngine, clause: str) -> None:
+    select: Any = parse(f"SELECT * FROM nothing {clause};")[0].statement
+    with pytest.raises(SqlError, match="line 1:15: unknown stream or table 'NOTHING'"):
+        await engine.query(select, "query", {})
+
+
 async def test_the_limit_on_persistent_queries_allows_replacements() -> None:
     engine = OfflineEngine(config={"ksql.query.persistent.active.limit": "2"})
     await engine.run(f"{STREAM} CREATE STREAM a AS SELECT * FROM s; CREATE STREAM b AS SELECT * FROM s;")
