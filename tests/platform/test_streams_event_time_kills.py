@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import signal
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 
@@ -16,7 +17,7 @@ from msgspec.structs import replace
 
 from harness import seeds
 from harness.clusters import Cluster
-from harness.event_time.brokers import is_drained, read_all, recent_hour_ms
+from harness.event_time.brokers import is_drained, read_all, recent_hour_ms, wait_drained, write_zones
 from harness.event_time.cases import KINDS, Case
 from harness.event_time.instances import Member, Sample
 from harness.processes import end
@@ -51,6 +52,13 @@ async def write_backlog(bootstrap: str, case: Case) -> None:
         await delivery
 
 
+async def print_progress(members: list[Member], kills: int) -> None:
+    """Show where an application is stuck."""
+    print(f"{kills} kills", *(member.log.read_text() for member in members), sep="\n")
+    async with asyncio.timeout(10), Admin(members[0].bootstrap) as admin:
+        print(await admin.describe_groups([members[0].name]), await admin.group_offsets(members[0].name), sep="\n")
+
+
 async def process_with_kills(members: list[Member], records: int, random: Random) -> int:
     """Run the members until their input is committed, and start killed ones again. Return the number of kills."""
     app = members[0].application()
@@ -71,6 +79,9 @@ async def process_with_kills(members: list[Member], records: int, random: Random
                         kills += 1
                         processes[member] = next_life(member).start()
                 await asyncio.sleep(0.1)
+    except asyncio.CancelledError:
+        await print_progress(members, kills)
+        raise
     finally:
         for process in processes.values():
             end(process)
@@ -100,3 +111,28 @@ def test_the_result_equals_a_batch_computation(
         assert kills >= 2
 
     run(main(), 200)
+
+
+def test_moving_tasks_get_an_owner_after_a_static_member_is_killed_between_the_rounds_of_a_rebalance(
+    cluster: Cluster, unique: Callable[[str], str], tmp_path: Path
+) -> None:
+    name, bootstrap, partitions = unique("moving"), cluster.bootstrap, 4
+    first, second = (Member(name=name, bootstrap=bootstrap, directory=str(tmp_path / member)) for member in "ab")
+
+    async def process_a_record_of_each_partition() -> None:
+        for partition in range(partitions):
+            await write_zones(bootstrap, f"{name}-in", partition, [("north", recent_hour_ms())])
+        await wait_drained(bootstrap, name, set(first.application().topology.readers()))
+
+    async def main() -> None:
+        await create(bootstrap, {f"{name}-in": partitions, f"{name}-out": 1, f"{name}-late": 1})
+        with ExitStack() as processes:
+            owner = replace(first, dies_on_revocation=True).start()
+            processes.callback(end, owner)
+            await process_a_record_of_each_partition()
+            processes.callback(end, second.start())
+            assert await asyncio.to_thread(owner.wait) == -signal.SIGKILL
+            processes.callback(end, first.start())
+            await process_a_record_of_each_partition()
+
+    run(main())

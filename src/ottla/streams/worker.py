@@ -599,8 +599,8 @@ class Worker(RebalanceListener):
         self._topics_due = time.monotonic() + MISSING_SECONDS
         self._tasks.assign(partitions)
         self._joined = True  # Only now: other threads must not find a joined worker without its tasks.
-        if self.assignment.members and self.assignment.own.application_server != self._assignor.application_server:
-            self._consumer.enforce_rebalance()  # A static member was restarted at another address.
+        if self._assignor.is_outdated(self._consumer.group_metadata().member_id):
+            self._consumer.enforce_rebalance()
 
     async def on_revoked(self, partitions: Collection[TopicPartition]) -> None:
         await self._give_up(partitions, lost=False)

@@ -16,6 +16,7 @@ from harness.event_time.cases import Case, Generator
 from harness.processes import spawn
 from ottla.streams import App, Stream, Table, Tumbling
 from ottla.streams.task import Task
+from ottla.streams.worker import Worker
 
 TESTS = Path(__file__).resolve().parents[2]
 RECORDS = 4_000
@@ -53,6 +54,7 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     directory: str
     sample: Sample | None = None
     records_until_kill: int | None = None
+    dies_on_revocation: bool = False
 
     def application(self) -> App:
         config = {**CONFIG, "group.instance.id": Path(self.directory).name}
@@ -121,9 +123,15 @@ def _slow_down_tasks(records_until_kill: int | None) -> None:
     Task.process = slow_process  # type: ignore[method-assign, assignment]
 
 
+async def _die(*_: object) -> None:
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
 def main() -> None:
     member = msgspec.json.decode(sys.argv[1], type=Member)
     _slow_down_tasks(member.records_until_kill)
+    if member.dies_on_revocation:
+        Worker.on_revoked = _die  # type: ignore[method-assign, assignment, unused-ignore]
     member.application().run()
 
 

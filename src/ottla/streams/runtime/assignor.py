@@ -143,6 +143,18 @@ class TaskAssignor:
     def on_assignment(self, data: bytes | None) -> None:
         self.assignment = _decode(data, GroupAssignment) or GroupAssignment()
 
+    def is_outdated(self, member_id: str) -> bool:
+        """Return True if a restarted static member must ask for a rebalance. The coordinator starts none: it repeats
+        the assignment of the previous process, which may have had another address, or ended between the two rounds.
+        """
+        assignment = self.assignment
+        if not assignment.members:
+            return False
+        if assignment.own.application_server != self.application_server:
+            return True
+        active = {task for member in assignment.members.values() for task in member.active}
+        return assignment.member_id != member_id and not active.issuperset(_tasks(self._parts, assignment.partitions))
+
 
 def _tasks(parts: Sequence[SubTopology], partitions: Mapping[str, int]) -> dict[TaskId, list[TopicPartition]]:
     return {
