@@ -16,6 +16,7 @@ from urllib.parse import quote
 import confluent_kafka
 import pytest
 from kafka import KafkaProducer
+from kafka.serializer import Serializer
 
 from harness.processes import wait_until
 from harness.sql_server import Refused, SqlClient
@@ -31,6 +32,13 @@ _SCHEMA_ID = re.compile(r"(SCHEMA_ID *= *'?)(\d+)", re.IGNORECASE)
 _VARIABLE = re.compile(r"\d+")
 """In the text of an error, the ids of queries and schemas differ."""
 _SERVICE_TOPIC = re.compile(r"__.*|_schemas|.*_command_topic|default_ksql_processing_log")
+
+
+class _MessageValue(Serializer):  # type: ignore[misc, unused-ignore]
+    """Takes the value from a message. Given directly, kafka-python refuses a null value with a null key."""
+
+    def serialize(self, _topic: str, _headers: object, message: Message) -> bytes | None:
+        return message.value
 
 
 class Replay:
@@ -122,11 +130,12 @@ class Replay:
     def _produce(self, step: Input) -> None:
         if self._producer is None:
             # confluent-kafka cannot produce the timestamp 0.
-            self._producer = self._clients.enter_context(closing(KafkaProducer(bootstrap_servers=self._bootstrap)))
+            producer = KafkaProducer(bootstrap_servers=self._bootstrap, value_serializer=_MessageValue())
+            self._producer = self._clients.enter_context(closing(producer))
         message = self._with_registry_ids(step.message)
         partition = 0 if message.key is None else None
         headers = list(message.headers)
-        self._producer.send(message.topic, message.value, message.key, headers, partition, message.timestamp).get(30)
+        self._producer.send(message.topic, message, message.key, headers, partition, message.timestamp).get(30)
         self._expected += [step.message, *step.outputs]
         self._is_settled = False
 
@@ -177,6 +186,7 @@ class Replay:
             return
         config = {
             "group.id": "replay",
+            "auto.offset.reset": "error",
             "enable.auto.commit": False,
             "enable.partition.eof": True,
             "fetch.wait.max.ms": 10,
@@ -187,7 +197,7 @@ class Replay:
             while unfinished:
                 record: Any = consumer.poll(30)
                 if record.error():
-                    assert record.error().code() == confluent_kafka.KafkaError._PARTITION_EOF
+                    assert record.error().code() == confluent_kafka.KafkaError._PARTITION_EOF, record.error()
                     unfinished -= 1
                 else:
                     headers = tuple(record.headers() or ())

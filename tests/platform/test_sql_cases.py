@@ -25,13 +25,15 @@ pytestmark = pytest.mark.interop
 
 PACES: tuple[Pace, ...] = get_args(Pace)
 SAMPLE_INPUTS_MAX = 4
+NO_RETENTION = ("-c", "log.retention.check.interval.ms=86400000")
+"""The timestamps of the cases are in 1970, so any retention check would delete their records."""
 Run = Callable[[Transcript, Pace, int], None]
 
 
 @pytest.fixture(scope="module")
 def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
     with (
-        started(tmp_path_factory.mktemp("sql"), "--services", "registry,sql", lines=3) as (_, addresses),
+        started(tmp_path_factory.mktemp("sql"), "--services", "registry,sql", *NO_RETENTION, lines=3) as (_, addresses),
         Admin(addresses["bootstrap"]) as admin,
     ):
         yield lambda transcript, pace, partitions: Replay(transcript, addresses, admin, partitions).run(pace)

@@ -390,7 +390,11 @@ def test_a_program_whose_topic_is_deleted_ends_and_says_so(cluster: Cluster, nam
     run(main(), 30)
 
 
-def test_internal_topics_are_those_of_kafka_streams(cluster: Cluster, name: str) -> None:
+def test_internal_topics_are_those_of_kafka_streams(
+    cluster: Cluster, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ottla.streams.runtime.topics.PURGE_SECONDS", 3_600)
+
     async def main() -> None:
         await create(cluster.bootstrap, {f"{name}-lines": 3, f"{name}-counts": 1})
         async with Producer(cluster.bootstrap) as producer, running(counting(name, cluster.bootstrap)):

@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
+from math import inf
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -51,7 +52,10 @@ class WorkerRun:
         backlog = len(steps) if len(inputs) > 1 else self._rng.randint(len(steps) // 2, len(steps))
         await self._produce(steps[:backlog])
         self._interruptions = sorted(self._rng.sample(range(1, len(steps) // 3), INTERRUPTIONS), reverse=True)
-        with patch.object(Task, "process", self._interrupting(Task.process)):
+        with (
+            patch.object(Task, "process", self._interrupting(Task.process)),
+            patch("ottla.streams.runtime.topics.PURGE_SECONDS", inf),  # The repartition topics are compared too.
+        ):
             await self._process(asyncio.create_task(self._produce(steps[backlog:])))
         return await self._read()
 
@@ -125,7 +129,9 @@ class WorkerRun:
         partitions = [TopicPartition(topic, 0) for topic in self._written]
         async with Consumer(self._bootstrap, isolation_level="read_uncommitted") as consumer:
             ends = await consumer.end_offsets(partitions)
-        async with Consumer(self._bootstrap, isolation_level="read_committed", fetch_max_wait_ms=10) as consumer:
+        async with Consumer(
+            self._bootstrap, isolation_level="read_committed", auto_offset_reset="none", fetch_max_wait_ms=10
+        ) as consumer:
             await consumer.assign(dict.fromkeys(partitions, 0))
             while any(consumer.position(partition) < end for partition, end in ends.items()):
                 for record in await consumer.get_many(10_000, 0.02):
