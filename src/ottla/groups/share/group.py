@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 
 from ottla.groups.consumer.group import FIRST_EPOCH
 from ottla.groups.consumer.records import Assignment
-from ottla.groups.consumer.topics import Topic
+from ottla.groups.consumer.topics import Topic, Topics
 from ottla.groups.records import GroupKind, MessageRecord, ShardRecord
 from ottla.groups.share import records
 from ottla.groups.share.commands import PartitionId
@@ -24,7 +24,7 @@ from ottla.wire.messages.share_group_target_assignment_metadata_key import Share
 
 
 class ShareGroup:
-    """Only ``apply`` changes the fields, except for the last two, which are not stored."""
+    """Only ``apply`` changes the fields, except for the last three, which are not stored."""
 
     kind = GroupKind.SHARE
     protocol_type_name = "share"
@@ -43,6 +43,8 @@ class ShareGroup:
         """True if a heartbeat found nothing to initialize or assign, and neither group nor topics changed since."""
         self.initialize_after_ms = 0
         """The end of the backoff after a failed change of the share state."""
+        self.awaited_topics: set[str] = set()
+        """The subscribed topics that did not exist at some time during the subscription."""
 
     def apply(self, record: MessageRecord) -> None:
         key, value = record
@@ -93,6 +95,15 @@ class ShareGroup:
             for index in range(topic.partitions)
             if index not in self.initialized(topic.topic_id)
         ]
+
+    def track_missing_topics(self, topics: Topics) -> None:
+        """Update ``awaited_topics`` after a change of the subscriptions or of the topics."""
+        subscribed = subscribed_names(self.members.values())
+        self.awaited_topics = {name for name in subscribed if name in self.awaited_topics or topics.named(name) is None}
+
+    def starts_at_zero(self, topic: Topic) -> bool:
+        """Return True if the topic's partitions without state are newer than the group's subscription."""
+        return bool(self.initialized(topic.topic_id)) or topic.name in self.awaited_topics
 
     def check_member(self, member_id: str) -> None:
         if member_id not in self.members:

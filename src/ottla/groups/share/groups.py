@@ -102,7 +102,10 @@ class ShareGroups:
             if record.value is None:
                 return
             self.groups[group_id] = ShareGroup(group_id)
-        self.groups[group_id].apply(record)
+        group = self.groups[group_id]
+        group.apply(record)
+        if isinstance(record.key, ShareGroupMemberMetadataKey):
+            group.track_missing_topics(self._context.topics)
         match record:
             case MessageRecord(ShareGroupMetadataKey(), None):
                 del self.groups[group_id]
@@ -123,6 +126,7 @@ class ShareGroups:
         if names:
             for group in self.groups.values():
                 group.is_settled = False
+                group.track_missing_topics(self._context.topics)
 
     def next_deadline(self) -> int | None:
         return self._sessions.next()

@@ -47,11 +47,12 @@ class StateChanges:
         """Begin to create the state of all subscribed partitions that have none.
 
         A partition that was added to a topic of the group starts at offset 0, so that none of its records is skipped.
+        So does a topic that was created after a member had subscribed to it.
         """
         group = self._existing(group_id)
         topics = topics_by_id(self._context.topics, subscribed_names(group.members.values()))
         start_offsets = {
-            partition: 0 if group.initialized(partition.topic_id) else NO_START_OFFSET
+            partition: 0 if group.starts_at_zero(topics[partition.topic_id]) else NO_START_OFFSET
             for partition in group.uninitialized(topics.values())
         }
         is_retry = any(topic.initializing or topic.is_deleting for topic in group.state_topics.values())
@@ -116,6 +117,9 @@ class StateChanges:
         """Return the records that remove deleted topics from all groups. The share coordinator drops their state."""
         written: list[ShardRecord] = []
         for group in self._groups.values():
+            # If one image both deletes a topic and creates it again, the group has never seen it missing.
+            deleted = [topic.name for topic_id, topic in group.state_topics.items() if topic_id in topic_ids]
+            group.awaited_topics.update(filter(group.is_subscribed_to, deleted))
             kept = {topic_id: topic for topic_id, topic in group.state_topics.items() if topic_id not in topic_ids}
             if len(kept) < len(group.state_topics):
                 written.append(records.state_topics_record(group.group_id, kept))

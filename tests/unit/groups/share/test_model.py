@@ -189,4 +189,5 @@ class Model:
 
 
 def stored_fields(shard):
-    return [{**vars(group), "is_settled": None, "initialize_after_ms": None} for group in shard.share.groups.values()]
+    not_stored = dict.fromkeys(("is_settled", "initialize_after_ms", "awaited_topics"))
+    return [vars(group) | not_stored for group in shard.share.groups.values()]
