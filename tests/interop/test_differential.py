@@ -109,6 +109,7 @@ DELIBERATE = (
         r".*\.error_message",
         "only the wording differs",
     ),
+    Deliberate(r"share_groups.start_offsets", "v. all", r".*\.partitions", "Ottla also lists the unread partition"),
     Deliberate(r"produce.damage", ".* null", "", "Apache Kafka fails inside and leaves the client waiting"),
     Deliberate(r"quotas.validation", "v. address and user", r".*\.error_message", "Apache Kafka omits a space"),
     Deliberate(r"acls\..*", "v. unknown", "", "Apache Kafka closes the connection; Ottla says SECURITY_DISABLED"),

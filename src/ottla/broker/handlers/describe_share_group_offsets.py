@@ -9,6 +9,8 @@ Versions:
 
 Deviations:
 - A partition whose state cannot be read has that error. Apache Kafka answers as if it had no state.
+- The answer for all topics also has the partitions that were added since the last heartbeat. They will start at
+  offset 0. Apache Kafka leaves them out, so the lag of a group without members is too low.
 - Beyond Apache Kafka: a tagged field asks a partition's leader for the records in flight (``wire.in_flight``).
 """
 
@@ -40,6 +42,7 @@ from ottla.wire.messages.describe_share_group_offsets_response import (
 )
 
 FIRST_LAG_VERSION: Final = 1
+UNREAD: Final = StateSummary(state_epoch=0, leader_epoch=0, start_offset=0, delivery_complete_count=0)
 
 _Wanted: TypeAlias = Sequence[tuple[Uuid, str, Sequence[int]]]
 """Topic id (zero if the topic does not exist), name and partitions."""
@@ -75,6 +78,10 @@ class DescribeShareGroupOffsetsHandler(Struct, frozen=True, kw_only=True):
             )
         existing = self._existing(wanted)
         summaries = await self.state.summaries(group.group_id, existing)
+        if group.topics is None:
+            wanted = self._with_all_partitions(wanted)
+            existing = self._existing(wanted)
+            summaries = {partition: summaries.get(partition, UNREAD) for partition in existing}
         ends = await self.end_offsets.look_up(
             existing[partition] for partition, summary in summaries.items() if with_lag and _has_lag(summary)
         )
@@ -106,6 +113,14 @@ class DescribeShareGroupOffsetsHandler(Struct, frozen=True, kw_only=True):
             topic = self.image().topics.get(requested.topic_name)
             wanted.append((Uuid.ZERO if topic is None else topic.topic_id, requested.topic_name, requested.partitions))
         return wanted
+
+    def _with_all_partitions(self, wanted: _Wanted) -> _Wanted:
+        topics = self.image().topics_by_id
+        return [
+            (topic_id, name, range(len(topics[topic_id].partitions)))
+            for topic_id, name, _ in wanted
+            if topic_id in topics
+        ]
 
     def _existing(self, wanted: _Wanted) -> dict[PartitionId, TopicPartition]:
         topics = self.image().topics_by_id

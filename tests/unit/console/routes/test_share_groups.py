@@ -42,3 +42,14 @@ def test_a_share_group_is_shown_with_backlog_and_records_in_flight(api: ConsoleA
     assert f"{name} (9 offsets behind)" in str(api.get("health", deep="true"))
     api.send("POST", f"groups/{name}/reset", {"to": "start"})
     assert api.get(f"groups/{name}")["group"]["lag"] == 10
+
+
+def test_the_backlog_includes_partitions_added_while_no_member_runs(api: ConsoleApi, broker: KafkaBroker) -> None:
+    name = names.unique("jobs")
+    with Admin(broker.bootstrap_servers) as admin, Producer(broker.bootstrap_servers) as producer:
+        admin.create_topic(name, partitions=1)
+        admin.alter_share_group_offsets(name, {TopicPartition(name, 0): 0})
+        admin.create_partitions({name: 2})
+        producer.send(name, b"job", partition=1)
+    partitions = api.get(f"groups/{name}")["group"]["partitions"]
+    assert [(partition["committed"], partition["lag"]) for partition in partitions] == [(0, 0), (0, 1)]
