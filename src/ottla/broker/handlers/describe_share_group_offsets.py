@@ -11,6 +11,7 @@ Deviations:
 - A partition whose state cannot be read has that error. Apache Kafka answers as if it had no state.
 - The answer for all topics also has the partitions that were added since the last heartbeat. They will start at
   offset 0. Apache Kafka leaves them out, so the lag of a group without members is too low.
+- The lag is at most the length of the log. The stored start offset passes deleted records only at the next fetch.
 - Beyond Apache Kafka: a tagged field asks a partition's leader for the records in flight (``wire.in_flight``).
 """
 
@@ -21,7 +22,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from ottla.broker.coordinators.group.coordinator import GroupCoordinator
-from ottla.broker.coordinators.group.end_offsets import EndOffsets
+from ottla.broker.coordinators.group.end_offsets import EARLIEST, EndOffsets
 from ottla.broker.coordinators.group.share_state import ShareGroupState
 from ottla.broker.server.request_context import RequestContext
 from ottla.groups.share.commands import NO_START_OFFSET, PartitionId
@@ -82,16 +83,19 @@ class DescribeShareGroupOffsetsHandler(Struct, frozen=True, kw_only=True):
             wanted = self._with_all_partitions(wanted)
             existing = self._existing(wanted)
             summaries = {partition: summaries.get(partition, UNREAD) for partition in existing}
-        ends = await self.end_offsets.look_up(
-            existing[partition] for partition, summary in summaries.items() if with_lag and _has_lag(summary)
-        )
+        measured = [existing[partition] for partition, summary in summaries.items() if with_lag and _has_lag(summary)]
+        log_starts = await self.end_offsets.look_up(measured, EARLIEST)
+        ends = await self.end_offsets.look_up(measured)
         topics = [
             DescribeShareGroupOffsetsResponseTopic(
                 topic_name=name,
                 topic_id=topic_id,
                 partitions=[
                     _partition(
-                        index, summaries.get(PartitionId(topic_id, index)), ends.get(TopicPartition(name, index))
+                        index,
+                        summaries.get(PartitionId(topic_id, index)),
+                        log_starts.get(TopicPartition(name, index)),
+                        ends.get(TopicPartition(name, index)),
                     )
                     for index in indexes
                 ],
@@ -137,7 +141,10 @@ def _has_lag(summary: StateSummary | KafkaError) -> bool:
 
 
 def _partition(
-    index: int, summary: StateSummary | KafkaError | None, end_offset: int | KafkaError | None
+    index: int,
+    summary: StateSummary | KafkaError | None,
+    log_start_offset: int | KafkaError | None,
+    end_offset: int | KafkaError | None,
 ) -> DescribeShareGroupOffsetsResponsePartition:
     result = DescribeShareGroupOffsetsResponsePartition(partition_index=index, start_offset=NO_START_OFFSET)
     if isinstance(summary, StateSummary):
@@ -145,6 +152,8 @@ def _partition(
         result.leader_epoch = summary.leader_epoch
         if isinstance(end_offset, int):
             result.lag = max(0, end_offset - summary.start_offset - summary.delivery_complete_count)
+            if isinstance(log_start_offset, int):
+                result.lag = min(result.lag, max(0, end_offset - log_start_offset))
     for error in (summary, end_offset):
         if isinstance(error, KafkaError):
             result.error_code = int(error.code)

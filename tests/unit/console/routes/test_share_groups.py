@@ -7,6 +7,7 @@ import pytest
 
 from harness import names
 from harness.console_api import ConsoleApi
+from harness.work_queues import WorkQueue
 from ottla.client import TopicPartition
 from ottla.client.sync import Admin, Producer, ShareConsumer
 from ottla.testing import KafkaBroker
@@ -53,3 +54,11 @@ def test_the_backlog_includes_partitions_added_while_no_member_runs(api: Console
         producer.send(name, b"job", partition=1)
     partitions = api.get(f"groups/{name}")["group"]["partitions"]
     assert [(partition["committed"], partition["lag"]) for partition in partitions] == [(0, 0), (0, 1)]
+
+
+def test_the_backlog_leaves_out_deleted_records(api: ConsoleApi, broker: KafkaBroker) -> None:
+    queue = WorkQueue(broker.bootstrap_servers, range(10))
+    with Admin(broker.bootstrap_servers) as admin:
+        admin.alter_share_group_offsets(queue.group, {TopicPartition(queue.topic, 0): 0})
+        admin.delete_records({TopicPartition(queue.topic, 0): 6})
+    assert api.get(f"groups/{queue.group}")["group"]["lag"] == 4
