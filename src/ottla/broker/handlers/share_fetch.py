@@ -4,6 +4,7 @@ Behaviour:
 - Epoch 0 opens a share session and -1 closes it. Other requests name only changes of the session's partitions.
 - The acknowledgements are committed first. Then the request waits for records, for at most a minute.
 - The response has the partitions with records, errors or acknowledgements. The first of a session has all.
+- A request with ``max_records`` 0 acquires nothing, but applies ``share.auto.offset.reset`` to new partitions.
 - If the broker has no room for a session, the error comes after ``max_wait_ms``, because clients retry at once.
 
 Versions:
@@ -92,6 +93,8 @@ class ShareFetchHandler(Struct, frozen=True, kw_only=True):
     ) -> None:
         listed = session.partitions() if request.share_session_epoch == INITIAL_EPOCH else []
         respond = partial(self._response, context, session.member, listed, acknowledged)
+        if session.is_open and request.max_records <= 0:
+            self.delivery.load(session, context.permits_topic)
         if not session.is_open or request.max_records <= 0:
             response.set(respond({}))
             return

@@ -188,6 +188,7 @@ class ShareFetcher:
             group.create_task(self._sessions[node_id].run(), name=f"share session {node_id}")
         for node_id, session in self._sessions.items():
             session.partitions = frozenset(by_leader[node_id])
+            session.wake.set()
         self.distribute_demand()
 
     def _record_outcomes(self, acks: Sequence[Ack]) -> None:

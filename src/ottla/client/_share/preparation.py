@@ -93,7 +93,7 @@ async def warn_of_default_start(cluster: Cluster, settings: ShareSettings) -> No
         if topic not in started:
             logger.warning(
                 "share group %(group)s is new to topic %(topic)s, and by default skips all records written before its "
-                "first fetch. To choose, create groups with group_config={'share.auto.offset.reset': 'earliest'} or "
+                "assignment. To choose, create groups with group_config={'share.auto.offset.reset': 'earliest'} or "
                 "'latest'. To get the skipped records, stop the members and run: "
                 "ottla group seek %(group)s --topic %(topic)s --to start",
                 {"group": settings.group_id, "topic": topic},

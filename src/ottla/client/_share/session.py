@@ -118,6 +118,8 @@ class ShareSession:
             await self._fetch(acks)
         elif acks:
             await self._acknowledge(acks)
+        elif self.can_fetch and not self.partitions <= self._in_session:
+            await self._add_partitions()
         elif not self.ledger.has_unsent:
             await (self._close_session() if self._closing else self._wait())
         if self._paused_until <= self._loop.time():
@@ -178,6 +180,22 @@ class ShareSession:
             self._paused_until = now + self._empty_backoff.next_seconds()
         if not any(result.error_code for result in results.values()):
             self._logged.clear()
+
+    async def _add_partitions(self) -> None:
+        """Add newly assigned partitions to the session, without acquiring records.
+
+        A leader applies ``share.auto.offset.reset`` at the first fetch. If that waited for the program's demand,
+        ``latest`` would skip the records that are written while the program is busy.
+        """
+        wanted = self.partitions
+        peer = await self._connection()
+        request = fetch_request(self._owner.settings, wanted, self._in_session, {})
+        request.min_bytes = 0
+        request.max_bytes = 0
+        results = await self._exchange(peer, ApiKey.SHARE_FETCH, request, wanted)
+        self._in_session = wanted
+        for partition, result in results.items():
+            self._receive(partition, result)
 
     def _receive(self, partition: TopicIdPartition, result: Any) -> None:
         code = ErrorCode.of(result.error_code)

@@ -4,6 +4,7 @@ A session ends with its final request, or with the connection that opened it. Bo
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TypeAlias
 
@@ -75,6 +76,12 @@ class ShareDelivery:
             # The group may have been empty until now, and only an empty group can be reset or deleted.
             if (led := self.partitions.get(key)) is not None:
                 led.stored.check()
+
+    def load(self, session: ShareSession, may_read: MayRead) -> None:
+        """Begin to load the session's partitions, which fixes their start offsets. A later fetch reports errors."""
+        for key in session.partitions():
+            with suppress(KafkaError):
+                self.partitions.require(key, may_read).stored.refresh()
 
     def close_session(self, session: ShareSession, *, counts: bool = True) -> None:
         """End a session and release its records. ``counts``: their deliveries count towards the limit."""
