@@ -173,6 +173,7 @@ class LeaderLedger:
         "_log_end_offset",
         "_maximal_isr",
         "_pending",
+        "_retention_delayed_ms",
         "_state",
         "min_insync_replicas",
         "node_id",
@@ -207,6 +208,8 @@ class LeaderLedger:
         self._state = state
         self._pending: IsrChange | None = None
         self._followers: dict[int, FollowerState] = {}
+        self._retention_delayed_ms: int | None = None
+        """The time since which local retention waits for a follower."""
         self._adopt(state, now_ms, new_leader_epoch=True)
         self._advance()
 
@@ -375,6 +378,23 @@ class LeaderLedger:
             if follower.join_wait_end_ms is not None and follower.join_wait_end_ms <= now_ms:
                 follower.join_wait_end_ms = None
         return self._advance()
+
+    def limit_local_retention(self, upper: int, now_ms: int) -> int:
+        """Return the offset below which tiered records may leave the disk now, if retention allows it below ``upper``.
+
+        Followers copy only local records, so a live follower that is catching up delays their deletion. Otherwise they
+        could be gone each time that it arrives. A delay ends after the lag time, so that the disk cannot fill up.
+        """
+        needed = upper
+        for node_id, follower in self._followers.items():
+            if UNKNOWN_OFFSET < follower.log_end_offset < needed and self._eligible(node_id, follower.broker_epoch):
+                needed = follower.log_end_offset
+        if self._retention_delayed_ms is None:
+            self._retention_delayed_ms = now_ms
+        if needed < upper and 0 <= now_ms - self._retention_delayed_ms < self.replica_lag_time_max_ms:
+            return needed
+        self._retention_delayed_ms = None
+        return upper
 
     def isr_shrink_candidates(self, now_ms: int) -> tuple[int, ...]:
         """Return the members of the ISR that have lagged for too long, or none while a change is pending."""

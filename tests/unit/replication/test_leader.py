@@ -301,3 +301,14 @@ def test_the_high_watermark_never_falls_and_never_passes_the_maximal_set() -> No
                 assert all(fetched[node] >= leader.high_watermark for node in leader.maximal_isr if node != 1)
                 assert not leader.is_under_min_isr
             last = leader.high_watermark
+
+
+def test_local_retention_waits_one_lag_time_for_a_live_follower() -> None:
+    live = {2, 3}
+    leader = ledger((1,), eligible=lambda node_id, broker_epoch: node_id in live)
+    assert leader.limit_local_retention(8, 0) == 8, "no follower has fetched"
+    leader.record_fetch(2, 3, 0)
+    limits = [leader.limit_local_retention(8, now_ms) for now_ms in (1, LAG, LAG + 1, LAG + 2)]
+    assert limits == [3, 3, 8, 3]
+    live.remove(2)
+    assert leader.limit_local_retention(8, LAG + 3) == 8

@@ -170,14 +170,14 @@ class Copied(Struct, kw_only=True):
 
     ``since``: the first request that may concern this follower. Answers to earlier ones belong to another leader epoch.
     ``in_sync``: all records that were committed at the last answer are here. ``failures``: errors since the last answer
-    without one. ``tiered_offset``: the end of this log when the leader last answered that it is only in remote storage.
+    without one, while this log has ended at ``failed_offset``.
     """
 
     follower: Follower
     since: int
     in_sync: bool
     failures: int = 0
-    tiered_offset: int = -1
+    failed_offset: int = -1
 
 
 class LeaderLoop:
@@ -340,8 +340,8 @@ class LeaderLoop:
             return False
         now_ms, appended = self._clock.now_ms(), 0
         try:
-            if data.error_code == ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE:
-                self._skip_tiered(copied)
+            if data.error_code == ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE and self._fetchers.skip_tiered is not None:
+                self._fetchers.skip_tiered(follower)
             if data.error_code:
                 raise KafkaError(ErrorCode(data.error_code))
             if data.diverging_epoch.epoch >= 0:
@@ -359,19 +359,14 @@ class LeaderLoop:
         self._fetch_next(key, follower)
         return appended > 0
 
-    def _skip_tiered(self, copied: Copied) -> None:
-        """Begin to move the log to the leader's local tail, and reset the backoff if an earlier move has ended.
-
-        Otherwise a leader that deletes a local segment within each backoff would stay ahead of every move.
-        """
-        end = copied.follower.partition.log.log_end_offset
-        if end != copied.tiered_offset:
-            copied.tiered_offset, copied.failures = end, 0
-        if self._fetchers.skip_tiered is not None:
-            self._fetchers.skip_tiered(copied.follower)
-
     def _failed(self, key: Key, copied: Copied, error: KafkaError | PeerLost) -> None:
         """Leave a partition out for a while or, if this broker has the older metadata, until they are renewed."""
+        end = copied.follower.partition.log.log_end_offset
+        if end != copied.failed_offset:
+            # The log has moved to the leader's start or local tail. With a growing backoff, a leader that deletes
+            # records within each pause would stay ahead of every move.
+            copied.failed_offset = end
+            copied.failures = 0
         copied.failures += 1
         self._session.drop(key)
         report = log.warning if copied.failures == FAILURES_REPORTED else log.debug

@@ -315,7 +315,10 @@ class TieredStorage:
         # Records below the start of the log are deleted whatever the bucket has.
         upper = max(own.local_start_offset, min(own.log_start_offset, tiered_end))
         if self.owner.shares_bucket:
-            upper = max(upper, self._seen.seen_end(partition, tiered_end))
+            uploaded_end = self._seen.seen_end(partition, tiered_end)
+            if partition.is_leader and not partition.is_offline:
+                uploaded_end = partition.require_leader().limit_local_retention(uploaded_end, now_ms)
+            upper = max(upper, uploaded_end)
         self._broker.store.retain(own, now_ms, min(upper, partition.high_watermark))
         start, end = own.log_start_offset, own.log_end_offset
         if len(own.segments) == 1 and expired_segments(

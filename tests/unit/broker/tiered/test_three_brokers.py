@@ -6,10 +6,11 @@ import pytest
 
 from harness.tiering import FIRST_MS, PARTITION, TOPIC, Tiered, eventually, tiered, value_of
 from ottla.broker.coordinators.machine_driver import ProducerMarker
-from ottla.broker.replicas.follower_log import Follower
+from ottla.broker.replicas.follower_log import Follower, LeaderEnds
 from ottla.broker.tiered.follower import TieredFollowers
 from ottla.records.builder import build_batch
 from ottla.records.control import EndTransaction
+from ottla.replication.leader import LeaderLedger
 from ottla.tiering.lineage import RemoteSegment
 
 pytestmark = pytest.mark.slow
@@ -77,9 +78,58 @@ async def test_a_new_replica_does_not_back_off_while_the_leaders_tail_moves_on(
         await lead(cluster, 1)
         await cluster.fill(0, 6)
         await cluster.wait_tiered()
+        # A leader of Apache Kafka does not keep its tail for a follower.
+        monkeypatch.setattr(LeaderLedger, "limit_local_retention", lambda ledger, upper, now_ms: upper)
         monkeypatch.setattr(TieredFollowers, "_segment_up_to", find_outdated_segment)
         await lead(cluster, 1, 2)
         assert (cluster.replica(2).log.local_start_offset, later_starts) == (75, [])
+
+
+async def test_a_new_replica_does_not_back_off_while_the_leaders_start_moves_on(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    later_starts, move_into_range = list(range(2, 18)), Follower.move_into_range
+
+    def move_to_outdated_start(follower: Follower, leader: LeaderEnds, now_ms: int) -> None:
+        move_into_range(follower, leader, now_ms)
+        if later_starts:
+            cluster.replica(1).delete_records_before(later_starts.pop(0))
+
+    async with tiered(tmp_path, {"replica.fetch.backoff.ms": "600000"}, count=3) as cluster:
+        await cluster.create(replicas=1)
+        await lead(cluster, 1)
+        await cluster.fill(0, 23)
+        await cluster.admin.delete_records({PARTITION: 1})
+        monkeypatch.setattr(Follower, "move_into_range", move_to_outdated_start)
+        await lead(cluster, 1, 2)
+        assert (cluster.replica(2).log.log_start_offset, later_starts) == (17, [])
+
+
+async def test_a_new_replica_joins_although_a_segment_is_uploaded_during_each_of_its_moves(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    find_segment = TieredFollowers._segment_up_to
+
+    async def find_segment_slowly(followers: TieredFollowers, follower: Follower, offset: int) -> RemoteSegment:
+        segment = await find_segment(followers, follower, offset)
+        end = cluster.replica(1).log.log_end_offset
+        await cluster.fill(end, end + 10)
+
+        async def is_uploaded() -> bool:
+            return await cluster.offset(-5) == end + 8
+
+        await eventually(is_uploaded)
+        return segment
+
+    async with tiered(tmp_path, count=3) as cluster:
+        await cluster.create(replicas=1)
+        await lead(cluster, 1)
+        await cluster.fill(0, 6)
+        await cluster.wait_tiered()
+        monkeypatch.setattr(TieredFollowers, "_segment_up_to", find_segment_slowly)
+        await lead(cluster, 1, 2)
+        assert cluster.replica(2).log.log_end_offset == 16
+        await eventually(lambda: cluster.replica(1).log.local_start_offset == 15)
 
 
 async def test_a_wiped_replica_recovers_and_the_topic_is_deleted_from_the_bucket(tmp_path: Path) -> None:
