@@ -21,7 +21,7 @@ from pathlib import Path
 
 SOURCE = "src/ottla/"
 SERVICES = ("registry", "connect", "sql", "console")
-PLATFORM = ("cli", "backup", *SERVICES, "streams", "monitoring", "services", "formats", "operations")
+PLATFORM = ("cli", "backup", *SERVICES, "streams", "monitoring", "analytics", "services", "formats", "operations")
 """The packages above the client. A change to one of them needs only some suites."""
 CORE = (
     "broker", "client", "config", "groups", "masking", "metadata", "model", "net", "quorum", "re2", "records",
@@ -47,6 +47,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/unit/streams/*": ("streams",),
     "tests/unit/testing/*": ("registry",),
     "tests/unit/testing/test_services.py": ("cli", "connect", "sql"),
+    "tests/analytics/*": ("analytics", "cli", "registry"),
     "tests/chaos/*": (),
     "tests/chaos/test_backup.py": ("backup", "cli", "connect", "registry", "sql"),
     "tests/chaos/test_connect.py": ("connect", "registry"),

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-APACHE_SUITES = frozenset({"cli", "client", "docs", "platform", "scenarios", "streams"})
+APACHE_SUITES = frozenset({"analytics", "cli", "client", "docs", "platform", "scenarios", "streams"})
 """The directories that test our client, command and services, which must work on any Kafka cluster."""
 
 

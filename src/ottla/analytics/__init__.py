@@ -1,0 +1,1 @@
+"""Topics as tables: standard SQL over any Kafka cluster, with DuckDB. Needs the ``analytics`` extra."""
