@@ -20,7 +20,7 @@ from ottla.formats.schema_files import schema_text
 from ottla.formats.serializer import Declared, SchemaSerializer, SerializerOptions
 from ottla.formats.values.avro_decoding import avro_decoder
 from ottla.formats.values.avro_layout import fastavro_schema
-from ottla.formats.values.avro_unions import indistinguishable_records, with_record_names
+from ottla.formats.values.avro_unions import indistinguishable_records
 from ottla.formats.values.avro_values import value_preparer
 
 
@@ -43,12 +43,7 @@ def avro_reader(schema: RegisteredSchema, *, name_records: bool = False) -> Call
     With ``name_records``, a record that only its name tells from another one in its union is ``{name: record}``.
     """
     declared = parse_avro(schema.text, list(schema.references.values()), check_names=False)
-    parsed = fastavro_schema(declared)
-    if name_records and (names := indistinguishable_records(declared)):
-        return lambda payload: with_record_names(
-            fastavro.schemaless_reader(io.BytesIO(payload), parsed, None, return_record_name=True), names
-        )
-    return avro_decoder(parsed)
+    return avro_decoder(fastavro_schema(declared), named=indistinguishable_records(declared) if name_records else ())
 
 
 def is_one_value(schema: RegisteredSchema, data: bytes) -> bool:

@@ -170,6 +170,18 @@ class RegistryClient:
             raise RegistryClientError(f"the schema registry returns the latest version of {subject} without an id")
         return self._resolved(response, response.id, subject)
 
+    def versions(self, subject: str) -> list[RegisteredSchema]:
+        """Return a subject's schemas from old to new; none if it does not exist. Raises ``RegistryClientError``."""
+        path = f"{_subject_path(subject)}/versions"
+        try:
+            numbers = self._call(list[int], "GET", path)
+        except RegistryClientError as error:
+            if error.missing:
+                return []
+            raise
+        responses = [self._call(_SchemaResponse, "GET", f"{path}/{number}?deleted=true") for number in sorted(numbers)]
+        return [self._resolved(response, response.id or 0, subject) for response in responses]
+
     def delete_subject(self, subject: str) -> None:
         """Soft-delete a subject: the ids of its schemas stay valid. Raises ``RegistryClientError``."""
         self.ask("DELETE", _subject_path(subject))

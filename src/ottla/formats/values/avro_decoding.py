@@ -20,7 +20,7 @@ The source consists of templates and generated names. Whatever comes from the sc
 """
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from datetime import UTC, datetime, timedelta
 from io import BytesIO
 from itertools import count
@@ -28,6 +28,8 @@ from textwrap import indent
 from typing import Any, Final
 
 import fastavro
+
+from ottla.formats.values.avro_unions import with_record_names
 
 _VALUES_MAX: Final = 500
 _DEPTH_MAX: Final = 20
@@ -73,7 +75,7 @@ def decode(data):
     try:
         position = 0
 {0}
-        if position <= len(data) and type(data) is bytes:
+        if position {1} len(data) and type(data) is bytes:
             return value
     except Exception:
         pass
@@ -85,19 +87,29 @@ class _Unsupported(Exception):
     """A schema is left to ``fastavro``."""
 
 
-def avro_decoder(parsed: Any) -> Callable[[bytes], Any]:
-    """Return the function that decodes a value of a schema that ``fastavro`` has parsed. Raises what that raises."""
+def avro_decoder(parsed: Any, *, whole: bool = False, named: Collection[str] = ()) -> Callable[[bytes], Any]:
+    """Return the function that decodes a value of a schema that ``fastavro`` has parsed. Raises what that raises.
+
+    With ``whole``, bytes after the value are a ``ValueError``. In unions, the ``named`` records are ``{name: record}``.
+    """
 
     def general(data: bytes) -> Any:
-        return fastavro.schemaless_reader(BytesIO(data), parsed, None)
+        buffer = BytesIO(data)
+        value = fastavro.schemaless_reader(buffer, parsed, None, return_record_name=bool(named))
+        if whole and buffer.tell() < len(data):
+            raise ValueError(f"the value ends after {buffer.tell()} of {len(data)} bytes")
+        return with_record_names(value, named) if named else value
 
+    if named:
+        return general
     generator = _Generator()
     try:
         statements = generator.read(parsed, "value", 0)
     except _Unsupported:
         return general
     namespace: dict[str, Any] = generator.bound | {"general": general, "unpack_from": struct.unpack_from}
-    exec(compile(_FUNCTION.format(indent(statements, " " * 8)), "<avro>", "exec"), namespace)  # noqa: S102
+    source = _FUNCTION.format(indent(statements, " " * 8), "==" if whole else "<=")
+    exec(compile(source, "<avro>", "exec"), namespace)  # noqa: S102
     decode: Callable[[bytes], Any] = namespace.pop("decode")
     return decode
 

@@ -3,17 +3,13 @@
 A sink never stores a placeholder. It keeps the value that the target has.
 """
 
-from base64 import b64encode
 from collections.abc import Mapping
 from enum import Enum
 from functools import lru_cache
-from hashlib import md5
 from typing import Any, Final
-from uuid import UUID
-
-import msgspec
 
 from ottla.connect.api import DataType, Setting, Type
+from ottla.formats.types.placeholders import DEFAULT_PLACEHOLDER, placeholder_forms
 
 _SCHEMAS_MAX: Final = 1024
 _HEX_PREFIX: Final = "hex:"
@@ -35,7 +31,7 @@ PLACEHOLDER: Final = Setting(
     "unavailable.value.placeholder",
     Type.STRING,
     "The value by which Debezium marks an unchanged column. Such a column is left as it is.",
-    default="__debezium_unavailable_value",
+    default=DEFAULT_PLACEHOLDER,
     validator=_placeholder_bytes,
     importance="LOW",
 )
@@ -51,26 +47,7 @@ class Placeholders:
 
     def forms(self, data_type: DataType) -> tuple[Any, ...]:
         """Return the values of a type that mean "unchanged"."""
-        data = self._data
-        if not data:
-            return ()
-        text = data.decode(errors="replace")
-        hstore = msgspec.json.encode({text: text}).decode()
-        uuid = str(UUID(bytes=md5(data, usedforsecurity=False).digest(), version=3))
-        containers = ([text], [data], list(data), [uuid], {text: text})
-        match data_type.kind:
-            case "string" | "enum":
-                return (text, hstore) if data_type.name else (text,)
-            case "bytes":
-                return (data,)
-            case "array" | "map":
-                return containers
-            case "any" | "union":
-                # JSON without a schema has bytes in Base64.
-                encoded = b64encode(data).decode()
-                return text, hstore, data, encoded, [encoded], *containers
-            case _:
-                return ()
+        return placeholder_forms(self._data, data_type)
 
     def unchanged_fields(self, row: Mapping[str, Any], schema: DataType | None) -> list[str]:
         """Return the names of a row's fields that have the placeholder."""
