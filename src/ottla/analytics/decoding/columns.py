@@ -1,0 +1,112 @@
+"""The types and names of columns.
+
+The type of a column is a ``DataType`` that DuckDB holds exactly. Every part of it may be null, ``any`` is JSON, and
+``null`` means that no value has been seen yet. Its ``name`` says where it comes from, unless that is a schema.
+"""
+
+from collections.abc import Iterable, Sequence
+from itertools import count
+from typing import Final
+
+import pyarrow as pa
+from msgspec.structs import replace
+
+from ottla.formats.types.arrow import DECIMAL128_DIGITS, arrow_type, from_arrow
+from ottla.formats.types.expansion import ANY
+from ottla.formats.types.model import DataType, array_of, map_of, struct_of
+
+KEY: Final = "_key"
+VALUE: Final = "_value"
+"""The column of a value that has no fields."""
+INFERRED: Final = "inferred"
+"""The name of a type that was inferred from JSON, and may become one of another kind."""
+DECLARED: Final = "declared"
+"""The name of a type that the user has declared. It is never widened, and values are converted to it."""
+UNKNOWN: Final = DataType("null")
+STRING: Final = DataType("string")
+BIGINT_DIGITS: Final = 19
+RESERVED: Final = (KEY, "_partition", "_offset", "_timestamp", "_headers")
+
+
+def value_columns(value_type: DataType) -> dict[str, DataType]:
+    """Return the columns for values of a type. Those of a struct are in the order of its fields."""
+    if value_type.kind == "null":
+        return {}
+    if value_type.kind != "struct":
+        return {VALUE: value_type}
+    names = _unique_names([field.name for field in value_type.fields], RESERVED)
+    return dict(zip(names, value_type.children, strict=True))
+
+
+def to_arrow(column: DataType) -> pa.DataType:
+    """Return the Arrow type of a column. Unlike that for Parquet files, it keeps nanoseconds and marks JSON."""
+    match column.kind:
+        case "time":
+            return pa.time64(column.unit)
+        case "timestamp":
+            return pa.timestamp(column.unit, None if column.local else "UTC")
+        case "array":
+            return pa.list_(to_arrow(column.item))
+        case "map":
+            return pa.map_(to_arrow(column.key), to_arrow(column.item))
+        case "struct" if column.fields:
+            names = _unique_names([field.name for field in column.fields])
+            return pa.struct(zip(names, map(to_arrow, column.children), strict=True))
+        case "struct" | "any":
+            return pa.json_()
+    return arrow_type(column)
+
+
+def declared_type(arrow: pa.DataType) -> DataType:
+    """Return the type of a column that the user has declared. Raises ``ValueError``."""
+    if isinstance(arrow, pa.JsonType):
+        column = ANY
+    elif pa.types.is_struct(arrow):
+        column = struct_of((field.name, declared_type(field.type)) for field in arrow)
+    elif pa.types.is_map(arrow):
+        column = map_of(declared_type(arrow.key_type), declared_type(arrow.item_type))
+    elif pa.types.is_list(arrow) or pa.types.is_large_list(arrow) or pa.types.is_fixed_size_list(arrow):
+        column = array_of(declared_type(arrow.value_type))
+    elif pa.types.is_time(arrow) or pa.types.is_timestamp(arrow):
+        column = replace(from_arrow(arrow), unit="ns" if arrow.unit == "ns" else "us")
+    else:
+        column = from_arrow(arrow)
+    return replace(column, name=DECLARED)
+
+
+def decimal_of(whole_digits: int, scale: int, name: str | None = None) -> DataType:
+    """Return the decimal with so many digits before and after the point, or with as many before it as DuckDB has."""
+    return DataType("decimal", name=name, precision=min(whole_digits + scale, DECIMAL128_DIGITS), scale=scale)
+
+
+def whole_digits(number: DataType) -> int:
+    """Return the digits before the point that a decimal needs for the values of a decimal or integer column."""
+    return BIGINT_DIGITS if number.precision is None else number.precision - (number.scale or 0)
+
+
+def type_name(column: DataType) -> str:
+    """Return DuckDB's name of a type for messages, without the parts of a container."""
+    if column.kind == "timestamp":
+        return "TIMESTAMP" if column.local else "TIMESTAMPTZ"
+    if column.kind == "decimal":
+        return str(column)
+    names = {"string": "VARCHAR", "bytes": "BLOB", "array": "LIST", "any": "JSON"}
+    return names.get(column.kind, column.sql_name)
+
+
+def _unique_names(names: Sequence[str], reserved: Iterable[str] = ()) -> list[str]:
+    """Return names that differ in more than case, which SQL ignores: ``id, ID_1`` for ``id, ID``."""
+    original = {name.lower() for name in names}
+    taken = {"", *reserved}
+    unique = []
+    for name in names:
+        chosen = name
+        # Arrow's C interface ends a name at a zero byte.
+        if name.lower() in taken or "\0" in name:
+            for number in count(1):
+                chosen = f"{name}_{number}".replace("\0", "")
+                if chosen.lower() not in taken and chosen.lower() not in original:
+                    break
+        taken.add(chosen.lower())
+        unique.append(chosen)
+    return unique

@@ -1,0 +1,270 @@
+"""The decoder of a topic: its columns, and batches of its records as arrays.
+
+The whole of every record is checked, so the rows of a table do not depend on the columns that a statement selects.
+"""
+
+from bisect import bisect_right
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property
+from itertools import accumulate, chain
+from random import Random
+from typing import Any, Final
+
+import msgspec
+import pyarrow as pa
+import pyarrow.compute as pc
+from msgspec import Struct
+from msgspec.structs import replace
+
+from ottla.analytics.decoding import changes
+from ottla.analytics.decoding.columns import KEY, VALUE, declared_type, to_arrow, value_columns
+from ottla.analytics.decoding.encodings import BINARY, TEXT, Serialized
+from ottla.analytics.decoding.json_rows import JsonRows
+from ottla.analytics.decoding.parts import PartDecoder, Reading, Widening
+from ottla.analytics.decoding.subjects import Subjects
+from ottla.analytics.decoding.writers import SCHEMALESS
+from ottla.analytics.errors import AnalyticsError, BadRecordError
+from ottla.client import RecordBatch
+from ottla.formats.framing import Headers
+from ottla.formats.registry_client import RegistryClient
+from ottla.formats.types.json_values import schemaless_json
+from ottla.formats.types.model import DataType
+from ottla.records.columns import take
+
+_INFERRED_RECORDS: Final = 1000
+"""Inference is slower than decoding, so it starts with about this many records of a sample."""
+_canonical_json: Final = msgspec.json.Encoder(order="sorted", decimal_format="number").encode
+
+
+class WiderColumnsError(BadRecordError):
+    """A valid record needs more or wider columns than the statement was planned with. ``decoder`` has them."""
+
+    decoder: "TopicDecoder"
+
+
+class Decoded(Struct, frozen=True, kw_only=True):
+    """The rows of the records that fit. The fields after ``kept`` are set only for ``latest``."""
+
+    columns: dict[str, pa.Array]
+    count: int
+    kept: pa.Array | None = None
+    """For each record, whether it has a row. None if all have."""
+    identity: pa.Array | None = None
+    """Bytes that are equal for equal keys, whatever their schema ids or their spacing. Null without a key."""
+    deleted: pa.Array | None = None
+    """Also true for a bad record with a valid key: skipping it must not bring back the key's older row."""
+    position: pa.Array | None = None
+    """Of Debezium's events, the order in the log of the source database. Null where that is not known."""
+    truncated: pa.Array | None = None
+    """None if no event truncates the table."""
+    unavailable: dict[str, pa.Array] = {}
+    """Which rows have Debezium's placeholder in place of a value, for the columns in which any has."""
+
+
+class TopicDecoder:
+    """Immutable, and safe to share between threads. Methods may block on the registry, and raise its
+    ``RegistryClientError``, or ``AnalyticsError``."""
+
+    def __init__(self, key: PartDecoder, value: PartDecoder) -> None:
+        self._key = key
+        self._value = value
+        self._row = changes.row_type(value.type)
+        self.is_debezium = self._row is not None
+        self.schema = _schema(key.type, value.type)
+        self.latest_schema = _schema(key.type, self._row or value.type)
+        self.may_be_unavailable = frozenset(changes.placeholder_fields(self._row) if self._row else ())
+        """The columns of ``latest_schema`` that can have Debezium's placeholder."""
+        self._json_rows: JsonRows | None = None
+        if value.encoding is SCHEMALESS and value.declared is None:
+            with suppress(ValueError):
+                self._json_rows = JsonRows(value.type)
+
+    @classmethod
+    def infer(
+        cls,
+        topic: str,
+        sample: Sequence[RecordBatch],
+        registry: RegistryClient | None,
+        declared: Mapping[str, pa.DataType] | None = None,
+    ) -> "TopicDecoder":
+        """Return the decoder for a sample of a topic, which may be empty. ``declared`` overrides or adds columns."""
+        try:
+            types = {name: declared_type(arrow) for name, arrow in (declared or {}).items()}
+        except ValueError as error:
+            raise AnalyticsError(f"topic {topic}: a column cannot have its declared type: {error}") from None
+        key_subjects = None if registry is None else Subjects(registry, topic, "key")
+        value_subjects = None if registry is None else Subjects(registry, topic, "value")
+        key = PartDecoder(topic=topic, subjects=key_subjects, declared=types.pop(KEY, None))
+        value = PartDecoder(
+            topic=topic, subjects=value_subjects, declared=types.pop(VALUE, None), declared_columns=types
+        )
+        return cls(key, value).refreshed(sample)
+
+    def refreshed(self, sample: Sequence[RecordBatch]) -> "TopicDecoder":
+        """Return the decoder with the versions that the registry has now, widened for a new sample."""
+        # Schemas in Connect's envelope have no version numbers: the one that is seen first counts as the older.
+        batches = sorted(filter(None, sample), key=lambda batch: batch.timestamps[0])
+        records = _Records(batches)
+        key = self._key.widened(_thinned(records.keys))
+        value = self._value.widened(_thinned(records.values))
+        # Without records, only the subjects can tell the columns. A topic of plain JSON never needs the registry.
+        if self._key.encoding is not None or not batches:
+            key = key.with_current_versions()
+        if self._value.encoding is not None or value.encoding is None:
+            value = value.with_current_versions()
+        return self._with(key, value).widened(batches)
+
+    def widened(self, batches: Sequence[RecordBatch]) -> "TopicDecoder":
+        """Return the decoder that all valid records of the batches fit: this one if they already do."""
+        records = _Records(batches)
+        fits = self._json_rows is not None and self._json_rows.read(records.values.data, ()) is not None
+        return self._with(self._key.widened(records.keys), self._value if fits else self._value.widened(records.values))
+
+    def decode(
+        self,
+        batches: Sequence[RecordBatch],
+        columns: Collection[str],
+        on_bad: Callable[[BadRecordError], None],
+        *,
+        latest: bool = False,
+    ) -> Decoded:
+        """Return some columns of ``schema``, or of ``latest_schema``. A tombstone has nulls in those of the value.
+
+        ``on_bad`` gets each record that does not fit, in order, and may raise. Raises ``WiderColumnsError``.
+        """
+        records = _Records(batches)
+        faults: dict[int, str] = {}
+        outcome = self._read(records, columns, faults, latest=latest)
+        if isinstance(outcome, Widening):
+            wider = self.widened(batches)
+            if wider.schema == self.schema and wider.latest_schema == self.latest_schema:
+                return wider.decode(batches, columns, on_bad, latest=latest)
+            error = WiderColumnsError(*records.position(outcome.index), outcome.reason)
+            error.decoder = wider
+            raise error
+        for index in sorted(faults):
+            on_bad(BadRecordError(*records.position(index), faults[index]))
+        return _without(outcome, faults) if faults else outcome
+
+    def _with(self, key: PartDecoder, value: PartDecoder) -> "TopicDecoder":
+        return self if key is self._key and value is self._value else TopicDecoder(key, value)
+
+    def _read(
+        self, records: "_Records", columns: Collection[str], faults: dict[int, str], *, latest: bool
+    ) -> Decoded | Widening:
+        """Return a row for every record, and add the reasons of the bad ones to ``faults``."""
+        keys = self._key.read(records.keys)
+        if isinstance(keys, Widening):
+            return replace(keys, reason=f"key: {keys.reason}")
+        rows = self._read_values(records.values, columns, faults, latest=latest)
+        if isinstance(rows, Widening):
+            return rows
+        faults.update({index: f"key: {reason}" for index, reason in keys.faults.items()})
+        arrays = rows.columns | {KEY: keys.array}
+        identity = self._identity(records.keys, keys) if latest else None
+        return replace(rows, columns={name: arrays[name] for name in columns}, identity=identity)
+
+    def _read_values(
+        self, records: Serialized, columns: Collection[str], faults: dict[int, str], *, latest: bool
+    ) -> Decoded | Widening:
+        row = self._row if latest else None
+        values: Sequence[Any] = records.data
+        arrays = self._json_rows.read(values, columns) if self._json_rows and row is None else None
+        if arrays is None:
+            reading = self._value.read(records)
+            if isinstance(reading, Widening):
+                return reading
+            faults.update(reading.faults)
+            values = reading.values
+            arrays = _columns(reading.array, self._value.type)
+        if row is None:
+            deleted = pa.array([value is None for value in values], pa.bool_()) if latest else None
+            return Decoded(columns=arrays, count=len(values), deleted=deleted)
+        codes = changes.operations(values, faults.setdefault)
+        return Decoded(
+            columns=_columns(arrays["after"], row),
+            count=len(values),
+            deleted=pa.array([code == changes.DELETE for code in codes], pa.bool_()),
+            position=pa.array(list(map(changes.log_position, values)), pa.int64()),
+            truncated=pa.array([code == changes.TRUNCATE for code in codes]) if changes.TRUNCATE in codes else None,
+            unavailable=changes.unavailable(values, row, columns),
+        )
+
+    def _identity(self, serialized: Serialized, keys: Reading) -> pa.Array:
+        if self._key.encoding in (TEXT, BINARY):
+            return pa.array(serialized.data, pa.binary())
+        identities = [None if index in keys.faults else _key_identity(key) for index, key in enumerate(keys.values)]
+        return pa.array(identities, pa.binary())
+
+
+class _Records:
+    """The records of several batches, by one index."""
+
+    def __init__(self, batches: Sequence[RecordBatch]) -> None:
+        self._batches = batches
+        keys: list[bytes | None] = []
+        values: list[bytes | None] = []
+        for batch in batches:
+            keys += batch.keys.to_list()
+            values += batch.values.to_list()
+
+        def headers() -> list[Headers]:
+            return list(chain.from_iterable(batch.headers for batch in batches))
+
+        self.keys = Serialized("key", keys, headers)
+        self.values = Serialized("value", values, headers)
+
+    def position(self, index: int) -> tuple[str, int, int]:
+        """Return the topic, the partition and the offset of a record."""
+        number = bisect_right(self._starts, index) - 1
+        batch = self._batches[number]
+        return batch.topic, batch.partition, batch.offsets[index - self._starts[number]]
+
+    @cached_property
+    def _starts(self) -> list[int]:
+        return list(accumulate(map(len, self._batches), initial=0))
+
+
+def _thinned(sample: Serialized) -> Serialized:
+    count = len(sample.data)
+    if count <= _INFERRED_RECORDS:
+        return sample
+    # Every n-th record would miss kinds of records that alternate.
+    indexes = sorted({0, *Random(0).sample(range(count), _INFERRED_RECORDS)})
+    return Serialized(sample.part, take(sample.data, indexes), lambda: take(sample.headers(), indexes))
+
+
+def _schema(key: DataType, value: DataType) -> pa.Schema:
+    return pa.schema([(name, to_arrow(column)) for name, column in ({KEY: key} | value_columns(value)).items()])
+
+
+def _columns(array: pa.Array, value_type: DataType) -> dict[str, pa.Array]:
+    names = value_columns(value_type)
+    if not value_type.fields:
+        return dict.fromkeys(names, array)
+    return {name: array.field(index) for index, name in enumerate(names)}
+
+
+def _key_identity(key: Any) -> bytes | None:
+    if type(key) is dict:
+        # An optional field that a later version adds does not make another key.
+        key = {name: value for name, value in key.items() if value is not None}
+    return None if key is None else _canonical_json(schemaless_json(key))
+
+
+def _without(rows: Decoded, bad: Collection[int]) -> Decoded:
+    """Drop the rows of bad records. For ``latest``, one with a key becomes a delete."""
+    good = pa.array([index not in bad for index in range(rows.count)], pa.bool_())
+    kept = good if rows.identity is None else pc.or_(good, rows.identity.is_valid())
+    sources = pa.array([None if index in bad else index for index in range(rows.count)], pa.int64()).filter(kept)
+    return Decoded(
+        columns={name: array.take(sources) for name, array in rows.columns.items()},
+        count=len(sources),
+        kept=kept,
+        identity=None if rows.identity is None else rows.identity.filter(kept),
+        deleted=None if rows.deleted is None else rows.deleted.take(sources).fill_null(True),
+        position=None if rows.position is None else rows.position.filter(kept),
+        truncated=None if rows.truncated is None else rows.truncated.take(sources).fill_null(False),
+        unavailable={name: mask.take(sources).fill_null(False) for name, mask in rows.unavailable.items()},
+    )

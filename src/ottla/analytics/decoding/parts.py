@@ -1,0 +1,140 @@
+"""The decoder of one part of a topic's records: their keys, or their values."""
+
+from collections.abc import Mapping, Sequence
+from functools import cached_property
+from typing import Any, Self
+
+import pyarrow as pa
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from ottla.analytics.decoding.arrays import build_array
+from ottla.analytics.decoding.columns import UNKNOWN, to_arrow
+from ottla.analytics.decoding.declarations import with_declared
+from ottla.analytics.decoding.encodings import (
+    Encoding,
+    Payloads,
+    RegistryNeededError,
+    Serialized,
+    detect,
+    split_by_writer,
+)
+from ottla.analytics.decoding.evolution import rebase
+from ottla.analytics.decoding.inference import widen
+from ottla.analytics.decoding.subjects import Subjects
+from ottla.analytics.decoding.versions import Versions
+from ottla.analytics.decoding.writers import Writer
+from ottla.analytics.errors import AnalyticsError
+from ottla.formats.types.model import DataType
+from ottla.records.columns import take
+
+
+class Reading(Struct, frozen=True):
+    """The keys or the values of some records. ``faults`` has the reason for each bad one, by its index."""
+
+    values: Sequence[Any]
+    array: pa.Array
+    faults: dict[int, str]
+
+
+class Widening(Struct, frozen=True):
+    """The decoder that some valid records need, and the first of them."""
+
+    decoder: "PartDecoder"
+    index: int
+    reason: str
+
+
+class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
+    """What is known of the keys or the values. Methods raise ``AnalyticsError`` and ``RegistryClientError``."""
+
+    topic: str
+    subjects: Subjects | None
+    declared: DataType | None = None
+    """The user's type of the whole key or value."""
+    declared_columns: Mapping[str, DataType] = {}
+    encoding: Encoding | None = None
+    """None while only nulls have been seen."""
+    used: tuple[Writer, ...] = ()
+    """The writers that records have named."""
+    versions: Versions = field(default_factory=Versions)
+    found: DataType = UNKNOWN
+    """The type of the versions, as values have widened it."""
+
+    @cached_property
+    def type(self) -> DataType:
+        try:
+            return with_declared(self.declared or self.found, self.declared_columns)
+        except ValueError as error:
+            raise AnalyticsError(f"topic {self.topic}: {error}") from None
+
+    def with_current_versions(self) -> Self:
+        """Return the decoder with the versions that the registry has now, if it has the records' schemas."""
+        if self.subjects is None or self.encoding not in (None, self.subjects):
+            return self
+        return self._with_writers(self.subjects.versions(self.used))
+
+    def widened(self, records: Serialized) -> "PartDecoder":
+        """Return the decoder that all valid ones of some records fit: this one if they already do."""
+        decoder = self
+        while isinstance(outcome := decoder.read(records), Widening):
+            decoder = outcome.decoder
+        return decoder
+
+    def read(self, records: Serialized) -> Reading | Widening:
+        """Return the records as an array of ``type``, unless valid ones need another decoder."""
+        count = len(records.data)
+        if records.data.count(None) == count:
+            return Reading(records.data, pa.nulls(count, to_arrow(self.type)), {})
+        if self.encoding is None:
+            first = next(index for index, data in enumerate(records.data) if data is not None)
+            return Widening(self._with_encoding(records), first, f"no sampled record has a {records.part}")
+        faults: dict[int, str] = {}
+        groups = split_by_writer(self.encoding, records, faults.setdefault)
+        if unknown := [group for group in groups if group.writer not in self.versions.writers]:
+            return Widening(self._with_used(groups), unknown[0].indexes[0], "no sampled record has its schema")
+        values = self.versions.read(groups, count, faults.setdefault)
+        if self.found == UNKNOWN and (found := widen(UNKNOWN, values)) != UNKNOWN:
+            first = next(index for index, value in enumerate(values) if value is not None)
+            return Widening(replace(self, found=found), first, f"no sampled record has a {records.part}")
+        misfits: dict[int, str] = {}
+        array = build_array(values, self.type, misfits.setdefault)
+        return self._widening(values, misfits) or Reading(values, array, misfits | faults)
+
+    def _with_encoding(self, sample: Serialized) -> Self:
+        try:
+            encoding = detect(sample, self.subjects, self.declared)
+        except RegistryNeededError:
+            raise AnalyticsError(
+                f"the {sample.part}s of topic {self.topic} have schema ids, but no schema registry is configured: "
+                f"give its URL, or declare the column _{sample.part} as BLOB to read the bytes"
+            ) from None
+        return replace(self, encoding=encoding, versions=Versions(), found=UNKNOWN)
+
+    def _with_used(self, groups: Sequence[Payloads]) -> Self:
+        used = tuple(dict.fromkeys([*self.used, *(group.writer for group in groups)]))
+        writers = self.encoding.versions(used) if isinstance(self.encoding, Subjects) else used
+        return replace(self._with_writers(writers), used=used)
+
+    def _with_writers(self, writers: Sequence[Writer]) -> Self:
+        if tuple(writers) == self.versions.writers:
+            return self
+        versions = Versions(writers)
+        return replace(self, versions=versions, found=rebase(self.found, self.versions.type, versions.type))
+
+    def _widening(self, values: Sequence[Any], misfits: dict[int, str]) -> Widening | None:
+        """Return the widening for the misfits that a wider type holds. A record that stays bad changes no column."""
+        indexes = sorted(misfits)
+        while indexes:
+            candidates = take(values, indexes)
+            wider = replace(self, found=widen(self.found, candidates))
+            if wider.type == self.type:
+                break
+            bad: dict[int, str] = {}
+            build_array(candidates, wider.type, bad.setdefault)
+            if not bad:
+                return Widening(wider, indexes[0], misfits[indexes[0]])
+            # A new field is not what is wrong with these.
+            misfits.update({indexes[position]: reason for position, reason in bad.items()})
+            indexes = [index for position, index in enumerate(indexes) if position not in bad]
+        return None
