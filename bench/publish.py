@@ -36,9 +36,10 @@ BROKER_SMOKE = "--seconds 0.3 --warm-up-max 0 --scale 0.05"
 PARTS = {
     "broker": Part(
         "compare.py --line '100 B, java, acks=all' --line '1000 B, librdkafka, acks=all' "
-        "--line 'consume 1000 B, librdkafka' --line 'one by one' --line start --warm-up-max 15",
+        "--line 'consume 1000 B, librdkafka' --line 'one by one' --warm-up-max 15",
         BROKER_SMOKE,
     ),
+    "start": Part("compare.py --line start", BROKER_SMOKE),
     "partitions": Part("compare.py --line partitions --warm-up-max 15", BROKER_SMOKE),
     "shares": Part("shares.py --warm-up-max 90", "--seconds 0.3 --warm-up 0 --warm-up-max 0 --records 3000000"),
     "sql": Part(

@@ -51,13 +51,22 @@ def summary(parts: Mapping[str, Results]) -> str:
             "does not. An Ottla broker serves all requests on one core."
         ),
     ]
-    if "broker" in parts:
-        latency = [(f"produce a single record: {p} ms", sections.ONE_BY_ONE, f"{p}_ms") for p in ("p50", "p99")]
-        blocks.append(sections.defaults_table(parts["broker"], *latency))
+    if rows := list(_defaults(parts)):
+        blocks.append(table(sections.DEFAULTS_HEADER, rows))
     if rows := list(_ranges(parts)):
         blocks.append(table(["records per second", "weakest case", "strongest case"], rows))
     blocks.append("[Performance](docs/performance.md) has all figures, with their commands and method.")
     return "\n\n".join(blocks)
+
+
+def _defaults(parts: Mapping[str, Results]) -> Iterator[list[str]]:
+    if "start" in parts:
+        yield from sections.start_rows(parts["start"])
+    if "broker" in parts:
+        yield sections.consume_row(parts["broker"])
+        single = Workload(parts["broker"], sections.ONE_BY_ONE)
+        for rank in ("p50", "p99"):
+            yield sections.defaults_row(f"produce a single record: {rank} ms", single, f"{rank}_ms")
 
 
 def _ranges(parts: Mapping[str, Results]) -> Iterator[list[str]]:

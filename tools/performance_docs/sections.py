@@ -40,6 +40,7 @@ PAIRINGS = {
     "both flush": ("ottla-default", "apache-sync"),
     "neither flushes": ("ottla-never", "apache"),
 }
+DEFAULTS_HEADER = ["one broker, default settings", "Ottla", "Kafka", "ratio"]
 EQUAL_DURABILITY = ("both flush", "neither flushes")
 
 
@@ -61,23 +62,30 @@ def _broker(results: Results) -> Iterator[str]:
     single = Workload(results, ONE_BY_ONE)
     rows += [_broker_row(f"single record: {rank} ms", single, f"{rank}_ms") for rank in ("p50", "p99")]
     yield table(["produce", *BROKERS.values(), *PAIRINGS], rows)
-    yield defaults_table(results)
+    yield table(DEFAULTS_HEADER, [consume_row(results)])
     yield conditions(results)
 
 
-def defaults_table(results: Results, *more: tuple[str, str, str]) -> str:
-    """Return the figures of both brokers at their defaults. A row is a label, a workload and a metric."""
-    rows = []
-    for label, name, metric in (
-        ("start to the first acknowledged record: seconds", "start", "seconds"),
-        ("idle memory: MB", "start", "idle_mb"),
-        ("consume, librdkafka, 1 KB: records/s", CONSUME, RATE),
-        *more,
-    ):
-        load = Workload(results, name)
-        ratio = times(load.ratio(metric, *PAIRINGS["defaults"]), lower_is_better=metric != RATE)
-        rows.append([label, *(load.figure(metric, broker) for broker in PAIRINGS["defaults"]), ratio])
-    return table(["one broker, default settings", "Ottla", "Kafka", "ratio"], rows)
+def _start(results: Results) -> Iterator[str]:
+    yield table(DEFAULTS_HEADER, start_rows(results))
+
+
+def start_rows(results: Results) -> list[list[str]]:
+    start = Workload(results, "start")
+    return [
+        defaults_row("start to the first acknowledged record: seconds", start, "seconds"),
+        defaults_row("idle memory: MB", start, "idle_mb"),
+    ]
+
+
+def consume_row(results: Results) -> list[str]:
+    return defaults_row("consume, librdkafka, 1 KB: records/s", Workload(results, CONSUME), RATE)
+
+
+def defaults_row(label: str, load: Workload, metric: str) -> list[str]:
+    """Return the figures of both brokers at their defaults, for `DEFAULTS_HEADER`."""
+    ratio = times(load.ratio(metric, *PAIRINGS["defaults"]), lower_is_better=metric != RATE)
+    return [label, *(load.figure(metric, broker) for broker in PAIRINGS["defaults"]), ratio]
 
 
 def _partitions(results: Results) -> Iterator[str]:
@@ -109,8 +117,7 @@ def _broker_row(label: str, load: Workload, metric: str) -> list[str]:
 def _sql(results: Results) -> Iterator[str]:
     yield (
         "Queries read JSON, and commit every second. Ottla runs exactly once, with its state on disk. Flink runs at "
-        "least once, with one slot and its state on a heap of 1 GB. All output is verified. The engines run one "
-        "after the other, so a ratio includes any drift in the machine's speed."
+        "least once, with one slot and its state on a heap of 1 GB. All output is verified."
     )
     yield _engines(workloads(results, QUERIES), "flink", "Flink")
     yield conditions(results)
@@ -199,7 +206,8 @@ def _command(results: Results) -> Iterator[str]:
 
 
 SECTIONS = {
-    "broker": Section("One broker", "throughput, latency, start and memory, compared with Apache Kafka", _broker),
+    "start": Section("Start", "start and idle memory, compared with Apache Kafka", _start),
+    "broker": Section("One broker", "throughput and latency, compared with Apache Kafka", _broker),
     "partitions": Section("Many partitions", "producing to many partitions", _partitions),
     "shares": Section("Share groups", "share groups, compared with Apache Kafka", _shares),
     "failover": Section("Three brokers", "the failover of a partition's leader", _failover),
