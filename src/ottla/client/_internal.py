@@ -29,7 +29,8 @@ _MODULES: Final = {
         "client_arguments",
         "client_options",
     ),
-    "ottla.client._consumer.consumer": ("set_idle", "skipped_offsets"),
+    "ottla.client._consumer.consumer": ("next_fetched", "set_idle", "skipped_offsets", "topic_id_of"),
+    "ottla.client._consumer.decode": ("Fetched", "iter_batches"),
     "ottla.client._group.consumer_protocol": ("decode_assignment_user_data",),
     "ottla.client._probe.probe": ("ClusterProbe", "ClusterSnapshot"),
     "ottla.client._probe.timestamps": ("Position",),
@@ -58,7 +59,8 @@ if TYPE_CHECKING:
         client_arguments,
         client_options,
     )
-    from ottla.client._consumer.consumer import set_idle, skipped_offsets
+    from ottla.client._consumer.consumer import next_fetched, set_idle, skipped_offsets, topic_id_of
+    from ottla.client._consumer.decode import Fetched, iter_batches
     from ottla.client._group.consumer_protocol import decode_assignment_user_data
     from ottla.client._probe.probe import ClusterProbe, ClusterSnapshot
     from ottla.client._probe.timestamps import Position

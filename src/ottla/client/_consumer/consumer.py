@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from ottla.client._cluster.cluster import Cluster, RecoveryStrategy
 from ottla.client._config.validation import check_consumer_options
-from ottla.client._consumer.decode import ConsumerRecord, RecordBatch, record_maker
+from ottla.client._consumer.decode import ConsumerRecord, Fetched, RecordBatch, record_maker
 from ottla.client._consumer.delivered_records import DeliveredRecords
 from ottla.client._consumer.fetch_session import FetchSettings
 from ottla.client._consumer.fetcher import Fetcher
@@ -30,7 +30,7 @@ from ottla.client._errors import UnknownTopicError
 from ottla.client._group.assignment import GroupSettings, RebalanceListener, group_settings, logger
 from ottla.client._group.assignors import Assignor, assignor_named
 from ottla.client._serde import Deserializer, KeyT, ValueT, deserialize_function
-from ottla.model import TopicPartition
+from ottla.model import TopicPartition, Uuid
 from ottla.wire.errors import KafkaError
 
 if TYPE_CHECKING:
@@ -648,3 +648,14 @@ def set_idle(consumer: "Consumer[Any, Any]", *, is_idle: bool) -> None:
 def skipped_offsets(consumer: "Consumer[Any, Any]") -> Mapping[str, int]:
     """Return by topic how many offsets a started consumer has skipped because its next records had been deleted."""
     return consumer._fetcher.skipped_offsets  # noqa: SLF001 - not part of the public interface
+
+
+async def next_fetched(consumer: "Consumer[Any, Any]", seconds: float) -> Fetched | None:
+    """Return the next fetched bytes, for a caller that opens the batches and tracks the positions itself."""
+    piece = await consumer._fetcher.next(seconds)  # noqa: SLF001 - not public
+    return None if piece is None else piece[1]
+
+
+def topic_id_of(consumer: "Consumer[Any, Any]", topic: str) -> Uuid:
+    """Return the id by which a started consumer fetches a topic; zero if it is not known."""
+    return consumer._fetcher.topic_id_of(topic)  # noqa: SLF001 - not public
