@@ -17,3 +17,30 @@ class BadRecordError(AnalyticsError):
 
     def __str__(self) -> str:
         return f"topic {self.topic}, partition {self.partition}, offset {self.offset}: {self.reason}"
+
+
+class TopicChangedError(AnalyticsError):
+    """Records were removed while a statement needed them. A new statement can succeed."""
+
+    def __init__(self, topic: str, reason: str) -> None:
+        super().__init__(topic, reason)
+        self.topic = topic
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return f"topic {self.topic} changed during the statement: {self.reason}; run the statement again"
+
+
+class IncompleteHistoryError(AnalyticsError):
+    """Retention or compaction may have removed records that a topic had at the time of ``as_of``."""
+
+    def __init__(self, topic: str, reason: str) -> None:
+        super().__init__(topic, reason)
+        self.topic = topic
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return (
+            f"topic {self.topic} cannot be shown as it was: {self.reason}; "
+            "to query the records that remain, use partial_history=True (--partial-history)"
+        )

@@ -1,0 +1,204 @@
+"""Declares topics to DuckDB as views, so that its binder resolves all names.
+
+Declaring a view reads nothing. A topic is opened when the binder asks for its columns, whether the statement names it
+directly or through a view or macro, and not if a table, an alias or a common table expression merely has its name.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from difflib import get_close_matches
+from typing import Final
+
+import duckdb
+import pyarrow as pa
+
+from ottla.analytics.database import identifier, nodes, register
+from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.scans.latest import changes_schema, latest_query
+from ottla.analytics.scans.metadata import METADATA
+from ottla.analytics.scans.predicates import condition_of
+from ottla.analytics.scans.scan import Scan
+from ottla.analytics.scans.table import Table, open_table
+from ottla.analytics.settings import TableSettings
+from ottla.analytics.statement import Statement
+
+_LISTS_TABLES: Final = re.compile(r"\b(show|tables|information_schema|duckdb_|pg_|sqlite_)|^\W*desc\w*\W*$")
+_MISSING_TABLE: Final = re.compile(r'Table with name "?(.+?)"? does not exist')
+_UNQUOTED_TABLE: Final = re.compile(r"(?i)\b(?:from|join|describe|summarize)\s+(?:latest\.)?([\w.-]+)")
+
+
+class OutdatedViewError(AnalyticsError):
+    """A ``latest`` view was declared before its topic's columns were known. The session repeats the statement."""
+
+
+class Catalog:
+    """The views of one connection. They read the tables of ``statement``."""
+
+    def __init__(self, database: duckdb.DuckDBPyConnection, settings: TableSettings, statement: Statement) -> None:
+        self.database = database
+        self.settings = settings
+        self.statement = statement
+        self._names: dict[str, str] = {}
+        """The name of each topic's table."""
+        self._views: dict[str, tuple[TopicView, TopicView]] = {}
+        self._previous: dict[str, Table] = {}
+
+    def update(self, topics: Sequence[str]) -> None:
+        """Declare the topics that the statement may need. Declaring all would be slow in a large cluster."""
+        names = table_names(topics)
+        for topic in list(self._views):
+            if names.get(topic) != self._names[topic]:
+                for view in self._views.pop(topic):
+                    view.drop()
+        self._names = names
+        text = self.statement.text.lower()
+        lists_tables = _LISTS_TABLES.search(text) is not None
+        for topic in names:
+            if lists_tables or topic.lower() in text:
+                self._declare(topic)
+
+    def declare_missing(self, error: duckdb.Error) -> bool:
+        """Return True if the error was about a topic that a macro or an expression names, which is declared now."""
+        missing = _MISSING_TABLE.search(str(error))
+        for topic, name in self._names.items():
+            if missing and name.lower() == missing[1].lower() and topic not in self._views:
+                self._declare(topic)
+                return True
+        return False
+
+    def adapt_views(self) -> None:
+        """Adapt the views to the columns of the topics that the statement has opened."""
+        for topic in self.statement.tables:
+            for view in self._views.get(topic, ()):
+                if view.is_outdated():
+                    view.create()
+
+    def table(self, topic: str) -> Table:
+        """Return the statement's table of a topic, and open it if necessary."""
+        tables = self.statement.tables
+        if topic not in tables:
+            tables[topic] = open_table(self.statement.execution, topic, self.settings, self._previous.get(topic))
+            self._previous[topic] = tables[topic]
+        return tables[topic]
+
+    def explain(self, error: duckdb.Error) -> duckdb.Error:
+        """Return a more helpful error for a table that does not exist, and other errors as they are."""
+        missing = _MISSING_TABLE.search(str(error))
+        if missing is None or not isinstance(error, duckdb.CatalogException):
+            return self._with_quoting_hint(error)
+        name = missing[1]
+        twins = [table for topic, table in self._names.items() if topic.lower() == name.lower() and table != topic]
+        if twins:
+            choices = " or ".join(map(identifier, twins))
+            return duckdb.CatalogException(f"{name} is ambiguous, because SQL ignores case: write {choices}")
+        message = f"table {name} does not exist, and this user can see no topic of that name"
+        for similar in get_close_matches(name, self._names.values(), n=1):
+            message += f"; did you mean {identifier(similar)}?"
+        return self._with_quoting_hint(duckdb.CatalogException(message))
+
+    def close(self) -> None:
+        """Release the sources, whose references through DuckDB the garbage collector cannot follow."""
+        for views in self._views.values():
+            for view in views:
+                view.release()
+        self._views.clear()
+
+    def _with_quoting_hint(self, error: duckdb.Error) -> duckdb.Error:
+        if isinstance(error, duckdb.ParserException | duckdb.CatalogException | duckdb.BinderException):
+            for word in _UNQUOTED_TABLE.findall(self.statement.text):
+                if word in self._names and not word.isidentifier():
+                    return type(error)(f"{error}\nWrite the topic's name in double quotes: {identifier(word)}")
+        return error
+
+    def _declare(self, topic: str) -> None:
+        if topic not in self._views:
+            name = self._names[topic]
+            self._views[topic] = (TopicView(self, topic, name, latest=False), TopicView(self, topic, name, latest=True))
+        # Also if the views exist: DuckDB keeps their columns for its information schema.
+        for view in self._views[topic]:
+            view.create()
+
+
+class TopicView:
+    """The view ``public.NAME`` or ``latest.NAME``, and the ``database.Source`` that it reads."""
+
+    def __init__(self, catalog: Catalog, topic: str, name: str, *, latest: bool) -> None:
+        self._catalog = catalog
+        self._topic = topic
+        self._latest = latest
+        self._name = qualified(name, latest=latest)
+        self._handle = register(catalog.database, topic, self)
+        self._declared_query = ""
+
+    def create(self) -> None:
+        query = self._query()
+        self._catalog.database.execute(f"CREATE OR REPLACE VIEW {self._name} WITH (DEFER_BINDING) AS {query}")
+        self._declared_query = query
+
+    def drop(self) -> None:
+        self._catalog.database.execute(f"DROP VIEW IF EXISTS {self._name}")
+        self.release()
+
+    def release(self) -> None:
+        del self._handle
+
+    def is_outdated(self) -> bool:
+        return self._declared_query != self._query()
+
+    def schema(self) -> pa.Schema:
+        with self._catalog.statement.execution.recording_failure():
+            decoder = self._catalog.table(self._topic).decoder
+        return changes_schema(decoder) if self._latest else pa.schema([*decoder.schema, *METADATA])
+
+    def estimated_rows(self) -> int:
+        with self._catalog.statement.execution.recording_failure():
+            return sum(map(len, self._catalog.table(self._topic).snapshot.ranges.values()))
+
+    def accepts(self, predicate: nodes.Node) -> bool:
+        try:
+            condition_of(predicate)
+        except nodes.Untranslatable:
+            return False
+        return True
+
+    def scan(self, schema: pa.Schema, predicates: Sequence[nodes.Node]) -> Iterator[pa.RecordBatch]:
+        execution = self._catalog.statement.execution
+        with execution.recording_failure():
+            if self.is_outdated():
+                raise OutdatedViewError(self._name)
+            yield from Scan(
+                execution,
+                self._catalog.table(self._topic),
+                self._catalog.settings,
+                schema=schema,
+                conditions=[condition_of(predicate) for predicate in predicates],
+                changes=self._latest,
+            ).batches()
+
+    def _query(self) -> str:
+        if not self._latest:
+            return f"FROM {self._handle.name}"
+        table = self._catalog.statement.tables.get(self._topic)
+        return latest_query(self._topic, self._handle.name, None if table is None else table.decoder)
+
+
+def table_names(topics: Sequence[str]) -> dict[str, str]:
+    """Return the name of each topic's table.
+
+    DuckDB ignores case even in quotes. Topics that differ only in case get a suffix with the positions of their
+    capitals, which no topic can have: ``orders#`` and ``Orders#1``.
+    """
+    counts = Counter(topic.lower() for topic in topics)
+    names = {}
+    for topic in topics:
+        names[topic] = topic
+        if counts[topic.lower()] > 1:
+            capitals = [str(position) for position, letter in enumerate(topic, 1) if letter.isupper()]
+            names[topic] = f"{topic}#{','.join(capitals)}"
+    return names
+
+
+def qualified(name: str, *, latest: bool) -> str:
+    """Return the SQL for a topic's table, whichever database and schema are current."""
+    return f"memory.{'latest' if latest else 'public'}.{identifier(name)}"

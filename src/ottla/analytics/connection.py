@@ -1,0 +1,236 @@
+"""``connect``, and the connection that runs standard SQL over the topics of a cluster."""
+
+import threading
+import weakref
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import Any, Final, Literal, Self
+
+import duckdb
+from duckdb import StatementType
+
+from ottla.analytics.catalog import qualified, table_names
+from ottla.analytics.database import Column, Parameters, arrow_type, bind, columns_of, register_collection
+from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.result import Result
+from ottla.analytics.scans.execution import Progress
+from ottla.analytics.session import Session
+from ottla.analytics.settings import ClientSettings, TableSettings
+from ottla.analytics.statement import Statement
+from ottla.formats.registry.config import configured_url, split_config
+from ottla.formats.registry_client import RegistryClient
+from ottla.operations.positions import parse_time
+
+MEMORY_LIMIT: Final = "256MB"
+THREADS: Final = 2
+"""Each of DuckDB's threads needs memory, and the scans, which take most of the time, share one interpreter."""
+
+Values = Sequence[Any] | Mapping[str, Any] | None
+
+
+def connect(
+    bootstrap: str | Sequence[str],
+    *,
+    registry: str | RegistryClient | None = None,
+    as_of: datetime | str | None = None,
+    partial_history: bool = False,
+    bad_records: Literal["error", "skip"] = "error",
+    infer: Literal["sample", "all"] = "sample",
+    types: Mapping[str, Mapping[str, str]] | None = None,
+    memory_limit: str | None = None,
+    threads: int | None = None,
+    sandboxed: bool = False,
+    config: Mapping[str, Any] | None = None,
+    **client_settings: Any,
+) -> "Connection":
+    """Connect to a Kafka cluster, whose topics are the tables of the connection.
+
+    - ``registry``: the schema registry, if ``config`` does not name it.
+    - ``as_of``: hide the records with a later timestamp. A ``datetime`` with a time zone, or text such as ``-1h``.
+    - ``partial_history``: with ``as_of``, accept that retention or compaction has removed records.
+    - ``bad_records``: with ``skip``, records that do not fit are counted in ``Result.skipped``.
+    - ``infer``: whether the columns of JSON come from a sample, or from an additional pass over all records.
+    - ``types``: SQL types by topic and column, such as ``{"orders": {"price": "DECIMAL(12,2)"}}``.
+    - ``memory_limit``, ``threads``: for DuckDB, which spills to a temporary directory.
+    - ``sandboxed``: deny SQL the use of files, the network, extensions and settings.
+    - ``config``: client settings by Kafka's names. ``client_settings`` are arguments such as ``tls`` and ``sasl``.
+    """
+    if bad_records not in ("error", "skip"):
+        raise ValueError(f"bad_records={bad_records!r}: valid values are 'error' and 'skip'")
+    if infer not in ("sample", "all"):
+        raise ValueError(f"infer={infer!r}: valid values are 'sample' and 'all'")
+    if partial_history and as_of is None:
+        raise ValueError("partial_history requires as_of")
+    registry_config, client_config = split_config(config or {})
+    if not isinstance(registry, RegistryClient) and (registry is not None or configured_url(registry_config)):
+        registry = RegistryClient(registry, registry_config)
+    tables = TableSettings(
+        registry=registry,
+        as_of_ms=None if as_of is None else _milliseconds(as_of),
+        partial_history=partial_history,
+        skip_bad_records=bad_records == "skip",
+        infer_from_all=infer == "all",
+        types={
+            topic: {name: arrow_type(kind) for name, kind in columns.items()}
+            for topic, columns in (types or {}).items()
+        },
+    )
+    clients = ClientSettings(
+        config={"client.id": "ottla-analytics", **client_config, "bootstrap.servers": bootstrap},
+        options=client_settings,
+    )
+    session = Session(
+        clients,
+        tables,
+        memory_limit=MEMORY_LIMIT if memory_limit is None else memory_limit,
+        threads=THREADS if threads is None else threads,
+        sandboxed=sandboxed,
+    )
+    connection = Connection(session, clients, sandboxed=sandboxed)
+    if tables.types and (unknown := tables.types.keys() - connection.topics()):
+        connection.close()
+        raise AnalyticsError(f"types are given for topics that do not exist: {', '.join(sorted(unknown))}")
+    return connection
+
+
+class Connection:
+    """Runs one statement at a time. ``interrupt``, ``progress`` and ``close`` may be called from other threads."""
+
+    def __init__(self, session: Session, clients: ClientSettings, *, sandboxed: bool) -> None:
+        self.database = session.database
+        """The DuckDB connection, to add functions or to read its catalog. Only ``sql`` can read topics."""
+        self.registry = session.catalog.settings.registry
+        self.sandboxed = sandboxed
+        self._clients = clients
+        self._session = session
+        # The garbage collector can run in one of the threads that closing waits for.
+        self._finalizer = weakref.finalize(self, threading.Thread(target=session.close, daemon=True).start)
+        self._finalizer.atexit = False
+
+    def sql(self, text: str, parameters: Values = None) -> Result:
+        """Run the statements of a text, and return the result of the last, which takes the ``parameters``.
+
+        A query is bound and its offsets are fixed now. It runs when its result is read.
+        """
+        *earlier, last = self._parse(text)
+        skipped: Mapping[str, int] = {}
+        for parsed in earlier:
+            result = self._start(parsed, None, skipped)
+            for _ in result.batches(lossless=True):
+                pass
+            skipped = result.skipped
+        return self._start(last, parameters, skipped)
+
+    def describe(self, text: str, parameters: Values = None) -> list[Column]:
+        """Return the columns of one statement's result, without running it."""
+        statement = self._statement(text, parameters)
+        return self._session.run(statement, partial(self._describe, statement))
+
+    def topics(self) -> list[str]:
+        """Return the sorted names of the topics that the user may see."""
+        cluster = self._session.cluster
+        return cluster.portal.run(cluster.topics())
+
+    def columns(self, topic: str, latest: bool = False) -> list[Column]:
+        """Return the columns of a topic's table, or of ``latest.TOPIC``."""
+        name = table_names(self.topics()).get(topic, topic)
+        return self.describe(f"FROM {qualified(name, latest=latest)}")
+
+    def register(self, name: str, frame: object) -> None:
+        """Make a DataFrame or an Arrow table available as a table. It hides a topic of the same name."""
+        self._session.run(self._statement(""), lambda: self.database.register(name, frame))
+
+    def interrupt(self) -> None:
+        """Make the current statement raise ``duckdb.InterruptException``."""
+        self._session.interrupt()
+
+    def progress(self) -> Progress:
+        """Return the progress of the current or last statement."""
+        return self._session.catalog.statement.execution.progress
+
+    def close(self) -> None:
+        """End the current statement, disconnect, and delete the temporary files."""
+        self._finalizer.detach()
+        self._session.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _statement(self, text: str, parameters: Values = None) -> Statement:
+        return Statement(self._session.cluster, text, _copied(parameters))
+
+    def _parse(self, text: str) -> list[duckdb.Statement]:
+        script = self._statement(text)
+
+        def parse() -> list[duckdb.Statement]:
+            try:
+                return self.database.extract_statements(text)
+            except duckdb.ParserException:
+                # The names of the topics may explain the error.
+                self._declare_topics(script)
+                raise
+
+        statements = self._session.run(script, parse)
+        if not statements:
+            raise duckdb.ParserException("the text has no statement")
+        if any(parsed.type == StatementType.TRANSACTION for parsed in statements):
+            raise AnalyticsError("transactions are not supported: each statement reads up to its own end offsets")
+        return statements
+
+    def _start(self, parsed: duckdb.Statement, parameters: Values, skipped: Mapping[str, int]) -> Result:
+        statement = self._statement(parsed.query, parameters)
+
+        def start() -> list[Column]:
+            self._declare_topics(statement)
+            if parsed.type == StatementType.SELECT:
+                signature = bind(self.database, statement.text, values=statement.parameters)
+                if not signature.writes:
+                    return columns_of(signature)
+            return self._execute(statement)
+
+        return Result(self, self._session, statement, columns=self._session.run(statement, start), skipped=skipped)
+
+    def _describe(self, statement: Statement) -> list[Column]:
+        self._declare_topics(statement)
+        signature = bind(self.database, statement.text, values=statement.parameters)
+        if signature.deferred:
+            raise AnalyticsError("the columns of this statement depend on its parameters, or on the values of a PIVOT")
+        return columns_of(signature)
+
+    def _execute(self, statement: Statement) -> list[Column]:
+        """Run a statement that may have effects, and store its rows."""
+        output = self._session.submit(statement, "rows")
+        columns = columns_of(output)
+        if columns:
+            statement.stored_rows = register_collection(self.database, output)
+        else:
+            output.drain()
+        statement.verify()
+        return columns
+
+    def _declare_topics(self, statement: Statement) -> None:
+        self._session.catalog.update(statement.execution.request(self._session.cluster.topics()))
+
+
+def _copied(parameters: Values) -> Parameters:
+    if parameters is None:
+        return None
+    if isinstance(parameters, str | bytes):
+        raise TypeError("parameters are a list or a dictionary of values")
+    return dict(parameters) if isinstance(parameters, Mapping) else list(parameters)
+
+
+def _milliseconds(as_of: datetime | str) -> int:
+    if isinstance(as_of, str):
+        time_ms = parse_time(as_of)
+    elif as_of.tzinfo is None:
+        raise ValueError("as_of needs a time zone")
+    else:
+        time_ms = (as_of - datetime.fromtimestamp(0, UTC)) // timedelta(milliseconds=1)
+    if time_ms < 0:
+        raise ValueError("as_of is before 1970")
+    return time_ms

@@ -1,0 +1,80 @@
+"""Converts results to DataFrames without changing a value."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import pyarrow as pa
+from duckdb.sqltypes import DuckDBPyType
+
+from ottla.analytics.database import Column
+from ottla.analytics.errors import AnalyticsError
+
+if TYPE_CHECKING:
+    import pandas
+    import polars
+
+
+def check_exact(batch: pa.RecordBatch, columns: Sequence[Column]) -> None:
+    """Raise ``AnalyticsError`` where DuckDB's conversion to Arrow's standard types has changed a value."""
+    for column, values in zip(columns, batch.columns, strict=True):
+        kinds = _kinds(column.type)
+        is_exact = kinds.isdisjoint(("time with time zone", "bit", "uhugeint"))
+        if "hugeint" in kinds:
+            try:
+                values.validate(full=True)
+            except pa.ArrowInvalid:
+                is_exact = False
+        if not is_exact:
+            raise AnalyticsError(f"Arrow cannot hold the {column.type} of column {column.name}; cast it to VARCHAR")
+
+
+def to_pandas(table: pa.Table, columns: Sequence[Column]) -> "pandas.DataFrame":
+    import pandas  # noqa: PLC0415 - not part of the extra
+
+    series = {}
+    for index, values in enumerate(_with_integer_sums(table, columns).columns):
+        if pa.types.is_nested(values.type):
+            # In NumPy's arrays, integers beside a NULL would become floats.
+            series[index] = pandas.Series(values.to_pylist(maps_as_pydicts="strict"), dtype=object)
+        elif values.null_count and (pa.types.is_integer(values.type) or pa.types.is_boolean(values.type)):
+            name = str(values.type).replace("uint", "UInt").replace("int", "Int").replace("bool", "boolean")
+            series[index] = values.to_pandas(types_mapper={values.type: pandas.api.types.pandas_dtype(name)}.get)
+        else:
+            series[index] = values.to_pandas(date_as_object=False)
+    return pandas.DataFrame(series).set_axis(_unique(table.column_names), axis="columns")
+
+
+def to_polars(table: pa.Table, columns: Sequence[Column]) -> "polars.DataFrame":
+    import polars  # noqa: PLC0415 - not part of the extra
+
+    return polars.DataFrame(_with_integer_sums(table, columns).rename_columns(_unique(table.column_names)))
+
+
+def _kinds(kind: DuckDBPyType) -> set[str]:
+    """Return the ids of a type and of all types in it."""
+    if kind.id not in ("list", "array", "struct", "map", "union"):
+        return {kind.id}
+    return {name for _, child in kind.children if isinstance(child, DuckDBPyType) for name in _kinds(child)}
+
+
+def _with_integer_sums(table: pa.Table, columns: Sequence[Column]) -> pa.Table:
+    """Convert HUGEINT, the type of a sum of integers, from decimals to 64-bit integers if all values fit."""
+    for index, column in enumerate(columns):
+        if column.type.id == "hugeint":
+            with suppress(pa.ArrowInvalid):
+                table = table.set_column(index, column.name, table.column(index).cast(pa.int64()))
+    return table
+
+
+def _unique(names: Sequence[str]) -> list[str]:
+    """Number repeated names, as DuckDB does for DataFrames: ``id``, ``id_1``."""
+    unique: list[str] = []
+    for name in names:
+        candidate = name
+        number = 0
+        while candidate in unique or (number and candidate in names):
+            number += 1
+            candidate = f"{name}_{number}"
+        unique.append(candidate)
+    return unique

@@ -1,0 +1,175 @@
+"""The result of a statement, as rows, Arrow batches or a DataFrame."""
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterator, Mapping
+from itertools import chain, islice
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
+
+import pyarrow as pa
+
+from ottla.analytics import frames
+from ottla.analytics.database import Column, Output, columns_of
+from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.session import BATCH_ROWS, Session
+from ottla.analytics.statement import Statement
+
+if TYPE_CHECKING:
+    import pandas
+    import polars
+
+    from ottla.analytics.connection import Connection
+
+T = TypeVar("T")
+Row = tuple[Any, ...]
+
+
+class Result:
+    """The rows of a statement. A query runs when they are requested, each time over the same offsets.
+
+    ``fetchone``, ``fetchall`` and iteration share one position. The other methods return all rows. A result that is
+    partly read ends with the connection's next statement, and then raises ``AnalyticsError``.
+    """
+
+    def __init__(
+        self,
+        connection: "Connection",
+        session: Session,
+        statement: Statement,
+        *,
+        columns: list[Column],
+        skipped: Mapping[str, int],
+    ) -> None:
+        self.connection = connection
+        self.columns = columns
+        """Empty for a statement without rows. Records can widen the columns until the first rows are returned."""
+        self._session = session
+        self._statement = statement
+        self._skipped_earlier = Counter(skipped)
+        self._rows: Iterator[Row] | None = None
+        self._is_closed = False
+
+    @property
+    def skipped(self) -> dict[str, int]:
+        """The number of bad records that the statements of the text have skipped so far, by topic."""
+        return dict(self._skipped_earlier + self._statement.execution.skipped())
+
+    def fetchone(self) -> Row | None:
+        """Return the next row, or None after the last."""
+        return next(iter(self), None)
+
+    def fetchall(self) -> list[Row]:
+        """Return the remaining rows."""
+        if self._rows is not None or not self.columns:
+            return list(self)
+        rows = self._session.run(self._statement, lambda: list(chain.from_iterable(self._pages())))
+        self._rows = iter(())
+        return rows
+
+    def __iter__(self) -> Iterator[Row]:
+        if self._rows is None:
+            self._rows = _Rows(_Stream(self._session, self._statement, self._pages)) if self.columns else iter(())
+        return self._rows
+
+    def batches(self, *, lossless: bool = False) -> pa.RecordBatchReader:
+        """Stream the rows. With ``lossless``, types that Arrow lacks are DuckDB's extension types."""
+        if not self.columns:
+            return pa.table({}).to_reader()
+        stream = _Stream(self._session, self._statement, lambda: self._batches(lossless=lossless))
+        return pa.RecordBatchReader.from_batches(stream.ready[0].schema, filter(len, stream))
+
+    def arrow(self) -> pa.Table:
+        """Return all rows as an Arrow table."""
+        if not self.columns:
+            return pa.table({})
+        return self._session.run(self._statement, lambda: pa.Table.from_batches(self._batches(lossless=False)))
+
+    def df(self) -> "pandas.DataFrame":
+        """Return all rows for pandas. Decimals are ``Decimal`` objects, and integers with NULL have nullable types."""
+        return frames.to_pandas(self.arrow(), self.columns)
+
+    def pl(self) -> "polars.DataFrame":
+        """Return all rows for Polars."""
+        return frames.to_polars(self.arrow(), self.columns)
+
+    def close(self) -> None:
+        """Stop reading."""
+        self._is_closed = True
+        self._session.finish(self._statement)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        if not self.columns:
+            return "<Result without rows>"
+        columns = ", ".join(f"{column.name} {column.type}" for column in self.columns)
+        return f"<Result ({columns}): read it with df(), pl(), arrow() or fetchall()>"
+
+    def _pages(self) -> Iterator[list[Row]]:
+        output = self._submit("rows")
+        while rows := output.fetchmany(BATCH_ROWS):
+            yield rows
+        self._statement.verify()
+
+    def _batches(self, *, lossless: bool) -> Iterator[pa.RecordBatch]:
+        """Yield at least one batch, so that an empty result has a schema."""
+        self._session.database.execute(f"SET arrow_lossless_conversion = {lossless}")
+        reader = self._session.outputs.enter_context(self._submit("stream").arrow_reader())
+        is_empty = True
+        for batch in reader:
+            if not lossless:
+                frames.check_exact(batch, self.columns)
+            is_empty = False
+            yield batch
+        self._statement.verify()
+        if is_empty:
+            yield pa.RecordBatch.from_arrays([pa.nulls(0, kind) for kind in reader.schema.types], schema=reader.schema)
+
+    def _submit(self, form: Literal["rows", "stream"]) -> Output:
+        if self._is_closed:
+            raise AnalyticsError("the result is closed")
+        output = self._session.submit(self._statement, form)
+        self.columns = columns_of(output)
+        return output
+
+
+class _Stream(Iterator[T]):
+    """The parts of a run's result. Unlike a generator it raises again after an error, instead of seeming complete.
+
+    It begins with two parts, so that a short result is finished and verified before any of it is returned.
+    """
+
+    def __init__(self, session: Session, statement: Statement, open_parts: Callable[[], Iterator[T]]) -> None:
+        self._session = session
+        self._open_parts = open_parts
+        self.ready = session.run(statement, self._begin, keep_open=True)
+        self._is_finished = len(self.ready) < 2
+
+    def __next__(self) -> T:
+        if not self.ready and not self._is_finished:
+            self.ready = self._session.resume(self._run_number, lambda: list(islice(self._parts, 1)))
+            self._is_finished = not self.ready
+        if not self.ready:
+            raise StopIteration
+        return self.ready.pop(0)
+
+    def _begin(self) -> list[T]:
+        self._run_number = self._session.run_number
+        self._parts = self._open_parts()
+        return list(islice(self._parts, 2))
+
+
+class _Rows(Iterator[Row]):
+    """The rows of pages. ``itertools.chain`` would seem complete after an error."""
+
+    def __init__(self, pages: Iterator[list[Row]]) -> None:
+        self._pages = pages
+        self._page: deque[Row] = deque()
+
+    def __next__(self) -> Row:
+        if not self._page:
+            self._page.extend(next(self._pages))
+        return self._page.popleft()

@@ -1,0 +1,143 @@
+"""Conditions on ``_partition``, ``_offset`` and ``_timestamp``: the bounds that they imply, and the rows that match.
+
+A scan takes over only comparisons of these columns with constants, joined by AND and OR. They compare integers, on
+which Arrow and DuckDB cannot disagree. DuckDB evaluates all other conditions itself.
+"""
+
+from collections.abc import Sequence
+from functools import reduce
+from typing import Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from msgspec import Struct
+
+from ottla.analytics.database import nodes
+from ottla.analytics.scans.metadata import OFFSET, PARTITION, POSITIONS, TIMESTAMP
+
+_END: Final = 2**63
+_DEPTH_MAX: Final = 100
+"""Deeper conditions are left to DuckDB, which has no recursion limit."""
+_COMPARISONS: Final = frozenset(("=", "!=", "<", "<=", ">", ">="))
+
+
+class Between(Struct, frozen=True, kw_only=True):
+    """``start <= column < stop``. Timestamps are in milliseconds."""
+
+    column: str
+    start: int = -_END
+    stop: int = _END
+
+
+class OneOf(Struct, frozen=True, kw_only=True):
+    column: str
+    values: frozenset[int]
+
+
+class And(Struct, frozen=True, kw_only=True):
+    terms: "Sequence[Condition]"
+
+
+class Or(Struct, frozen=True, kw_only=True):
+    terms: "Sequence[Condition]"
+
+
+Condition = Between | OneOf | And | Or
+
+
+class Bounds(Struct, frozen=True, kw_only=True):
+    """Limits that all matching records of a partition are within. An upper limit of time would exclude no offset."""
+
+    start: int = 0
+    stop: int = _END
+    since_ms: int = 0
+
+
+def condition_of(node: nodes.Node, depth: int = 0) -> Condition:
+    """Translate a predicate of DuckDB. Raises ``nodes.Untranslatable``."""
+    match node:
+        case nodes.Binary(op="AND" | "OR") if depth < _DEPTH_MAX:
+            terms = [condition_of(node.left, depth + 1), condition_of(node.right, depth + 1)]
+            return And(terms=terms) if node.op == "AND" else Or(terms=terms)
+        case nodes.Binary(left=nodes.Col(parts=[column])) if column in POSITIONS.names and node.op in _COMPARISONS:
+            return _comparison(node.op, _equal_to(column, node.right))
+        case nodes.In(operand=nodes.Col(parts=[column])) if column in POSITIONS.names:
+            points = [_equal_to(column, value) for value in node.values]
+            return OneOf(column=column, values=frozenset(point.start for point in points if point.start < point.stop))
+    raise nodes.Untranslatable(node)
+
+
+def bounds_of(condition: Condition, partition: int) -> Bounds | None:
+    """Return the bounds of a condition in a partition, or None if no record there can match."""
+    match condition:
+        case Between(column=PARTITION.name):
+            return Bounds() if condition.start <= partition < condition.stop else None
+        case Between(column=OFFSET.name):
+            return Bounds(start=condition.start, stop=condition.stop)
+        case Between():
+            return Bounds(since_ms=condition.start)
+        case OneOf(column=column):
+            points = [Between(column=column, start=value, stop=value + 1) for value in condition.values]
+            return bounds_of(Or(terms=points), partition)
+        case And():
+            return reduce(_intersection, (bounds_of(term, partition) for term in condition.terms))
+        case Or():
+            return reduce(_hull, (bounds_of(term, partition) for term in condition.terms), None)
+
+
+def matches(condition: Condition, positions: pa.RecordBatch) -> pa.BooleanArray:
+    """Return for each row whether it satisfies a condition. Without NOT, a comparison with NULL can count as false."""
+    match condition:
+        case Between():
+            if condition.start >= condition.stop:
+                return pa.repeat(False, len(positions))
+            values = positions[condition.column].cast(pa.int64())
+            inside = pc.and_(pc.greater_equal(values, condition.start), pc.less_equal(values, condition.stop - 1))
+            return inside.fill_null(False)
+        case OneOf():
+            return pc.is_in(positions[condition.column].cast(pa.int64()), pa.array(condition.values, pa.int64()))
+        case And():
+            return reduce(pc.and_, (matches(term, positions) for term in condition.terms))
+        case Or():
+            return reduce(pc.or_, (matches(term, positions) for term in condition.terms))
+
+
+def _equal_to(column: str, constant: nodes.Node) -> Between:
+    """Return the values that equal a constant: none for a time between two milliseconds."""
+    if not isinstance(constant, nodes.Lit) or not isinstance(constant.value, int):
+        raise nodes.Untranslatable(constant)
+    # DuckDB's timestamps are in microseconds.
+    floor, fraction = divmod(constant.value, 1000 if column == TIMESTAMP.name else 1)
+    return Between(column=column, start=floor + 1 if fraction else floor, stop=floor + 1)
+
+
+def _comparison(operator: str, equal: Between) -> Condition:
+    match operator:
+        case "=":
+            return equal
+        case "<":
+            return Between(column=equal.column, stop=equal.start)
+        case "<=":
+            return Between(column=equal.column, stop=equal.stop)
+        case ">":
+            return Between(column=equal.column, start=equal.stop)
+        case ">=":
+            return Between(column=equal.column, start=equal.start)
+        case _:
+            return Or(terms=[_comparison("<", equal), _comparison(">", equal)])
+
+
+def _intersection(left: Bounds | None, right: Bounds | None) -> Bounds | None:
+    if left is None or right is None:
+        return None
+    return Bounds(
+        start=max(left.start, right.start), stop=min(left.stop, right.stop), since_ms=max(left.since_ms, right.since_ms)
+    )
+
+
+def _hull(left: Bounds | None, right: Bounds | None) -> Bounds | None:
+    if left is None or right is None:
+        return left or right
+    return Bounds(
+        start=min(left.start, right.start), stop=max(left.stop, right.stop), since_ms=min(left.since_ms, right.since_ms)
+    )

@@ -1,0 +1,115 @@
+"""One pass over a topic: fetches the planned offsets, and yields the requested columns of the matching records."""
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache
+from typing import Final
+
+import pyarrow as pa
+
+from ottla.analytics.decoding import WiderColumnsError
+from ottla.analytics.errors import BadRecordError, IncompleteHistoryError
+from ottla.analytics.scans import latest
+from ottla.analytics.scans.execution import Execution
+from ottla.analytics.scans.metadata import HEADERS, OFFSET, PARTITION, TIMESTAMP, headers_of, positions_of
+from ottla.analytics.scans.planning import Plan, plan_scan
+from ottla.analytics.scans.predicates import And, Between, Condition, matches
+from ottla.analytics.scans.reader import Reader
+from ottla.analytics.scans.table import Table
+from ottla.analytics.settings import TableSettings
+from ottla.client import RecordBatch
+
+QUICK_WIDENINGS_MAX: Final = 2
+"""After so many restarts for one record each, a scan looks at all its records before the next restart."""
+
+OnBad = Callable[[BadRecordError], None]
+
+
+class Scan:
+    """Reads the rows of a table, or with ``changes`` the input of its ``latest`` view."""
+
+    def __init__(
+        self,
+        execution: Execution,
+        table: Table,
+        settings: TableSettings,
+        *,
+        schema: pa.Schema,
+        conditions: Sequence[Condition],
+        changes: bool,
+    ) -> None:
+        self._execution = execution
+        self._table = table
+        self._decoder = table.decoder
+        self._settings = settings
+        self._schema = schema
+        self._changes = changes
+        if settings.as_of_ms is not None:
+            conditions = [*conditions, Between(column=TIMESTAMP.name, stop=settings.as_of_ms + 1)]
+        self._condition = And(terms=conditions) if conditions else None
+
+    def batches(self) -> Iterator[pa.RecordBatch]:
+        snapshot = self._table.snapshot
+        history_ms = None if self._settings.partial_history else self._settings.as_of_ms
+        plan = self._execution.request(plan_scan(self._execution.cluster, snapshot, self._condition, history_ms))
+        reader = Reader(self._execution, snapshot, plan.ranges)
+        self._table.readers.append(reader)
+        chunks = reader.chunks()
+        try:
+            for chunk in chunks:
+                self._check_history(plan, reader)
+                rows = self._rows(chunk)
+                if rows is not None:
+                    yield rows
+        except WiderColumnsError as error:
+            if self._table.widenings >= QUICK_WIDENINGS_MAX:
+                for chunk in chunks:
+                    error.decoder = error.decoder.widened(chunk)
+            raise
+        self._check_history(plan, reader)
+
+    def _check_history(self, plan: Plan, reader: Reader) -> None:
+        for partition in plan.gapless & reader.coverage.keys():
+            if reader.coverage[partition].is_compacted:
+                reason = f"compaction may have replaced records of partition {partition} with later ones"
+                raise IncompleteHistoryError(self._table.snapshot.topic, reason)
+
+    def _rows(self, chunk: Sequence[RecordBatch]) -> pa.RecordBatch | None:
+        metadata = positions_of(chunk)
+        selected = None if self._condition is None else matches(self._condition, metadata)
+        if selected is not None and not selected.true_count:
+            return None
+        on_bad = self._bad_record_handler(metadata if selected is None else metadata.filter(selected))
+        decoded = self._decoder.decode(chunk, self._decoded_names(), on_bad, latest=self._changes)
+        if HEADERS.name in self._schema.names:
+            metadata = metadata.append_column(HEADERS, headers_of(chunk))
+        if decoded.kept is not None:
+            metadata = metadata.filter(decoded.kept)
+            selected = None if selected is None else selected.filter(decoded.kept)
+        columns = dict(zip(metadata.schema.names, metadata.columns, strict=True)) | decoded.columns
+        if self._changes:
+            columns |= latest.change_columns(self._decoder, decoded)
+            for partition, offset in _places(metadata.filter(latest.keyless(decoded))):
+                on_bad(BadRecordError(self._table.snapshot.topic, partition, offset, latest.NO_KEY))
+        rows = pa.RecordBatch.from_arrays([columns[name] for name in self._schema.names], schema=self._schema)
+        return rows if selected is None else rows.filter(selected)
+
+    def _decoded_names(self) -> list[str]:
+        schema = self._decoder.latest_schema if self._changes else self._decoder.schema
+        return [name for name in self._schema.names if name in schema.names]
+
+    def _bad_record_handler(self, selected: pa.RecordBatch) -> OnBad:
+        """Return a handler that ignores the records outside the conditions, as if they had not been fetched."""
+        places = cache(lambda: set(_places(selected)))
+
+        def on_bad(error: BadRecordError) -> None:
+            if (error.partition, error.offset) not in places():
+                return
+            if not self._settings.skip_bad_records:
+                raise error
+            self._execution.record_skipped(error)
+
+        return on_bad
+
+
+def _places(metadata: pa.RecordBatch) -> Iterator[tuple[int, int]]:
+    return zip(metadata[PARTITION.name].to_pylist(), metadata[OFFSET.name].to_pylist(), strict=True)

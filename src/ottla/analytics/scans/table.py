@@ -1,0 +1,80 @@
+"""A topic as one statement sees it: its offsets, its columns, and the scans that have read it."""
+
+from collections import defaultdict
+from typing import Final
+
+from ottla.analytics.decoding import TopicDecoder
+from ottla.analytics.errors import TopicChangedError
+from ottla.analytics.scans.cluster import Snapshot
+from ottla.analytics.scans.execution import Execution
+from ottla.analytics.scans.reader import Reader
+from ottla.analytics.settings import TableSettings
+from ottla.client import RecordBatch
+
+SAMPLE_RECORDS: Final = 1000
+"""The records that are sampled at each end of a topic."""
+SAMPLE_PARTITIONS_MAX: Final = 16
+SAMPLE_BYTES_MAX: Final = 8 * 1024 * 1024
+
+
+class Table:
+    """The state that all scans of a topic in one statement share."""
+
+    def __init__(self, snapshot: Snapshot, decoder: TopicDecoder) -> None:
+        self.snapshot = snapshot
+        self.decoder = decoder
+        self.widenings = 0
+        """How often a record has needed wider columns, and restarted the statement."""
+        self.readers: list[Reader] = []
+        """The readers of the statement's current run."""
+
+    def verify_scans_agree(self, execution: Execution) -> None:
+        """Raise ``TopicChangedError`` if compaction has removed records between two scans.
+
+        Records only disappear. So scans agree if they counted the same records in the same offsets, or else if each
+        count is still right.
+        """
+        by_partition = defaultdict(list)
+        for reader in self.readers:
+            for partition, coverage in reader.coverage.items():
+                by_partition[partition].append(coverage)
+        for partition, scans in by_partition.items():
+            counts = {(scan.offsets, scan.records) for scan in scans if scan.offsets}
+            if len(counts) < 2 or not any(scan.is_compacted for scan in scans):
+                continue
+            for offsets, records in counts:
+                if sum(map(len, Reader(execution, self.snapshot, {partition: offsets}).batches())) != records:
+                    raise TopicChangedError(self.snapshot.topic, "it was compacted between two scans")
+
+
+def open_table(execution: Execution, topic: str, settings: TableSettings, previous: Table | None) -> Table:
+    """Fix the offsets of a topic and find its columns, which include those of the ``previous`` statement."""
+    snapshot = execution.request(execution.cluster.snapshot(topic))
+    sample = _sample(execution, snapshot)
+    if previous is not None and previous.snapshot.topic_id == snapshot.topic_id:
+        decoder = previous.decoder.refreshed(sample)
+    else:
+        decoder = TopicDecoder.infer(topic, sample, settings.registry, settings.types.get(topic, {}))
+    if settings.infer_from_all:
+        for chunk in Reader(execution, snapshot, snapshot.ranges).chunks():
+            decoder = decoder.widened(chunk)
+    return Table(snapshot, decoder)
+
+
+def _sample(execution: Execution, snapshot: Snapshot) -> list[RecordBatch]:
+    """Return the first and the last records of some partitions, in an order that does not depend on the fetches."""
+    partitions = [partition for partition, offsets in snapshot.ranges.items() if offsets][:SAMPLE_PARTITIONS_MAX]
+    if not partitions:
+        return []
+    records = SAMPLE_RECORDS // len(partitions)
+    heads = {partition: snapshot.ranges[partition][:-records] for partition in partitions}
+    tails = {partition: snapshot.ranges[partition][-records:] for partition in partitions}
+    sample = []
+    for ranges in (heads, tails):
+        size = 0
+        for batch in Reader(execution, snapshot, ranges, sample_records=records).batches():
+            sample.append(batch)
+            size += len(batch.values.data)
+            if size >= SAMPLE_BYTES_MAX:
+                break
+    return sorted(sample, key=lambda batch: (batch.partition, batch.next_offset))

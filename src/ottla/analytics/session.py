@@ -1,0 +1,210 @@
+"""Runs statements in DuckDB, one at a time: restarts, errors, interruption and shutdown.
+
+DuckDB waits for its threads when it ends a query, and they may be waiting for a broker. So the execution is always
+cancelled first. For the same reason DuckDB never runs in the main thread, which has to be free to handle Ctrl-C.
+"""
+
+import atexit
+import os
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from contextlib import ExitStack, suppress
+from shutil import rmtree
+from tempfile import mkdtemp
+from typing import Final, Literal, TypeVar
+
+import duckdb
+
+from ottla.analytics.catalog import Catalog, OutdatedViewError
+from ottla.analytics.database import Output, open_database, submit
+from ottla.analytics.decoding import WiderColumnsError
+from ottla.analytics.errors import AnalyticsError, BadRecordError
+from ottla.analytics.scans.cluster import Cluster
+from ottla.analytics.scans.execution import CANCEL_CHECK_SECONDS
+from ottla.analytics.settings import ClientSettings, TableSettings
+from ottla.analytics.statement import Statement
+
+T = TypeVar("T")
+
+BATCH_ROWS: Final = 8192
+_WIDER_COLUMNS_ADVICE: Final = 'rows with the earlier columns were already returned, so use infer="all" (--infer all)'
+
+
+class Session:
+    """The database and the clients of a connection. ``interrupt`` and ``close`` may be called from any thread."""
+
+    def __init__(
+        self, clients: ClientSettings, tables: TableSettings, *, memory_limit: str, threads: int, sandboxed: bool
+    ) -> None:
+        with ExitStack() as resources:
+            directory = mkdtemp(prefix="ottla-query-")
+            resources.callback(rmtree, directory, ignore_errors=True)
+            self.database = open_database(
+                memory_limit=memory_limit, threads=threads, spill_directory=directory, sandboxed=sandboxed
+            )
+            resources.callback(self.database.close)
+            self.cluster = Cluster(clients)
+            resources.callback(self.cluster.close)
+            self._resources = resources.pop_all()
+        self.catalog = Catalog(self.database, tables, Statement(self.cluster, ""))
+        self.outputs = ExitStack()
+        """DuckDB's open results of the current run."""
+        self.run_number = 0
+        """Changes whenever a run ends."""
+        self._lock = threading.Lock()
+        self._is_closed = False
+        self._process = os.getpid()
+        # DuckDB's threads must not call into Python while the interpreter shuts down.
+        atexit.register(self.close)
+
+    def run(self, statement: Statement, action: Callable[[], T], *, keep_open: bool = False) -> T:
+        """End the current run, and begin one with ``action``. Repeat it if the statement's tables have to change."""
+
+        def attempts() -> T:
+            while True:
+                self._end_run()
+                self.catalog.statement = statement
+                statement.restart()
+                try:
+                    self.catalog.adapt_views()
+                    value = action()
+                except Exception as error:
+                    cause = self._fail(error)
+                    if self._can_repeat(cause):
+                        continue
+                    raise self._explained(cause) from cause.__cause__
+                if not keep_open:
+                    self._end_run()
+                return value
+
+        return self._exclusively(attempts)
+
+    def resume(self, run_number: int, action: Callable[[], T]) -> T:
+        """Continue a run that was kept open. It cannot be repeated, because the caller has some of its rows."""
+
+        def check_open() -> None:
+            if run_number != self.run_number:
+                raise AnalyticsError("the rest of this result is gone: it was closed, or another statement has run")
+
+        def step() -> T:
+            check_open()
+            try:
+                self.catalog.statement.execution.check_cancelled()
+                return action()
+            except Exception as error:
+                cause = self._fail(error)
+                raise self._explained(cause) from cause.__cause__
+
+        # The statement that holds the lock may be the caller, if the result was registered as a table.
+        check_open()
+        return self._exclusively(step)
+
+    def submit(self, statement: Statement, form: Literal["rows", "stream"]) -> Output:
+        """Start a statement in DuckDB, from an action of ``run``. Its output is open until the run ends."""
+        if statement.stored_rows is None:
+            output = submit(self.database, statement.text, statement.parameters, form, BATCH_ROWS)
+        else:
+            output = submit(self.database, f"FROM {statement.stored_rows.name}", None, form, BATCH_ROWS)
+        self.outputs.callback(_close, output)
+        return output
+
+    def finish(self, statement: Statement) -> None:
+        """End the run of a statement, if it is the current one."""
+        with self._lock:
+            if self.catalog.statement is statement:
+                self._end_run()
+
+    def interrupt(self) -> None:
+        self.catalog.statement.interrupt()
+        with suppress(duckdb.ConnectionException):
+            self.database.interrupt()
+
+    def close(self) -> None:
+        if self._process != os.getpid():
+            return
+        self._is_closed = True
+        while not self._lock.acquire(timeout=CANCEL_CHECK_SECONDS):
+            self.interrupt()
+        try:
+            with self._resources:
+                self._end_run()
+                self.catalog.close()
+        finally:
+            self._lock.release()
+            atexit.unregister(self.close)
+
+    def _end_run(self) -> None:
+        execution = self.catalog.statement.execution
+        execution.is_cancelled = True
+        self.run_number += 1
+        with execution.cleanup:
+            self.outputs.close()
+
+    def _fail(self, error: Exception) -> Exception:
+        """End the run after an error, and return its original cause."""
+        statement = self.catalog.statement
+        cause = statement.execution.failure or error
+        self._end_run()
+        if isinstance(cause, WiderColumnsError):
+            table = statement.tables[cause.topic]
+            table.decoder = cause.decoder
+            table.widenings += 1
+        return cause
+
+    def _can_repeat(self, error: Exception) -> bool:
+        if isinstance(error, duckdb.CatalogException):
+            return self.catalog.declare_missing(error)
+        return isinstance(error, WiderColumnsError | OutdatedViewError)
+
+    def _explained(self, error: Exception) -> Exception:
+        if isinstance(error, WiderColumnsError):
+            return BadRecordError(
+                error.topic, error.partition, error.offset, f"{error.reason}; {_WIDER_COLUMNS_ADVICE}"
+            )
+        if isinstance(error, duckdb.Error):
+            return self.catalog.explain(error)
+        return error
+
+    def _exclusively(self, action: Callable[[], T]) -> T:
+        self.cluster.portal.check_caller()
+
+        def locked() -> T:
+            with self._lock:
+                if self._is_closed:
+                    raise AnalyticsError("the connection is closed")
+                return action()
+
+        if threading.current_thread() is threading.main_thread():
+            return _in_thread(locked, self.interrupt)
+        return locked()
+
+
+def _close(output: Output) -> None:
+    # An output that was drained or converted has closed itself.
+    with suppress(duckdb.InvalidInputException):
+        output.close()
+
+
+def _in_thread(action: Callable[[], T], interrupt: Callable[[], None]) -> T:
+    """Run an action in a new thread. After Ctrl-C, call ``interrupt`` until the action has ended."""
+    future: Future[T] = Future()
+
+    def work() -> None:
+        if future.set_running_or_notify_cancel():
+            try:
+                future.set_result(action())
+            except BaseException as error:
+                future.set_exception(error)
+
+    try:
+        threading.Thread(target=work, name="analytics statement", daemon=True).start()
+        # With a timeout, because the signal may be delivered to another thread.
+        while not future.done():
+            wait([future], CANCEL_CHECK_SECONDS)
+    finally:
+        future.cancel()
+        while not future.done():
+            interrupt()
+            wait([future], CANCEL_CHECK_SECONDS)
+    return future.result()
