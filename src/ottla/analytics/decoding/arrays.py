@@ -12,8 +12,9 @@ from typing import Any
 
 import pyarrow as pa
 
-from ottla.analytics.decoding.columns import to_arrow, type_name
-from ottla.analytics.decoding.scalars import json_text, scalar_converter, vectorized
+from ottla.analytics.decoding.columns import STRING, to_arrow, type_name
+from ottla.analytics.decoding.scalars import json_text, scalar_converter
+from ottla.analytics.decoding.vectorized import vectorized
 from ottla.formats.types.model import DataType
 from ottla.formats.values.decimals import abbreviated
 from ottla.records.columns import has_null
@@ -86,15 +87,20 @@ def _map_array(values: Sequence[Any], column: DataType, reject: Reject, path: st
             reject(index, _reason(path, value, column))
     entries, offsets, reject_entry = _flatten(maps, reject)
     keys = build_array([key for key, _ in entries], column.key, reject_entry, f"{path}[]")
-    if keys.null_count:
-        # Arrow has no null keys, not even in rows that will be dropped.
-        for index, own in enumerate(pa.ListArray.from_arrays(offsets, keys)):
-            if own.values.null_count:
-                reject(index, _reason(path, values[index], column, "a key is null"))
-                maps[index] = None
+    # Arrow and DuckDB refuse such maps even in rows that will be dropped.
+    may_be_invalid = keys.null_count or column.key != STRING
+    if may_be_invalid and (invalid := _with_invalid_keys(offsets, keys)):
+        for index in invalid:
+            reject(index, _reason(path, values[index], column, "a key is null or repeated"))
+            maps[index] = None
         return _map_array(maps, column, reject, path)
     items = build_array([item for _, item in entries], column.item, reject_entry, f"{path}[]")
     return pa.MapArray.from_arrays(offsets, keys, items, mask=_null_mask(maps))
+
+
+def _with_invalid_keys(offsets: pa.Array, keys: pa.Array) -> list[int]:
+    by_map = (own.values for own in pa.ListArray.from_arrays(offsets, keys))
+    return [index for index, own in enumerate(by_map) if own.null_count or len(set(own)) < len(own)]
 
 
 def _flatten(lists: Sequence[Any], reject: Reject) -> tuple[list[Any], pa.Array, Reject]:

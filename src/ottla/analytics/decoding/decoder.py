@@ -3,12 +3,8 @@
 The whole of every record is checked, so the rows of a table do not depend on the columns that a statement selects.
 """
 
-from bisect import bisect_right
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
-from itertools import accumulate, chain
-from random import Random
 from typing import Any, Final
 
 import msgspec
@@ -19,18 +15,17 @@ from msgspec.structs import replace
 
 from ottla.analytics.decoding import changes
 from ottla.analytics.decoding.columns import KEY, VALUE, declared_type, to_arrow, value_columns
-from ottla.analytics.decoding.encodings import BINARY, TEXT, Serialized
+from ottla.analytics.decoding.encodings import BINARY, TEXT
 from ottla.analytics.decoding.json_rows import JsonRows
 from ottla.analytics.decoding.parts import PartDecoder, Reading, Widening
+from ottla.analytics.decoding.records import Records, Serialized
 from ottla.analytics.decoding.subjects import Subjects
 from ottla.analytics.decoding.writers import SCHEMALESS
 from ottla.analytics.errors import AnalyticsError, BadRecordError
 from ottla.client import RecordBatch
-from ottla.formats.framing import Headers
 from ottla.formats.registry_client import RegistryClient
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.types.model import DataType
-from ottla.records.columns import take
 
 _INFERRED_RECORDS: Final = 1000
 """Inference is slower than decoding, so it starts with about this many records of a sample."""
@@ -63,7 +58,7 @@ class Decoded(Struct, frozen=True, kw_only=True):
 
 
 class TopicDecoder:
-    """Immutable, and safe to share between threads. Methods may block on the registry, and raise its
+    """Its columns never change. Safe to share between threads. Methods may block on the registry, and raise its
     ``RegistryClientError``, or ``AnalyticsError``."""
 
     def __init__(self, key: PartDecoder, value: PartDecoder) -> None:
@@ -75,6 +70,8 @@ class TopicDecoder:
         self.latest_schema = _schema(key.type, self._row or value.type)
         self.may_be_unavailable = frozenset(changes.placeholder_fields(self._row) if self._row else ())
         """The columns of ``latest_schema`` that can have Debezium's placeholder."""
+        self._successor: TopicDecoder | None = None
+        """A decoder with the same columns that knows more, such as that a column of nulls has text."""
         self._json_rows: JsonRows | None = None
         if value.encoding is SCHEMALESS and value.declared is None:
             with suppress(ValueError):
@@ -103,22 +100,20 @@ class TopicDecoder:
 
     def refreshed(self, sample: Sequence[RecordBatch]) -> "TopicDecoder":
         """Return the decoder with the versions that the registry has now, widened for a new sample."""
-        # Schemas in Connect's envelope have no version numbers: the one that is seen first counts as the older.
-        batches = sorted(filter(None, sample), key=lambda batch: batch.timestamps[0])
-        records = _Records(batches)
-        key = self._key.widened(_thinned(records.keys))
-        value = self._value.widened(_thinned(records.values))
+        records = Records(sample)
+        key = self._key.widened(records.keys.thinned(_INFERRED_RECORDS))
+        value = self._value.widened(records.values.thinned(_INFERRED_RECORDS))
         # Without records, only the subjects can tell the columns. A topic of plain JSON never needs the registry.
-        if self._key.encoding is not None or not batches:
+        if self._key.encoding is not None or not records.count:
             key = key.with_current_versions()
         if self._value.encoding is not None or value.encoding is None:
             value = value.with_current_versions()
-        return self._with(key, value).widened(batches)
+        return self._with(key, value).widened(sample)
 
     def widened(self, batches: Sequence[RecordBatch]) -> "TopicDecoder":
         """Return the decoder that all valid records of the batches fit: this one if they already do."""
-        records = _Records(batches)
-        fits = self._json_rows is not None and self._json_rows.read(records.values.data, ()) is not None
+        records = Records(batches)
+        fits = self._json_rows is not None and self._json_rows.read(records.value_blocks(), ()) is not None
         return self._with(self._key.widened(records.keys), self._value if fits else self._value.widened(records.values))
 
     def decode(
@@ -133,12 +128,15 @@ class TopicDecoder:
 
         ``on_bad`` gets each record that does not fit, in order, and may raise. Raises ``WiderColumnsError``.
         """
-        records = _Records(batches)
+        if self._successor is not None:
+            return self._successor.decode(batches, columns, on_bad, latest=latest)
+        records = Records(batches)
         faults: dict[int, str] = {}
         outcome = self._read(records, columns, faults, latest=latest)
         if isinstance(outcome, Widening):
             wider = self.widened(batches)
             if wider.schema == self.schema and wider.latest_schema == self.latest_schema:
+                self._successor = wider
                 return wider.decode(batches, columns, on_bad, latest=latest)
             error = WiderColumnsError(*records.position(outcome.index), outcome.reason)
             error.decoder = wider
@@ -151,13 +149,13 @@ class TopicDecoder:
         return self if key is self._key and value is self._value else TopicDecoder(key, value)
 
     def _read(
-        self, records: "_Records", columns: Collection[str], faults: dict[int, str], *, latest: bool
+        self, records: Records, columns: Collection[str], faults: dict[int, str], *, latest: bool
     ) -> Decoded | Widening:
         """Return a row for every record, and add the reasons of the bad ones to ``faults``."""
         keys = self._key.read(records.keys)
         if isinstance(keys, Widening):
             return replace(keys, reason=f"key: {keys.reason}")
-        rows = self._read_values(records.values, columns, faults, latest=latest)
+        rows = self._read_values(records, columns, faults, latest=latest)
         if isinstance(rows, Widening):
             return rows
         faults.update({index: f"key: {reason}" for index, reason in keys.faults.items()})
@@ -166,25 +164,24 @@ class TopicDecoder:
         return replace(rows, columns={name: arrays[name] for name in columns}, identity=identity)
 
     def _read_values(
-        self, records: Serialized, columns: Collection[str], faults: dict[int, str], *, latest: bool
+        self, records: Records, columns: Collection[str], faults: dict[int, str], *, latest: bool
     ) -> Decoded | Widening:
         row = self._row if latest else None
-        values: Sequence[Any] = records.data
-        arrays = self._json_rows.read(values, columns) if self._json_rows and row is None else None
-        if arrays is None:
-            reading = self._value.read(records)
-            if isinstance(reading, Widening):
-                return reading
-            faults.update(reading.faults)
-            values = reading.values
-            arrays = _columns(reading.array, self._value.type)
+        arrays = self._json_rows.read(records.value_blocks(), columns) if self._json_rows and row is None else None
+        if arrays is not None:
+            return Decoded(columns=arrays, count=records.count, deleted=_nulls(records.values.data) if latest else None)
+        reading = self._value.read(records.values)
+        if isinstance(reading, Widening):
+            return reading
+        faults.update(reading.faults)
+        values = reading.values
+        arrays = _columns(reading.array, self._value.type)
         if row is None:
-            deleted = pa.array([value is None for value in values], pa.bool_()) if latest else None
-            return Decoded(columns=arrays, count=len(values), deleted=deleted)
+            return Decoded(columns=arrays, count=records.count, deleted=_nulls(values) if latest else None)
         codes = changes.operations(values, faults.setdefault)
         return Decoded(
             columns=_columns(arrays["after"], row),
-            count=len(values),
+            count=records.count,
             deleted=pa.array([code == changes.DELETE for code in codes], pa.bool_()),
             position=pa.array(list(map(changes.log_position, values)), pa.int64()),
             truncated=pa.array([code == changes.TRUNCATE for code in codes]) if changes.TRUNCATE in codes else None,
@@ -198,43 +195,6 @@ class TopicDecoder:
         return pa.array(identities, pa.binary())
 
 
-class _Records:
-    """The records of several batches, by one index."""
-
-    def __init__(self, batches: Sequence[RecordBatch]) -> None:
-        self._batches = batches
-        keys: list[bytes | None] = []
-        values: list[bytes | None] = []
-        for batch in batches:
-            keys += batch.keys.to_list()
-            values += batch.values.to_list()
-
-        def headers() -> list[Headers]:
-            return list(chain.from_iterable(batch.headers for batch in batches))
-
-        self.keys = Serialized("key", keys, headers)
-        self.values = Serialized("value", values, headers)
-
-    def position(self, index: int) -> tuple[str, int, int]:
-        """Return the topic, the partition and the offset of a record."""
-        number = bisect_right(self._starts, index) - 1
-        batch = self._batches[number]
-        return batch.topic, batch.partition, batch.offsets[index - self._starts[number]]
-
-    @cached_property
-    def _starts(self) -> list[int]:
-        return list(accumulate(map(len, self._batches), initial=0))
-
-
-def _thinned(sample: Serialized) -> Serialized:
-    count = len(sample.data)
-    if count <= _INFERRED_RECORDS:
-        return sample
-    # Every n-th record would miss kinds of records that alternate.
-    indexes = sorted({0, *Random(0).sample(range(count), _INFERRED_RECORDS)})
-    return Serialized(sample.part, take(sample.data, indexes), lambda: take(sample.headers(), indexes))
-
-
 def _schema(key: DataType, value: DataType) -> pa.Schema:
     return pa.schema([(name, to_arrow(column)) for name, column in ({KEY: key} | value_columns(value)).items()])
 
@@ -244,6 +204,10 @@ def _columns(array: pa.Array, value_type: DataType) -> dict[str, pa.Array]:
     if not value_type.fields:
         return dict.fromkeys(names, array)
     return {name: array.field(index) for index, name in enumerate(names)}
+
+
+def _nulls(values: Sequence[Any]) -> pa.Array:
+    return pa.array([value is None for value in values], pa.bool_())
 
 
 def _key_identity(key: Any) -> bytes | None:

@@ -4,13 +4,15 @@ import re
 import struct
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, Literal, NamedTuple
+from functools import cache
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec import Raw, Struct
 
 from ottla.analytics.decoding.arrays import Reject
 from ottla.analytics.decoding.columns import STRING
+from ottla.analytics.decoding.records import Serialized
 from ottla.analytics.decoding.subjects import Subjects
 from ottla.analytics.decoding.writers import SCHEMALESS, Writer, envelope_writer, parse_json
 from ottla.formats.framing import FRAME_BYTES, Headers, Part, has_schema_header, may_have_prefix, schema_header
@@ -18,8 +20,6 @@ from ottla.formats.types.conversion import unchanged
 from ottla.formats.types.model import DataType, Kind
 from ottla.records.columns import has_null, indexes_by_value, take
 
-Encoding = Writer | Subjects | Literal["envelope"]
-"""One writer for all records, a registered schema that each names, or one that each has in Connect's JSON envelope."""
 TEXT: Final = Writer(type=STRING, format="UTF-8", parse=bytes.decode)
 BINARY: Final = Writer(type=DataType("bytes"), format="binary", parse=unchanged)
 JSON_ERRORS: Final = (msgspec.DecodeError, ValueError, ArithmeticError, RecursionError)
@@ -30,20 +30,13 @@ _NUMBER_LAYOUTS: Final[Mapping[Kind, str]] = {
     "float32": ">f",
     "float64": ">d",
 }
+_PROBES: Final = 20
+"""About so many records are tried with the registry. Each unknown schema id costs a request."""
 _LONG_BYTES: Final = 8
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08]")
 _MOST: Final = 0.9
 _MANY: Final = 0.25
 """Text is rarely a JSON object by accident. With this share of objects, the other values are bad records."""
-
-
-class Serialized(Struct, frozen=True):
-    """The keys or the values of some records."""
-
-    part: Part
-    data: Sequence[bytes | None]
-    headers: Callable[[], Sequence[Headers]]
-    """Returns those of each record. Only registered schemas need them parsed."""
 
 
 class Payloads(NamedTuple):
@@ -54,8 +47,27 @@ class Payloads(NamedTuple):
     data: Sequence[Any]
 
 
-class RegistryNeededError(Exception):
-    """Records name registered schemas, and there is no registry."""
+class SchemasMissingError(Exception):
+    """Records name registered schemas that cannot be had. The message says why."""
+
+
+class Envelopes:
+    """Finds the writers of records in Connect's JSON envelope. A schema has one ``Writer``."""
+
+    def __init__(self) -> None:
+        self._writer_of = cache(envelope_writer)
+
+    def locate(self, data: bytes) -> tuple[Writer, Raw]:
+        """Return the writer of a key or a value, and its payload. Raises ``ValueError``."""
+        try:
+            envelope = _parse_envelope(data)
+            return self._writer_of(bytes(envelope.schema)), envelope.payload
+        except JSON_ERRORS as error:
+            raise ValueError(f"not valid JSON with a schema and a payload: {error}") from None
+
+
+Encoding = Writer | Subjects | Envelopes
+"""One writer for all records, a registered schema that each names, or a schema that each contains."""
 
 
 class _Envelope(Struct, forbid_unknown_fields=True):
@@ -67,7 +79,7 @@ _parse_envelope: Final = msgspec.json.Decoder(_Envelope).decode
 
 
 def detect(sample: Serialized, subjects: Subjects | None, declared: DataType | None) -> Encoding | None:
-    """Return the encoding of most of a sample, or None if it has only nulls. Raises ``RegistryNeededError``.
+    """Return the encoding of most of a sample, or None if it has only nulls. Raises ``SchemasMissingError``.
 
     ``declared`` is the type that the user has given the whole key or value.
     """
@@ -80,12 +92,12 @@ def detect(sample: Serialized, subjects: Subjects | None, declared: DataType | N
     present = [data for data, _ in records]
     framed = [(data, headers) for data, headers in records if _names_schema(sample.part, data, headers)]
     if 2 * len(framed) >= len(records):
-        # A large number of Java's LongSerializer begins like a schema id.
-        may_be_longs = kind == "int64" and all(len(data) == _LONG_BYTES for data in present)
-        if subjects is not None and (not may_be_longs or _are_readable(framed, subjects)):
+        problem = "no schema registry is configured" if subjects is None else _unreadable(framed, subjects)
+        if problem is None:
             return subjects
-        if not may_be_longs:
-            raise RegistryNeededError
+        # A large number of Java's LongSerializer begins like a schema id.
+        if kind != "int64" or any(len(data) != _LONG_BYTES for data in present):
+            raise SchemasMissingError(problem)
     if kind == "string":
         return TEXT
     encoding = _unregistered(sample.part, present)
@@ -105,8 +117,8 @@ def split_by_writer(encoding: Encoding, records: Serialized, reject: Reject) -> 
         indexes = [index for index in indexes if data[index] is not None]
     if isinstance(encoding, Writer):
         return [Payloads(encoding, indexes, take(data, indexes))]
-    if not isinstance(encoding, Subjects):
-        return _split_each(indexes, lambda index: _open_envelope(data[index]), reject)
+    if isinstance(encoding, Envelopes):
+        return _split_each(indexes, lambda index: encoding.locate(data[index]), reject)
     headers = records.headers()
     if has_schema_header(records.part, headers):
         return _split_each(indexes, lambda index: encoding.locate(data[index], headers[index]), reject)
@@ -124,14 +136,20 @@ def _names_schema(part: Part, data: bytes, headers: Headers) -> bool:
     return schema_header(part, headers) is not None or (may_have_prefix(data) and any(data[:FRAME_BYTES]))
 
 
-def _are_readable(records: Sequence[tuple[bytes, Headers]], subjects: Subjects) -> bool:
-    try:
-        for data, headers in records:
+def _unreadable(records: Sequence[tuple[bytes, Headers]], subjects: Subjects) -> str | None:
+    """Return why the registry's schemas read none of the records, or None if they read one."""
+    problem = None
+    for data, headers in records[:: len(records) // _PROBES + 1]:
+        try:
             writer, payload = subjects.locate(data, headers)
+        except ValueError as error:
+            problem = str(error)
+            continue
+        with suppress(Exception):  # Of any kind: fastavro raises whatever the bytes lead to.
             writer.parse(payload)
-    except (*JSON_ERRORS, EOFError, LookupError):
-        return False
-    return True
+            return None
+        problem = "they do not match the registry's schemas"
+    return problem
 
 
 def _unregistered(part: Part, sample: Sequence[bytes]) -> Encoding:
@@ -140,7 +158,7 @@ def _unregistered(part: Part, sample: Sequence[bytes]) -> Encoding:
         with suppress(*JSON_ERRORS):
             documents.append(parse_json(data))
     if 2 * sum(map(is_envelope, documents)) >= len(sample):
-        return "envelope"
+        return Envelopes()
     if part == "key":
         # The key 42 stays text: the next one may be 42a or 042.
         is_json = len(documents) == len(sample) and set(map(type, documents)) in ({dict}, {list}, {str})
@@ -157,14 +175,6 @@ def _is_text(data: bytes) -> bool:
         return _CONTROL_CHARACTER.search(data.decode()) is None
     except UnicodeDecodeError:
         return False
-
-
-def _open_envelope(data: bytes) -> tuple[Writer, Raw]:
-    try:
-        envelope = _parse_envelope(data)
-        return envelope_writer(bytes(envelope.schema)), envelope.payload
-    except JSON_ERRORS as error:
-        raise ValueError(f"not valid JSON with a schema and a payload: {error}") from None
 
 
 def _split_by_prefix(subjects: Subjects, data: Sequence[Any], reject: Reject) -> list[Payloads]:

@@ -121,16 +121,13 @@ def _widen_number(column: DataType, numbers: Sequence[int | Decimal]) -> DataTyp
     is_inferred = column.name == INFERRED
     if column.kind == "float64" and not is_inferred:
         return column
-    if column.kind == "int64":
+    if column.kind == "int64" and not is_inferred:
         # An integer of a schema may be unsigned or unbounded, but has no fraction.
-        integers = [number for number in numbers if type(number) is int]
-        numbers = numbers if is_inferred else integers
-        if len(integers) == len(numbers) and _holds(column, integers):
-            return column
-    elif _holds(column, numbers):
-        return column
+        numbers = [number for number in numbers if type(number) is int]
     numbers = [number for number in numbers if _digits(number).fit_decimal or (is_inferred and is_double(number))]
-    if not numbers:
+    # A field with 17.00 is a decimal, although an integer holds that value.
+    needs_point = column.kind == "int64" and Decimal in map(type, numbers)
+    if not needs_point and _holds(column, numbers):
         return column
     decimal = _wider_decimal(column, numbers)
     if not is_inferred:

@@ -5,7 +5,7 @@ the parsers of Arrow and DuckDB take a batch as one text or coerce values. If an
 reads the batch; a property test holds the two equal.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from decimal import Decimal
 from operator import attrgetter
 from typing import Annotated, Any, Final, NoReturn
@@ -45,22 +45,31 @@ class JsonRows:
         )
         self._parse = msgspec.json.Decoder(row, float_hook=Decimal).decode
 
-    def read(self, data: Sequence[Any], selected: Collection[str]) -> dict[str, pa.Array] | None:
-        """Return at least the selected columns, or None unless all records fit."""
-        if has_null(data):
-            data = [b"{}" if item is None else item for item in data]
-        arrays = {}
+    def read(self, blocks: Iterable[Sequence[Any]], selected: Collection[str]) -> dict[str, pa.Array] | None:
+        """Return at least the selected columns of some blocks of values, or None unless all fit."""
+        chunks = {
+            name: [pa.nulls(0, to_arrow(column))]
+            for name, column in self._columns.items()
+            if name in selected or column.kind not in _CHECKED
+        }
         try:
-            rows = list(map(self._parse, data))
-            for name, column in self._columns.items():
-                values = map(self._getters[name], rows)
-                if column.kind not in _CHECKED:
-                    arrays[name] = build_array(list(values), column, _give_up)
-                elif name in selected:
-                    arrays[name] = pa.array(list(values), to_arrow(column))
+            for block in blocks:
+                self._append(block, chunks)
         except JSON_ERRORS:
             return None
-        return arrays
+        return {name: pa.concat_arrays(arrays) for name, arrays in chunks.items()}
+
+    def _append(self, block: Sequence[Any], chunks: Mapping[str, list[pa.Array]]) -> None:
+        if has_null(block):
+            block = [b"{}" if data is None else data for data in block]
+        rows = list(map(self._parse, block))
+        for name, arrays in chunks.items():
+            column = self._columns[name]
+            values = list(map(self._getters[name], rows))
+            if column.kind in _CHECKED:
+                arrays.append(pa.array(values, arrays[0].type))
+            else:
+                arrays.append(build_array(values, column, _give_up))
 
 
 def _give_up(_index: int, reason: str) -> NoReturn:

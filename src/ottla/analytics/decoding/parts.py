@@ -1,6 +1,7 @@
 """The decoder of one part of a topic's records: their keys, or their values."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property
 from typing import Any, Self
 
@@ -12,15 +13,16 @@ from ottla.analytics.decoding.arrays import build_array
 from ottla.analytics.decoding.columns import UNKNOWN, to_arrow
 from ottla.analytics.decoding.declarations import with_declared
 from ottla.analytics.decoding.encodings import (
+    TEXT,
     Encoding,
     Payloads,
-    RegistryNeededError,
-    Serialized,
+    SchemasMissingError,
     detect,
     split_by_writer,
 )
 from ottla.analytics.decoding.evolution import rebase
 from ottla.analytics.decoding.inference import widen
+from ottla.analytics.decoding.records import Serialized
 from ottla.analytics.decoding.subjects import Subjects
 from ottla.analytics.decoding.versions import Versions
 from ottla.analytics.decoding.writers import Writer
@@ -55,8 +57,8 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
     declared_columns: Mapping[str, DataType] = {}
     encoding: Encoding | None = None
     """None while only nulls have been seen."""
-    used: tuple[Writer, ...] = ()
-    """The writers that records have named."""
+    used: Mapping[Writer, int] = {}
+    """The writers that records have named, each with the timestamp of such a record."""
     versions: Versions = field(default_factory=Versions)
     found: DataType = UNKNOWN
     """The type of the versions, as values have widened it."""
@@ -72,7 +74,7 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
         """Return the decoder with the versions that the registry has now, if it has the records' schemas."""
         if self.subjects is None or self.encoding not in (None, self.subjects):
             return self
-        return self._with_writers(self.subjects.versions(self.used))
+        return self._with_writers(self.subjects.versions(list(self.used)))
 
     def widened(self, records: Serialized) -> "PartDecoder":
         """Return the decoder that all valid ones of some records fit: this one if they already do."""
@@ -89,11 +91,17 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
         if self.encoding is None:
             first = next(index for index, data in enumerate(records.data) if data is not None)
             return Widening(self._with_encoding(records), first, f"no sampled record has a {records.part}")
+        if self.encoding is TEXT and self.type.kind == "string":
+            with suppress(ValueError):  # Most keys are text. Arrow checks that without making objects.
+                return Reading(records.data, pa.array(records.data, pa.binary()).cast(pa.string()), {})
+        return self._read_payloads(self.encoding, records)
+
+    def _read_payloads(self, encoding: Encoding, records: Serialized) -> Reading | Widening:
         faults: dict[int, str] = {}
-        groups = split_by_writer(self.encoding, records, faults.setdefault)
+        groups = split_by_writer(encoding, records, faults.setdefault)
         if unknown := [group for group in groups if group.writer not in self.versions.writers]:
-            return Widening(self._with_used(groups), unknown[0].indexes[0], "no sampled record has its schema")
-        values = self.versions.read(groups, count, faults.setdefault)
+            return Widening(self._with_used(groups, records), unknown[0].indexes[0], "no sampled record has its schema")
+        values = self.versions.read(groups, len(records.data), faults.setdefault)
         if self.found == UNKNOWN and (found := widen(UNKNOWN, values)) != UNKNOWN:
             first = next(index for index, value in enumerate(values) if value is not None)
             return Widening(replace(self, found=found), first, f"no sampled record has a {records.part}")
@@ -104,16 +112,20 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
     def _with_encoding(self, sample: Serialized) -> Self:
         try:
             encoding = detect(sample, self.subjects, self.declared)
-        except RegistryNeededError:
+        except SchemasMissingError as problem:
             raise AnalyticsError(
-                f"the {sample.part}s of topic {self.topic} have schema ids, but no schema registry is configured: "
-                f"give its URL, or declare the column _{sample.part} as BLOB to read the bytes"
+                f"the {sample.part}s of topic {self.topic} have schema ids, but {problem}; give the URL of their "
+                f"registry, or declare the column _{sample.part} as BLOB, or as BIGINT if it has 8-byte integers"
             ) from None
         return replace(self, encoding=encoding, versions=Versions(), found=UNKNOWN)
 
-    def _with_used(self, groups: Sequence[Payloads]) -> Self:
-        used = tuple(dict.fromkeys([*self.used, *(group.writer for group in groups)]))
-        writers = self.encoding.versions(used) if isinstance(self.encoding, Subjects) else used
+    def _with_used(self, groups: Sequence[Payloads], records: Serialized) -> Self:
+        timestamps = records.timestamps()
+        used = {group.writer: timestamps[group.indexes[0]] for group in groups} | dict(self.used)
+        # Schemas in Connect's envelope have no version numbers.
+        writers = sorted(used, key=used.__getitem__)
+        if isinstance(self.encoding, Subjects):
+            writers = self.encoding.versions(writers)
         return replace(self._with_writers(writers), used=used)
 
     def _with_writers(self, writers: Sequence[Writer]) -> Self:

@@ -1,22 +1,15 @@
-"""Scalar values as Arrow arrays. A value is kept exactly, or rejected.
-
-``scalar_converter`` defines what fits a column. ``vectorized`` gives the same array faster, or none. Arrow alone is too
-lenient: it takes 1.5 for an integer, bytes for text, and a timestamp without a time zone for one in UTC.
-"""
+"""What fits a column of a scalar type. A value is kept exactly, or rejected."""
 
 import math
 import struct
-from collections.abc import Mapping, Sequence
-from datetime import date
+from collections.abc import Mapping
 from decimal import Decimal
 from functools import partial
-from types import NoneType
 from typing import Any, Final
 
 import msgspec
-import pyarrow as pa
 
-from ottla.analytics.decoding.columns import DECLARED, INFERRED, to_arrow
+from ottla.analytics.decoding.columns import DECLARED, INFERRED
 from ottla.analytics.decoding.times import INFINITIES, to_days, to_infinity, to_units
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.json_values import schemaless_json
@@ -25,15 +18,6 @@ from ottla.formats.values.decimals import from_unscaled, to_decimal, to_unscaled
 from ottla.formats.values.json_numbers import encode_decimals
 
 _DOUBLE_DIGITS: Final = 17
-_NATIVE: Final[Mapping[Kind, type]] = {
-    **dict.fromkeys(INTEGER_BITS, int),
-    "boolean": bool,
-    "float64": float,
-    "string": str,
-    "bytes": bytes,
-    "date": date,
-}
-"""The class whose objects Arrow converts exactly, or not at all."""
 
 
 def scalar_converter(column: DataType) -> Convert:
@@ -42,19 +26,6 @@ def scalar_converter(column: DataType) -> Convert:
     That function raises ``ValueError``, with a message only if the value and the type do not explain it.
     """
     return partial(_CONVERTERS[column.kind], column)
-
-
-def vectorized(values: Sequence[Any], column: DataType) -> pa.Array | None:
-    """Return the array of values that all fit and have their usual form; otherwise None."""
-    classes = set(map(type, values)) - {NoneType}
-    try:
-        if not classes:
-            return pa.nulls(len(values), to_arrow(column))
-        if classes == {_NATIVE.get(column.kind)}:
-            return pa.array(values, to_arrow(column))
-    except (ValueError, OverflowError):
-        pass
-    return None
 
 
 def is_double(number: Decimal | int) -> bool:

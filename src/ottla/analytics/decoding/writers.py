@@ -8,7 +8,6 @@ import math
 from base64 import b64decode
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
-from functools import lru_cache
 from typing import Any, Final
 
 import msgspec
@@ -19,7 +18,7 @@ from ottla.analytics.decoding.columns import INFERRED, UNKNOWN
 from ottla.analytics.decoding.evolution import ALIAS
 from ottla.analytics.decoding.semantics import NANO_INSTANT, semantic_reader
 from ottla.analytics.decoding.times import with_nanoseconds
-from ottla.formats.registry.readers import READERS_MAX, Message
+from ottla.formats.registry.readers import Message
 from ottla.formats.registry_client import RegisteredSchema
 from ottla.formats.types.connect_json import from_envelope_schema
 from ottla.formats.types.conversion import Convert, expect, from_entries, unchanged, within
@@ -67,7 +66,6 @@ def registered_writer(schema: RegisteredSchema, message: Message | str) -> Write
     return replace(writer, schema_id=schema.id)
 
 
-@lru_cache(READERS_MAX)
 def envelope_writer(schema: bytes) -> Writer:
     """Return the writer for the ``schema`` of Connect's JSON envelope. Raises ``ValueError``."""
     document = decode_json(schema)
