@@ -25,6 +25,7 @@ from ottla.analytics.statement import Statement
 
 _LISTS_TABLES: Final = re.compile(r"\b(show|tables|information_schema|duckdb_|pg_|sqlite_)|^\W*desc\w*\W*$")
 _MISSING_TABLE: Final = re.compile(r'Table with name "?(.+?)"? does not exist')
+_MISSING_COLUMN: Final = re.compile("Referenced column .* not found|does not have a column named|Could not find key")
 _UNQUOTED_TABLE: Final = re.compile(r"(?i)\b(?:from|join|describe|summarize)\s+(?:latest\.)?([\w.-]+)")
 
 
@@ -83,7 +84,9 @@ class Catalog:
         return tables[topic]
 
     def explain(self, error: duckdb.Error) -> duckdb.Error:
-        """Return a more helpful error for a table that does not exist, and other errors as they are."""
+        """Return a more helpful error for a table or column that does not exist, and other errors as they are."""
+        if _MISSING_COLUMN.search(str(error)) and any(table.is_sampled for table in self.statement.tables.values()):
+            return type(error)(f'{error}\nFor a field that few records have, use infer="all" (--infer all).')
         missing = _MISSING_TABLE.search(str(error))
         if missing is None or not isinstance(error, duckdb.CatalogException):
             return self._with_quoting_hint(error)

@@ -15,6 +15,8 @@ __all__ = ["Output", "Signature", "SourceHandle", "bind", "nodes", "register_col
 
 Parameters = list[Any] | dict[str, Any] | None
 
+_ERROR_CLASSES: Final = {name.lower(): kind for name, kind in vars(duckdb).items() if name.endswith("Exception")}
+
 SANDBOX_SPILL_MAX: Final = "16GiB"
 _SANDBOX: Final = f"""
     SET autoinstall_known_extensions = false;
@@ -83,6 +85,16 @@ def columns_of(output: Output | Signature) -> list[Column]:
     if isinstance(output, Signature):
         return [Column(name=name, type=kind) for name, kind in zip(output.names, output.types, strict=True)]
     return [Column(name=name, type=kind) for name, kind, *_ in output.description]
+
+
+def batches_of(reader: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
+    """Yield the batches of a result. Arrow passes on only the text of an error, so restore DuckDB's class from it."""
+    try:
+        yield from reader
+    except (OSError, pa.ArrowException) as error:
+        kind, _, _ = str(error).partition(" Error: ")
+        name = f"{kind.replace(' ', '')}Exception".lower()
+        raise _ERROR_CLASSES.get(name, duckdb.Error)(str(error)) from None
 
 
 def arrow_type(sql_type: str) -> pa.DataType:

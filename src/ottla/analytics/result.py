@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
 import pyarrow as pa
 
 from ottla.analytics import frames
-from ottla.analytics.database import Column, Output, columns_of
+from ottla.analytics.database import Column, Output, batches_of, columns_of
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.session import BATCH_ROWS, Session
 from ottla.analytics.statement import Statement
@@ -119,7 +119,7 @@ class Result:
         self._session.database.execute(f"SET arrow_lossless_conversion = {lossless}")
         reader = self._session.outputs.enter_context(self._submit("stream").arrow_reader())
         is_empty = True
-        for batch in reader:
+        for batch in batches_of(reader):
             if not lossless:
                 frames.check_exact(batch, self.columns)
             is_empty = False

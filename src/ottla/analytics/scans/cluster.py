@@ -8,7 +8,15 @@ from msgspec import Struct
 
 from ottla.analytics.errors import TopicChangedError
 from ottla.analytics.settings import ClientSettings
-from ottla.client import Admin, AuthorizationError, ErrorCode, KafkaError, KafkaTimeoutError, ListedOffset
+from ottla.client import (
+    Admin,
+    AuthorizationError,
+    ErrorCode,
+    KafkaError,
+    KafkaTimeoutError,
+    ListedOffset,
+    UnknownTopicError,
+)
 from ottla.client._internal import Portal
 from ottla.model import TopicPartition, Uuid
 
@@ -60,7 +68,11 @@ class Cluster:
 
     async def first_offsets_since(self, snapshot: Snapshot, partitions: Iterable[int], time_ms: int) -> dict[int, int]:
         """Return for each partition an offset before which all records of the snapshot are older than a time."""
-        found = await self._list_offsets(snapshot.topic, partitions, time_ms)
+        try:
+            found = await self._list_offsets(snapshot.topic, partitions, time_ms)
+        except UnknownTopicError:
+            await self.require_topic(snapshot)
+            raise
         # A lookup passes over deleted records, so its answer holds only if the snapshot's records still exist.
         await self.require_topic(snapshot)
         starts = await self._list_offsets(snapshot.topic, found, "earliest")

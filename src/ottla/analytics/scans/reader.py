@@ -24,6 +24,7 @@ FETCH_BYTES: Final = 4 * 1024 * 1024
 SAMPLE_FETCH_BYTES: Final = 64 * 1024
 IDLE_SECONDS: Final = 0.25
 """After so long without records, the reader checks whether its topic still exists."""
+TOPIC_CHECK_SECONDS: Final = 2.0
 
 FIRST_CHUNK_RECORDS: Final = 1024
 CHUNK_RECORDS_MAX: Final = 16 * 1024
@@ -117,20 +118,32 @@ class Reader:
 
     async def _fetch(self) -> Fetched:
         topic = self._snapshot.topic
+        seconds = self._cluster.timeout_seconds
         try:
-            consumer = self._consumer or await self._connect()
-            fetched = await self._wait_fetched(consumer)
+            async with asyncio.timeout(seconds):
+                return await self._wait_fetched()
+        except TimeoutError:
+            partitions = ", ".join(f"{topic}-{partition}" for partition in self._remaining)
+            message = f"{partitions} could not be fetched for {seconds:g} s (default_api_timeout_ms)"
+            raise KafkaTimeoutError(ErrorCode.REQUEST_TIMED_OUT, message) from None
         except KafkaError as error:
             if error.code in (ErrorCode.OFFSET_OUT_OF_RANGE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
                 raise TopicChangedError(topic, "records were deleted before they were read") from error
             raise
-        if topic_id_of(consumer, topic) != self._snapshot.topic_id:
+
+    async def _wait_fetched(self) -> Fetched:
+        consumer = self._consumer or await self._connect()
+        while (fetched := await next_fetched(consumer, IDLE_SECONDS)) is None:
+            with suppress(ConnectionError, RetriableError, TimeoutError):
+                await asyncio.wait_for(self._cluster.require_topic(self._snapshot), TOPIC_CHECK_SECONDS)
+        if topic_id_of(consumer, self._snapshot.topic) != self._snapshot.topic_id:
             await self._cluster.require_topic(self._snapshot)
         return fetched
 
     async def _connect(self) -> Consumer[bytes, bytes]:
         size = FETCH_BYTES if self._sample_records is None else SAMPLE_FETCH_BYTES
         arguments = {"fetch_max_bytes": size, "prefetch_bytes": size, **self._cluster.consumer_arguments}
+        arguments["startup_timeout_ms"] = self._cluster.timeout_seconds * 1000
         consumer: Consumer[bytes, bytes] = Consumer(
             **arguments, isolation_level="read_committed", auto_offset_reset="none"
         )
@@ -141,19 +154,6 @@ class Reader:
             {TopicPartition(topic, partition): offsets.start for partition, offsets in self._remaining.items()}
         )
         return consumer
-
-    async def _wait_fetched(self, consumer: Consumer[bytes, bytes]) -> Fetched:
-        seconds = self._cluster.timeout_seconds
-        try:
-            async with asyncio.timeout(seconds):
-                while (fetched := await next_fetched(consumer, IDLE_SECONDS)) is None:
-                    with suppress(ConnectionError, RetriableError):
-                        await self._cluster.require_topic(self._snapshot)
-                return fetched
-        except TimeoutError:
-            partitions = ", ".join(f"{self._snapshot.topic}-{partition}" for partition in self._remaining)
-            message = f"{partitions} could not be fetched for {seconds:g} s (default_api_timeout_ms)"
-            raise KafkaTimeoutError(ErrorCode.REQUEST_TIMED_OUT, message) from None
 
 
 def _has_gaps(fetched: Fetched, end: int) -> bool:

@@ -20,9 +20,11 @@ SAMPLE_BYTES_MAX: Final = 8 * 1024 * 1024
 class Table:
     """The state that all scans of a topic in one statement share."""
 
-    def __init__(self, snapshot: Snapshot, decoder: TopicDecoder) -> None:
+    def __init__(self, snapshot: Snapshot, decoder: TopicDecoder, *, is_sampled: bool) -> None:
         self.snapshot = snapshot
         self.decoder = decoder
+        self.is_sampled = is_sampled
+        """Whether the decoder has seen only some of the records."""
         self.widenings = 0
         """How often a record has needed wider columns, and restarted the statement."""
         self.readers: list[Reader] = []
@@ -58,7 +60,8 @@ def open_table(execution: Execution, topic: str, settings: TableSettings, previo
     if settings.infer_from_all:
         for chunk in Reader(execution, snapshot, snapshot.ranges).chunks():
             decoder = decoder.widened(chunk)
-    return Table(snapshot, decoder)
+    is_partial = sum(map(len, sample)) < sum(map(len, snapshot.ranges.values()))
+    return Table(snapshot, decoder, is_sampled=is_partial and not settings.infer_from_all)
 
 
 def _sample(execution: Execution, snapshot: Snapshot) -> list[RecordBatch]:

@@ -1,0 +1,187 @@
+"""Results, settings, and the end of statements, connections and programs."""
+
+import asyncio
+import gc
+import os
+import subprocess
+import sys
+from decimal import Decimal
+from pathlib import Path
+
+import duckdb
+import pytest
+
+from analytics.logs import moment, wait_until
+from ottla.analytics import AnalyticsError, connect
+from ottla.client.sync import Producer
+
+RECORDS = 100_000
+
+
+@pytest.fixture(scope="module")
+def topic(ottla_bootstrap, make_ottla_topic):
+    topic = make_ottla_topic()
+    with Producer(ottla_bootstrap, batch_size=16 * 1024) as producer:
+        producer.send_many(topic, [b'{"n": %d, "text": "%s"}' % (n, b"x" * 200) for n in range(RECORDS)])
+    return topic
+
+
+@pytest.fixture
+def connection(ottla_bootstrap):
+    with connect(ottla_bootstrap) as connection:
+        yield connection
+
+
+def test_data_frames_are_exact(connection):
+    pandas = pytest.importorskip("pandas")
+    pytest.importorskip("polars")
+    big = 2**53 + 1
+    result = connection.sql(
+        "SELECT n, n, sum(n) OVER () AS total, n::HUGEINT * n AS square, n * 0.01 AS price, [n, NULL] AS items,"
+        f" {{'n': n}} AS nested FROM (VALUES ({big}), (NULL)) t(n) ORDER BY 1"
+    )
+    first = [big, big, big, big * big, Decimal(big) / 100, [big, None], {"n": big}]
+    frame = result.df()
+    assert [frame[name].tolist()[0] for name in frame] == first
+    assert frame["n_1"][1] is pandas.NA
+    assert frame["total"].dtype == "int64"
+    assert list(result.pl().row(0)) == first
+
+
+@pytest.mark.parametrize("value", [str(2**127 - 1), "[TIMETZ '01:00:00+02']", "BIT '101'"])
+def test_values_that_arrow_would_change_are_refused(connection, value):
+    result = connection.sql(f"SELECT {value} AS v")
+    with pytest.raises(AnalyticsError, match="column v"):
+        result.arrow()
+    assert len(result.batches(lossless=True).read_all()) == 1
+
+
+def test_rows_share_a_position(connection, topic):
+    result = connection.sql(f"SELECT n FROM {topic}")
+    assert "n BIGINT" in repr(result)
+    assert result.fetchone() == (0,)
+    assert result.fetchall() == [(n,) for n in range(1, RECORDS)]
+    assert result.fetchone() is None
+
+
+def test_a_statement_with_effects_runs_once(connection):
+    assert connection.sql("CREATE TABLE t (n INT)").columns == []
+    for text in ("INSERT INTO t VALUES (1) RETURNING n", "WITH i AS (INSERT INTO t VALUES (1) RETURNING n) FROM i"):
+        assert len(connection.describe(text)) == 1
+        result = connection.sql(text)
+        assert len(result.arrow()) == len(result.fetchall()) == 1
+    assert connection.sql("SELECT count(*) FROM t").fetchone() == (2,)
+
+
+def test_a_displaced_result_never_seems_complete(connection, topic):
+    rows = connection.sql(f"FROM {topic}")
+    rows.fetchone()
+    batches = connection.sql(f"FROM {topic}").batches()
+    assert connection.progress().read < RECORDS
+    connection.sql("SELECT 1")
+    for read in (rows.fetchall, rows.fetchall, batches.read_all, batches.read_all):
+        with pytest.raises(AnalyticsError, match="another statement"):
+            read()
+
+
+def test_errors_of_duckdb_keep_their_class_in_arrow(connection):
+    with pytest.raises(duckdb.ConversionException):
+        connection.sql("SELECT (range // 20000)::TINYINT FROM range(3000000)").arrow()
+
+
+def test_it_works_in_an_event_loop_and_ends_with_its_last_reference(ottla_bootstrap, topic):
+    async def cell() -> Path:
+        result = connect(ottla_bootstrap).sql(f"SELECT current_setting('temp_directory'), * FROM {topic}")
+        gc.collect()
+        directory = Path(result.fetchone()[0])
+        assert directory.exists()
+        return directory
+
+    directory = asyncio.run(cell())
+    gc.collect()
+    wait_until(lambda: not directory.exists())
+
+
+def test_a_sandbox_reads_topics_and_no_files(ottla_bootstrap, topic, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("local.csv").write_text("a\n1\n")
+    with connect(ottla_bootstrap, sandboxed=True) as connection:
+        assert len(connection.sql(f"SET TimeZone = 'Asia/Tokyo'; FROM {topic} LIMIT 1").arrow()) == 1
+        (spill,) = connection.sql("SELECT current_setting('temp_directory')").fetchone()
+        for text in (
+            "FROM 'local.csv'",
+            "ATTACH 'other.db'",
+            "SET memory_limit = '1TB'",
+            "COPY (SELECT 1) TO 'out.csv'",
+            "COPY (SELECT 1) TO ':memory:'",
+            f"EXPLAIN ANALYZE COPY (SELECT 1) TO '{spill}/out.csv'",
+        ):
+            with pytest.raises((duckdb.PermissionException, duckdb.InvalidInputException)):
+                connection.sql(text).fetchall()
+    assert os.listdir() == ["local.csv"]
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"bad_records": "ignore"},
+        {"infer": "some"},
+        {"as_of": moment(0).replace(tzinfo=None)},
+        {"partial_history": True},
+        {"isolation_level": "read_uncommitted"},
+        {"types": {"no such topic": {"n": "INTEGER"}}},
+    ],
+)
+def test_no_setting_is_ignored(ottla_bootstrap, settings):
+    with pytest.raises((ValueError, AnalyticsError), match=next(iter(settings))):
+        connect(ottla_bootstrap, **settings)
+
+
+PROGRAM = """
+import os, signal, sys, threading, time
+from ottla.analytics import connect
+
+def wait_reading(connection):
+    while not connection.progress().read:
+        time.sleep(0.01)
+
+def press_ctrl_c():
+    wait_reading(connection)
+    os.kill(os.getpid(), signal.SIGINT)
+
+def run_until_exit():
+    try:
+        background.sql(endless).arrow()
+    except Exception:
+        pass
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+bootstrap, topic = sys.argv[1:]
+endless = f"SELECT sum(hash(n, range)) FROM {topic}, range(1000000000000)"
+connection = connect(bootstrap)
+threading.Thread(target=press_ctrl_c).start()
+try:
+    connection.sql(endless).arrow()
+except KeyboardInterrupt:
+    print("interrupted")
+background = connect(bootstrap)
+threading.Thread(target=run_until_exit, daemon=True).start()
+wait_reading(background)
+abandoned = connection.sql(f"FROM {topic}").batches()
+print(abandoned.read_next_batch()["n"][0])
+print(len(connect(bootstrap).sql(f"FROM {topic} LIMIT 1").arrow()))
+"""
+
+
+def test_ctrl_c_and_an_exit_with_open_results(ottla_bootstrap, topic, tmp_path):
+    command = [sys.executable, "-c", PROGRAM, ottla_bootstrap, topic]
+    environment = os.environ | {"TMPDIR": str(tmp_path)}
+    process = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
+    assert (process.returncode, process.stderr, process.stdout) == (0, "", "interrupted\n0\n1\n")
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_missing_extra_is_named():
+    program = "import sys; sys.modules['duckdb'] = None; import ottla.analytics"
+    process = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert "pip install 'ottla[analytics]'" in process.stderr
