@@ -1,4 +1,4 @@
-"""`ottla sql` on a pseudo-terminal."""
+"""`ottla sql` and other commands on a pseudo-terminal."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pty
 import select
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -36,21 +36,29 @@ class Terminal:
 @contextmanager
 def sql_prompt(url: str, cache: Path, term: str = "xterm") -> Iterator[Terminal]:
     """Yield a terminal at the first prompt. After the block, wait for the next prompt and exit."""
+    environment = {**os.environ, "XDG_CACHE_HOME": str(cache), "TERM": term}
+    with at_prompt(["sql", "--server", url], environment) as terminal:
+        yield terminal
+
+
+@contextmanager
+def at_prompt(arguments: Sequence[str], environment: Mapping[str, str]) -> Iterator[Terminal]:
+    """As `sql_prompt`, for any command whose prompt is its name."""
     controller, device = pty.openpty()
     process = subprocess.Popen(
-        [sys.executable, "-c", CONTROLLED, *ottla_command(), "sql", "--server", url],
+        [sys.executable, "-c", CONTROLLED, *ottla_command(), *arguments],
         stdin=device,
         stdout=device,
         stderr=device,
-        env={**os.environ, "XDG_CACHE_HOME": str(cache), "TERM": term, "PROMPT_TOOLKIT_NO_CPR": "1"},
+        env={**environment, "PROMPT_TOOLKIT_NO_CPR": "1"},
         start_new_session=True,
     )
     os.close(device)
     try:
         terminal = Terminal(controller)
-        terminal.type("", until="sql>")
+        terminal.type("", until=f"{arguments[0]}>")
         yield terminal
-        terminal.type("", until="sql>")
+        terminal.type("", until=f"{arguments[0]}>")
         terminal.type("exit\n")
         assert process.wait(30) == 0
     finally:

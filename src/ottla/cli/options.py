@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 CommandT = TypeVar("CommandT", bound=Callable[..., Any])
 
 HELP_NAMES: Final = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
+EARLIEST_MS: Final = 10**11
+"""A time in 1973. A lower number is a year, a date or epoch seconds."""
 
 
 def connection_options(command: CommandT) -> CommandT:
@@ -145,6 +147,20 @@ def duration_seconds(text: str) -> float:
     """Return the seconds of a text that ``duration`` has accepted."""
     units = {"h": 3600, "m": 60, "s": 1, "ms": 0.001}
     return sum(int(number) * units[unit] for number, unit in re.findall(r"([0-9]+)([a-z]+)", text))
+
+
+def parse_moment(text: str, option: str) -> int:
+    """Return the milliseconds of an option that names a time. Raises ``click.BadParameter``."""
+    from ottla.operations.positions import parse_time
+
+    try:
+        # Positions in a log write a time with this prefix.
+        moment_ms = parse_time(text.removeprefix("@"))
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint=option) from None
+    if moment_ms < EARLIEST_MS:
+        raise click.BadParameter(f"{text!r} is before 1974; a number counts milliseconds", param_hint=option)
+    return moment_ms
 
 
 def byte_rate(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> int | None:

@@ -2,7 +2,6 @@
 
 import asyncio
 import signal
-from typing import Final
 
 import click
 
@@ -10,22 +9,6 @@ from ottla.backup.restore.report import Report
 from ottla.backup.restore.run import Request, prepare_restore
 from ottla.backup.store import BackupStore
 from ottla.cli.output.printing import Progress, say, size_text
-from ottla.operations.positions import parse_time
-
-EARLIEST_MS: Final = 10**11
-"""A time in 1973. A lower number is a year, a date or epoch seconds."""
-
-
-def parse_moment(text: str) -> int:
-    """Return the milliseconds of ``--at``. Raises ``click.BadParameter``."""
-    try:
-        # Positions in a log write a time with this prefix.
-        moment_ms = parse_time(text.removeprefix("@"))
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--at") from None
-    if moment_ms < EARLIEST_MS:
-        raise click.BadParameter(f"{text!r} is before 1974; a number counts milliseconds", param_hint="--at")
-    return moment_ms
 
 
 async def restore_backup(store: BackupStore, request: Request) -> Report:

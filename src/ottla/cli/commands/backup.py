@@ -20,6 +20,7 @@ from ottla.cli.options import (
     confirm,
     connection_options,
     output_option,
+    parse_moment,
     yes_option,
 )
 from ottla.cli.output.printing import Column, count_text, moment, print_data, put, say, show_all, size_text
@@ -233,10 +234,10 @@ def restore(
 ) -> None:
     """Write the backup at URL to a data directory for `ottla start`. Its connectors are paused."""
     from ottla.backup.restore.run import Request
-    from ottla.cli.calls.restores import parse_moment, restore_backup
+    from ottla.cli.calls.restores import restore_backup
     from ottla.cli.output.restore_report import print_report
 
-    at_ms = None if at is None else parse_moment(at)
+    at_ms = None if at is None else parse_moment(at, "--at")
     request = Request(data=data, at_ms=at_ms, patterns=patterns, apply_retention=apply_retention)
     with location.open() as store:
         report = run_client(restore_backup(store, request))

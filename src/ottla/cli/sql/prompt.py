@@ -1,13 +1,14 @@
-"""The interactive prompt of `ottla sql`: editing of several lines, history, completion and highlighting."""
+"""The prompt of `ottla sql` and `ottla query`: editing of several lines, history, completion and highlighting."""
 
 import os
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 import click
+from msgspec import Struct
 from prompt_toolkit import PromptSession
 from prompt_toolkit.application import create_app_session
 from prompt_toolkit.completion import Completer, ThreadedCompleter
@@ -29,7 +30,6 @@ from ottla.cli.sql.runner import Declined, Runner
 from ottla.sql.parser.lexer import TOKEN, split
 from ottla.sql.scripts.text import Script
 
-PROMPT, CONTINUATION = "sql> ", "...> "
 HISTORY_ENTRIES_MAX: Final = 1000
 STYLES: Final = {"string": "ansigreen", "number": "ansicyan", "variable": "ansimagenta", "space": "ansibrightblack"}
 """By the kind of a token. Comments are spaces."""
@@ -53,30 +53,63 @@ Ctrl-C stops a query, and `exit` quits.
 """
 
 
+class Dialect(Struct, frozen=True, kw_only=True):
+    """What the prompt knows of a language. ``name`` is in the prompt and in the name of the history file."""
+
+    name: str
+    help: str
+    keywords: Collection[str]
+    is_complete: Callable[[str], bool]
+
+    @property
+    def prompt(self) -> str:
+        return f"{self.name}> "
+
+    @property
+    def continuation(self) -> str:
+        return "...> ".rjust(len(self.prompt))
+
+
+KSQL: Final = Dialect(name="sql", help=HELP, keywords=KEYWORDS, is_complete=lambda text: not split(text)[1])
+
+
 def run_prompt(runner: Runner, client: SqlClient) -> None:
-    """Ask for statements until `exit` or the end of input."""
+    """Run the prompt of `ottla sql`."""
     say(f"{client.address}, version {client.info().get('version')}. Type `help` for the syntax, `exit` to quit.")
+    completer = SqlCompleter(client)
+
+    def run(text: str) -> None:
+        completer.forget()
+        try:
+            runner.run_script(Script(text), _confirm)
+        except Declined:
+            say("the statement was not run, nor any after it")
+
+    ask_for_statements(KSQL, completer, run)
+
+
+def ask_for_statements(dialect: Dialect, completer: Completer, run: Callable[[str], None]) -> None:
+    """Pass complete statements to ``run`` until `exit` or the end of input."""
     cache = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
-    history, completer = HistoryFile(Path(cache) / "ottla" / "sql_history"), SqlCompleter(client)
+    history = HistoryFile(Path(cache) / "ottla" / f"{dialect.name}_history")
     # If stdout is redirected, the editor is drawn on stderr.
     with create_app_session(output=create_output(always_prefer_tty=True)):
-        read = partial(_read_lines, history) if is_dumb_terminal() else editor(history, completer).prompt
-        _serve(read, runner, completer)
+        if is_dumb_terminal():
+            _serve(partial(_read_lines, history, dialect), run, dialect)
+        else:
+            _serve(editor(history, completer, dialect).prompt, run, dialect)
 
 
-def _serve(read: Callable[[], str], runner: Runner, completer: SqlCompleter) -> None:
+def _serve(read: Callable[[], str], run: Callable[[str], None], dialect: Dialect) -> None:
     while True:
         try:
             text = read()
             if _command(text) in ("exit", "quit"):
                 return
             if _command(text) == "help":
-                say(HELP)
-            completer.forget()
-            if not _command(text):
-                runner.run_script(Script(text), _confirm)
-        except Declined:
-            say("the statement was not run, nor any after it")
+                say(dialect.help)
+            else:
+                run(text)
         except EOFError:
             return
         except KeyboardInterrupt:
@@ -96,7 +129,7 @@ def _confirm(losses: list[str]) -> bool:
         return False
 
 
-def editor(history: History, completer: Completer) -> PromptSession[str]:
+def editor(history: History, completer: Completer, dialect: Dialect = KSQL) -> PromptSession[str]:
     """Return an editor in which Enter submits complete statements, and otherwise begins a new line."""
     keys = KeyBindings()
 
@@ -105,20 +138,20 @@ def editor(history: History, completer: Completer) -> PromptSession[str]:
         buffer = event.current_buffer
         if buffer.complete_state is not None and buffer.complete_state.current_completion is not None:
             buffer.complete_state = None
-        elif _is_complete(buffer.text):
+        elif _is_complete(buffer.text, dialect):
             buffer.validate_and_handle()
         else:
             buffer.newline(copy_margin=False)
 
     return PromptSession(
-        PROMPT,
+        dialect.prompt,
         multiline=True,
-        prompt_continuation=CONTINUATION,
+        prompt_continuation=dialect.continuation,
         key_bindings=keys,
         history=history,
         completer=ThreadedCompleter(completer),
         complete_while_typing=False,
-        lexer=None if "NO_COLOR" in os.environ else Highlighter(),
+        lexer=None if "NO_COLOR" in os.environ else Highlighter(dialect.keywords),
     )
 
 
@@ -151,27 +184,30 @@ class HistoryFile(History):
 class Highlighter(Lexer):
     """Colours keywords, literals and comments."""
 
+    def __init__(self, keywords: Collection[str] = KEYWORDS) -> None:
+        self._keywords = keywords
+
     def lex_document(self, document: Document) -> Callable[[int], StyleAndTextTuples]:
         text, position = document.text, 0
         fragments: StyleAndTextTuples = []
         for token in TOKEN.finditer(text):
-            style = "bold" if token.group().upper() in KEYWORDS else STYLES.get(token.lastgroup or "", "")
+            style = "bold" if token.group().upper() in self._keywords else STYLES.get(token.lastgroup or "", "")
             fragments += [("", text[position : token.start()]), (style, token.group())]
             position = token.end()
         return list(split_lines([*fragments, ("", text[position:])])).__getitem__
 
 
-def _read_lines(history: History) -> str:
+def _read_lines(history: History, dialect: Dialect) -> str:
     """Read complete statements from a terminal that cannot move its cursor."""
-    text = input(PROMPT)
-    while not _is_complete(text):
-        text += "\n" + input(CONTINUATION)
+    text = input(dialect.prompt)
+    while not _is_complete(text, dialect):
+        text += "\n" + input(dialect.continuation)
     history.append_string(text)
     return text
 
 
-def _is_complete(text: str) -> bool:
-    return bool(_command(text)) or not split(text)[1]
+def _is_complete(text: str, dialect: Dialect) -> bool:
+    return bool(_command(text)) or dialect.is_complete(text)
 
 
 def _command(text: str) -> str:

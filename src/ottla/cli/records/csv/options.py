@@ -1,7 +1,7 @@
 """The options of `ottla produce -f csv`."""
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 import click
 
@@ -9,6 +9,16 @@ from ottla.cli.options import Number
 from ottla.cli.records.encodings import encoding_option
 from ottla.cli.records.parsers import read_separator
 from ottla.formats.csv.options import CsvFormat
+
+delimiter_option: Final = click.option(
+    "--delimiter",
+    metavar="CHAR",
+    callback=lambda _context, _parameter, text: _delimiter(text),
+    help="CSV: the field delimiter; may be \\t.  [default: from a sep= line, else detected among , ; tab |]",
+)
+skip_lines_option: Final = click.option(
+    "--skip-lines", type=Number(0), metavar="N", help="CSV: ignore the first N lines of each file."
+)
 
 
 class CsvOptions(CsvFormat, frozen=True, kw_only=True):
@@ -22,12 +32,7 @@ def csv_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add an option for each field of ``CsvOptions``."""
     options = [
         click.option("--key-column", metavar="NAME", help="CSV: the column to use as the key."),
-        click.option(
-            "--delimiter",
-            metavar="CHAR",
-            callback=_delimiter,
-            help="CSV: the field delimiter; may be \\t.  [default: from a sep= line, else detected among , ; tab |]",
-        ),
+        delimiter_option,
         click.option(
             "--columns",
             metavar="NAME,...",
@@ -41,7 +46,7 @@ def csv_options(command: Callable[..., Any]) -> Callable[..., Any]:
             callback=lambda _context, _parameter, names: names or None,
             help="CSV: omit this column from the value; repeatable.",
         ),
-        click.option("--skip-lines", type=Number(0), metavar="N", help="CSV: ignore the first N lines of each file."),
+        skip_lines_option,
         encoding_option,
         click.option("--decimal-mark", type=click.Choice([".", ","]), help="CSV with a schema: how to read 1,234."),
         click.option(
@@ -53,7 +58,7 @@ def csv_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return command
 
 
-def _delimiter(_context: click.Context, _parameter: click.Parameter, text: str | None) -> str | None:
+def _delimiter(text: str | None) -> str | None:
     if text is None:
         return None
     delimiter = read_separator(text).decode(errors="replace")
