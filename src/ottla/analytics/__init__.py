@@ -15,6 +15,7 @@ except ModuleNotFoundError as error:
 from ottla.analytics.connection import Connection, connect
 from ottla.analytics.database import Column
 from ottla.analytics.errors import AnalyticsError, BadRecordError, IncompleteHistoryError, TopicChangedError
+from ottla.analytics.files.csv import CsvSettings
 from ottla.analytics.result import Result
 from ottla.analytics.scans.execution import Progress
 
@@ -23,6 +24,7 @@ __all__ = [
     "BadRecordError",
     "Column",
     "Connection",
+    "CsvSettings",
     "IncompleteHistoryError",
     "Progress",
     "Result",

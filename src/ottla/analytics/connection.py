@@ -5,7 +5,7 @@ import weakref
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Any, Final, Literal, Self
+from typing import Any, Final, Literal, Self, Unpack
 
 import duckdb
 from duckdb import StatementType
@@ -13,11 +13,15 @@ from duckdb import StatementType
 from ottla.analytics.catalog import qualified, table_names
 from ottla.analytics.database import Column, Parameters, arrow_type, bind, columns_of, register_collection
 from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.files.csv import CsvSettings
+from ottla.analytics.files.views import CsvViews
 from ottla.analytics.result import Result
 from ottla.analytics.scans.execution import Progress
 from ottla.analytics.session import Session
 from ottla.analytics.settings import ClientSettings, TableSettings
 from ottla.analytics.statement import Statement
+from ottla.analytics.writing.records import Target, WriteOptions
+from ottla.analytics.writing.writer import write_table
 from ottla.formats.registry.config import configured_url, split_config
 from ottla.formats.registry_client import RegistryClient
 from ottla.operations.positions import parse_time
@@ -38,6 +42,7 @@ def connect(
     bad_records: Literal["error", "skip"] = "error",
     infer: Literal["sample", "all"] = "sample",
     types: Mapping[str, Mapping[str, str]] | None = None,
+    csv: CsvSettings | None = None,
     memory_limit: str | None = None,
     threads: int | None = None,
     sandboxed: bool = False,
@@ -52,6 +57,7 @@ def connect(
     - ``bad_records``: with ``skip``, records that do not fit are counted in ``Result.skipped``.
     - ``infer``: whether the columns of JSON come from a sample, or from an additional pass over all records.
     - ``types``: SQL types by topic and column, such as ``{"orders": {"price": "DECIMAL(12,2)"}}``.
+    - ``csv``: how to read a file such as ``FROM 'prices.csv'``, where detection is not enough.
     - ``memory_limit``, ``threads``: for DuckDB, which spills to a temporary directory.
     - ``sandboxed``: deny SQL the use of files, the network, extensions and settings.
     - ``config``: client settings by Kafka's names. ``client_settings`` are arguments such as ``tls`` and ``sasl``.
@@ -87,7 +93,7 @@ def connect(
         threads=THREADS if threads is None else threads,
         sandboxed=sandboxed,
     )
-    connection = Connection(session, clients, sandboxed=sandboxed)
+    connection = Connection(session, clients, csv or CsvSettings(), sandboxed=sandboxed)
     if tables.types and (unknown := tables.types.keys() - connection.topics()):
         connection.close()
         raise AnalyticsError(f"types are given for topics that do not exist: {', '.join(sorted(unknown))}")
@@ -97,13 +103,14 @@ def connect(
 class Connection:
     """Runs one statement at a time. ``interrupt``, ``progress`` and ``close`` may be called from other threads."""
 
-    def __init__(self, session: Session, clients: ClientSettings, *, sandboxed: bool) -> None:
+    def __init__(self, session: Session, clients: ClientSettings, csv: CsvSettings, *, sandboxed: bool) -> None:
         self.database = session.database
         """The DuckDB connection, to add functions or to read its catalog. Only ``sql`` can read topics."""
         self.registry = session.catalog.settings.registry
         self.sandboxed = sandboxed
         self._clients = clients
         self._session = session
+        self._files = CsvViews(session.catalog, csv)
         # The garbage collector can run in one of the threads that closing waits for.
         self._finalizer = weakref.finalize(self, threading.Thread(target=session.close, daemon=True).start)
         self._finalizer.atexit = False
@@ -141,6 +148,19 @@ class Connection:
         """Make a DataFrame or an Arrow table available as a table. It hides a topic of the same name."""
         self._session.run(self._statement(""), lambda: self.database.register(name, frame))
 
+    def write(self, topic: str, data: object, **options: Unpack[WriteOptions]) -> int:
+        """Write a DataFrame, an Arrow table or stream, or a ``Result`` to a topic. Return the number of records.
+
+        All rows are committed or none. Raises ``AnalyticsError`` for a value that the format would change.
+        """
+        target = Target(topic=topic, **options)
+        arguments = self._clients.arguments("producer")
+        if not isinstance(data, Result):
+            return write_table(data, {}, target, self.registry, arguments)
+        batches = data.batches()
+        sql_types = {column.name: column.type for column in data.columns}
+        return write_table(batches, sql_types, target, self.registry, arguments)
+
     def interrupt(self) -> None:
         """Make the current statement raise ``duckdb.InterruptException``."""
         self._session.interrupt()
@@ -153,6 +173,7 @@ class Connection:
         """End the current statement, disconnect, and delete the temporary files."""
         self._finalizer.detach()
         self._session.close()
+        self._files.close()
 
     def __enter__(self) -> Self:
         return self
@@ -213,7 +234,10 @@ class Connection:
         return columns
 
     def _declare_topics(self, statement: Statement) -> None:
-        self._session.catalog.update(statement.execution.request(self._session.cluster.topics()))
+        topics = statement.execution.request(self._session.cluster.topics())
+        self._session.catalog.update(topics)
+        if not self.sandboxed:
+            self._files.declare(statement.text, topics)
 
 
 def _copied(parameters: Values) -> Parameters:

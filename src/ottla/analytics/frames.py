@@ -42,13 +42,13 @@ def to_pandas(table: pa.Table, columns: Sequence[Column]) -> "pandas.DataFrame":
             series[index] = values.to_pandas(types_mapper={values.type: pandas.api.types.pandas_dtype(name)}.get)
         else:
             series[index] = values.to_pandas(date_as_object=False)
-    return pandas.DataFrame(series).set_axis(_unique(table.column_names), axis="columns")
+    return pandas.DataFrame(series).set_axis(unique_names(table.column_names), axis="columns")
 
 
 def to_polars(table: pa.Table, columns: Sequence[Column]) -> "polars.DataFrame":
     import polars  # noqa: PLC0415 - not part of the extra
 
-    return polars.DataFrame(_with_integer_sums(table, columns).rename_columns(_unique(table.column_names)))
+    return polars.DataFrame(_with_integer_sums(table, columns).rename_columns(unique_names(table.column_names)))
 
 
 def _kinds(kind: DuckDBPyType) -> set[str]:
@@ -67,7 +67,7 @@ def _with_integer_sums(table: pa.Table, columns: Sequence[Column]) -> pa.Table:
     return table
 
 
-def _unique(names: Sequence[str]) -> list[str]:
+def unique_names(names: Sequence[str]) -> list[str]:
     """Number repeated names, as DuckDB does for DataFrames: ``id``, ``id_1``."""
     unique: list[str] = []
     for name in names:

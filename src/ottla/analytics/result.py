@@ -3,7 +3,7 @@
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack
 
 import pyarrow as pa
 
@@ -12,6 +12,7 @@ from ottla.analytics.database import Column, Output, batches_of, columns_of
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.session import BATCH_ROWS, Session
 from ottla.analytics.statement import Statement
+from ottla.analytics.writing.records import WriteOptions
 
 if TYPE_CHECKING:
     import pandas
@@ -90,6 +91,10 @@ class Result:
     def pl(self) -> "polars.DataFrame":
         """Return all rows for Polars."""
         return frames.to_polars(self.arrow(), self.columns)
+
+    def to_topic(self, topic: str, **options: Unpack[WriteOptions]) -> int:
+        """Write the rows to a topic, as ``Connection.write`` does. Return their number."""
+        return self.connection.write(topic, self, **options)
 
     def close(self) -> None:
         """Stop reading."""

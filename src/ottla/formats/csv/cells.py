@@ -20,7 +20,7 @@ OMITTED: Final = msgspec.UNSET
 _BOOLEANS: Final = dict.fromkeys(("true", "t", "yes", "y", "on", "1"), True) | dict.fromkeys(
     ("false", "f", "no", "n", "off", "0"), False
 )
-_NULLS: Final = frozenset(("null", "none", "na", "n/a", "#n/a", "\\n"))
+NULLS: Final = frozenset(("null", "none", "na", "n/a", "#n/a", "\\n"))
 """How databases, R and spreadsheets export a missing value. In a field of text they are text."""
 _NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
 _EPOCH: Final = re.compile(r"-?[0-9]{12,19}")
@@ -82,7 +82,7 @@ def _value(field: Field, symbols: tuple[str, ...], parsers: list[Convert], cell:
     text = cell.strip()
     if (symbol := _symbol(text, symbols)) is not None:
         return symbol
-    if not text or text.lower() in _NULLS:
+    if not text or text.lower() in NULLS:
         if field.type.optional:
             return None
         if field.omissible and not text:

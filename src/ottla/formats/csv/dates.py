@@ -63,6 +63,11 @@ class DateReader:
         return (second, first) if self._order == "mdy" else (first, second)
 
 
+def is_date(text: str) -> bool:
+    """Return True if a text has the form of a date. ``1.2.10`` is more likely a version."""
+    return any(pattern.fullmatch(text) for pattern in _DATES) and not re.fullmatch(r"\d\d?\.\d\d?\.\d\d", text)
+
+
 def read_time(text: str) -> time:
     """Return a time of day, with its UTC offset if it has one. Raises ``ValueError``."""
     text = text.upper()

@@ -54,6 +54,14 @@ class NumberReader:
         return int(number)
 
 
+def is_number(text: str) -> bool:
+    """Return True if a text is a number with either decimal mark."""
+    try:
+        return any(_read(text.replace("\N{MINUS SIGN}", "-"), mark) is not None for mark in _NUMBER)
+    except ValueError:
+        return False
+
+
 def _read(text: str, mark: str) -> Decimal | None:
     match = _NUMBER[mark].fullmatch(text)
     if match is None or not (match["integer"] or match["fraction"]):

@@ -44,6 +44,8 @@ _KINDS: Final[Mapping[Any, Kind]] = {
     pa.uint32(): "int64",
     pa.large_string(): "string",
     pa.large_binary(): "bytes",
+    pa.string_view(): "string",
+    pa.binary_view(): "bytes",
     pa.date64(): "date",
 }
 _CLASSES: Final[Mapping[Kind, type]] = {"boolean": bool, "bytes": bytes, "date": date, "time": time}

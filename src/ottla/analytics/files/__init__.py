@@ -1,0 +1,1 @@
+"""Local files as tables. DuckDB itself reads all but CSV."""

@@ -1,0 +1,199 @@
+"""Local CSV files as tables, read as `ottla produce` reads them.
+
+DuckDB's own detection guesses without saying so: it may skip the rows above an irregular one, and picks an order for
+01/02/2026. Here a column's type follows from all of its cells, and a cell with two readings is an error.
+"""
+
+import re
+import warnings
+from array import array
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime, time
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from ottla.analytics.errors import AnalyticsError
+from ottla.formats.csv.cells import NULLS
+from ottla.formats.csv.dates import DateReader, is_date
+from ottla.formats.csv.encodings import TextDecoder
+from ottla.formats.csv.numbers import NumberReader, is_number
+from ottla.formats.csv.options import Caller, CsvFormat
+from ottla.formats.csv.rows import QUOTING, Row, RowReader
+from ottla.formats.types.arrow import DECIMAL128_DIGITS
+from ottla.formats.values.json_numbers import is_rounded_as_double
+
+PIECE_BYTES: Final = 1024 * 1024
+PROGRAM: Final = Caller(
+    error=lambda message, fix: AnalyticsError(f"{message}; {fix}"),
+    note=warnings.warn,
+    delimiter="delimiter",
+    encoding="encoding",
+    decimal_mark="decimal_mark",
+    date_order="date_order",
+)
+_BOOLEANS: Final = {"true": True, "false": False}
+_CODE: Final = re.compile(r"0\d|\+\d{7}")
+"""Postal codes and phone numbers would lose their first character as numbers."""
+_NANOSECONDS: Final = re.compile(r"[.,]\d{6}0*[1-9]")
+_SCALE_MAX: Final = 9
+"""Longer fractions are usually printed doubles. As decimals, their products would overflow."""
+
+Parse = Callable[[str], Any]
+
+
+class CsvSettings(CsvFormat, frozen=True, kw_only=True):
+    """How a connection reads CSV files. What is ``None`` is detected."""
+
+    caller: Caller = PROGRAM
+
+
+def read_csv(path: str, settings: CsvSettings) -> pa.Table:
+    """Return the table in a file. Raises ``OSError``, and the caller's error with the line."""
+    return _CsvFile(path, settings).table()
+
+
+class _CsvFile:
+    def __init__(self, path: str, settings: CsvSettings) -> None:
+        self._path = path
+        self._options = settings
+        self._caller = settings.caller
+        self._reader = RowReader(path, settings, (), settings.caller)
+        self._names = list(settings.columns or ())
+        self._line_numbers = array("q")
+
+    def table(self) -> pa.Table:
+        chunks = [
+            [pa.array(cells, pa.string()) for cells in zip(*rows, strict=True)] for rows in self._pieces() if rows
+        ]
+        if not self._names:
+            raise self._caller.error(f"{self._path} is empty", "a CSV file needs at least a header.")
+        columns = {}
+        for index, name in enumerate(self._names):
+            cells = pa.chunked_array([chunk[index] for chunk in chunks], pa.string())
+            if name or cells.null_count < len(cells):
+                label = name or f"column{index}"
+                if label.lower() in map(str.lower, columns):
+                    raise self._caller.error(f"{self._path} has more than one column {label!r}", "rename one.")
+                columns[label] = self._typed(label, cells)
+        return pa.table(columns)
+
+    def _pieces(self) -> Iterator[list[list[str | None]]]:
+        decoder = TextDecoder(self._path, self._options.encoding, self._caller)
+        with Path(self._path).expanduser().open("rb") as file:
+            final = False
+            while not final:
+                piece = file.read(PIECE_BYTES)
+                final = not piece
+                yield list(self._data(self._reader.feed(decoder.decode(piece, final=final), final=final)))
+
+    def _data(self, rows: Sequence[Row]) -> Iterator[list[str | None]]:
+        """Yield the cells of all rows but the header, which concatenated files repeat."""
+        for row in rows:
+            if row.fault is not None:
+                raise self._caller.error(f"{self._path}, line {row.line}: {row.fault}", QUOTING)
+            stripped = [cell.strip("\ufeff \t\xa0") for cell in row.cells]
+            if not self._names:
+                self._names = stripped
+                if any(name.replace(".", "", 1).isdigit() for name in stripped):
+                    self._caller.note(f"{self._path}, line {row.line} is read as the header, but has a number")
+            elif stripped != self._names or len(stripped) == 1:
+                self._line_numbers.append(row.line)
+                yield self._cells(row)
+
+    def _cells(self, row: Row) -> list[str | None]:
+        width = len(self._names)
+        if any(self._names[len(row.cells) :]) or any(map(str.strip, row.cells[width:])):
+            raise self._caller.error(
+                f"{self._path}, line {row.line}: the row has {len(row.cells)} cells, but there are {width} columns",
+                QUOTING,
+            )
+        cells = [cell if cell or index in row.quoted else None for index, cell in enumerate(row.cells[:width])]
+        return cells + [None] * (width - len(cells))
+
+    def _typed(self, name: str, cells: pa.ChunkedArray) -> pa.ChunkedArray:
+        """Return a column as booleans, numbers or dates if all of its values are such, and otherwise as text."""
+        spellings = [
+            cell for cell in cells.unique().drop_null().to_pylist() if cell.strip().lower() not in ("", *NULLS)
+        ]
+        try:
+            values = self._values([cell.strip() for cell in spellings]) if spellings else None
+        except _Unreadable as error:
+            fix = "correct the cell, or read all cells as text with read_csv('FILE', all_varchar = true)."
+            raise self._caller.error(f"{self._place(name, cells, spellings[error.index])} {error}", fix) from None
+        if values is not None:
+            return values.take(pc.index_in(cells, pa.array(spellings)))
+        # A total, a unit or a spreadsheet's error turns a column into text, which sorts 9 after 10.
+        others = [cell for cell in spellings if not is_number(cell.strip()) and not is_date(cell.strip())]
+        if 0 < 2 * len(others) <= len(spellings):
+            self._caller.note(f"{self._place(name, cells, others[0])} is not a number or date, so the column is text")
+        return cells
+
+    def _place(self, name: str, cells: pa.ChunkedArray, cell: str) -> str:
+        return f"{self._path}, line {self._line_numbers[cells.index(cell).as_py()]}, column {name!r}: {cell!r}"
+
+    def _values(self, texts: Sequence[str]) -> pa.Array | None:
+        assert self._reader.layout is not None
+        if all(text.lower() in _BOOLEANS for text in texts):
+            return pa.array([_BOOLEANS[text.lower()] for text in texts])
+        if all(map(is_number, texts)):
+            if any(map(_CODE.match, texts)):
+                return None
+            point_is_usual = self._reader.layout.delimiter != ";"
+            mark = self._options.decimal_mark
+            numbers = NumberReader(mark, point_is_usual=point_is_usual, option=self._caller.decimal_mark)
+            return _number_array(_parsed(numbers.number, texts))
+        if all(map(is_date, texts)):
+            dates = DateReader(self._options.date_order, option=self._caller.date_order)
+            return _date_array(_parsed(dates.timestamp, texts), texts)
+        return None
+
+
+class _Unreadable(ValueError):
+    def __init__(self, index: int, reason: str) -> None:
+        super().__init__(reason)
+        self.index = index
+
+
+def _parsed(parse: Parse, texts: Sequence[str]) -> list[Any]:
+    """Parse all texts. Those that fail get a second try, because a later one may have settled the notation."""
+    values: list[Any] = [None] * len(texts)
+    for index, text in enumerate(texts):
+        with suppress(ValueError):
+            values[index] = parse(text)
+    for index, text in enumerate(texts):
+        if values[index] is None:
+            try:
+                values[index] = parse(text)
+            except ValueError as error:
+                raise _Unreadable(index, str(error)) from None
+    return values
+
+
+def _number_array(numbers: Sequence[Decimal]) -> pa.Array | None:
+    """Return BIGINT, DECIMAL or DOUBLE; None if each of them would lose digits."""
+    scale = max(0, -min(int(number.as_tuple().exponent) for number in numbers))
+    if not scale and all(-(2**63) <= number < 2**63 for number in numbers):
+        return pa.array(map(int, numbers), pa.int64())
+    fits_decimal = max(0, *(number.adjusted() + 1 for number in numbers)) + scale <= DECIMAL128_DIGITS
+    prefers_double = scale > _SCALE_MAX or not fits_decimal
+    if prefers_double and not any(is_rounded_as_double(str(number)) for number in numbers):
+        return pa.array(map(float, numbers), pa.float64())
+    return pa.array(numbers, pa.decimal128(DECIMAL128_DIGITS, scale)) if fits_decimal else None
+
+
+def _date_array(moments: Sequence[datetime], texts: Sequence[str]) -> pa.Array | None:
+    if any(map(_NANOSECONDS.search, texts)):
+        return None
+    has_offset = [moment.tzinfo is not None for moment in moments]
+    if all(has_offset):
+        return pa.array(moments, pa.timestamp("us", "UTC"))
+    if any(has_offset):
+        raise _Unreadable(has_offset.index(False), "has no UTC offset, unlike other cells of the column")
+    if all(moment.time() == time() for moment in moments):
+        return pa.array([moment.date() for moment in moments])
+    return pa.array(moments, pa.timestamp("us"))

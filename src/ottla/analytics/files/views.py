@@ -1,0 +1,75 @@
+"""Declares ``'prices.csv'`` as a view, which DuckDB prefers to its own reader.
+
+As with topics, a file is read only when the binder asks for its columns, and not if a mere string has its name.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from os.path import expanduser, isfile
+from pathlib import Path
+from typing import Final
+
+import pyarrow as pa
+
+from ottla.analytics.catalog import Catalog, qualified
+from ottla.analytics.database import SourceHandle, nodes, register
+from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.files.csv import CsvSettings, read_csv
+
+_QUOTED_FILE: Final = re.compile(r"""(['"])((?:(?!\1).|\1\1)*\.[ct]sv)\1""", re.IGNORECASE)
+
+
+class CsvViews:
+    """The CSV files that the statements of a connection have named."""
+
+    def __init__(self, catalog: Catalog, settings: CsvSettings) -> None:
+        self._catalog = catalog
+        self._settings = settings
+        self._handles: dict[str, SourceHandle] = {}
+
+    def declare(self, statement: str, topics: Collection[str]) -> None:
+        """Declare the files that a statement may need. A topic hides a file of the same name."""
+        for quote, spelling in _QUOTED_FILE.findall(statement):
+            path = spelling.replace(2 * quote, quote)
+            if path not in self._handles and path not in topics and isfile(expanduser(path)):
+                self._create(path)
+
+    def close(self) -> None:
+        self._handles.clear()
+
+    def _create(self, path: str) -> None:
+        if path.lower() in map(str.lower, self._handles):
+            raise AnalyticsError(f"the name of {path} differs from another file's only in case, which SQL ignores")
+        database = self._catalog.database
+        handle = register(database, path, _CsvSource(path, self._settings, self._catalog))
+        database.execute(f"CREATE VIEW {qualified(path, latest=False)} WITH (DEFER_BINDING) AS FROM {handle.name}")
+        self._handles[path] = handle
+
+
+class _CsvSource:
+    """A ``database.Source`` that keeps a file's table until the file changes."""
+
+    def __init__(self, path: str, settings: CsvSettings, catalog: Catalog) -> None:
+        self._path = path
+        self._settings = settings
+        self._catalog = catalog
+        self._version: tuple[int, ...] = ()
+        self._table = pa.table({})
+
+    def schema(self) -> pa.Schema:
+        with self._catalog.statement.execution.recording_failure():
+            status = Path(self._path).expanduser().stat()
+            version = (status.st_ino, status.st_size, status.st_ctime_ns)
+            if version != self._version:
+                self._table = read_csv(self._path, self._settings)
+                self._version = version
+        return self._table.schema
+
+    def estimated_rows(self) -> int:
+        return len(self._table)
+
+    def accepts(self, predicate: nodes.Node) -> bool:
+        return False
+
+    def scan(self, schema: pa.Schema, predicates: Sequence[nodes.Node]) -> Iterator[pa.RecordBatch]:
+        return iter(self._table.select(schema.names).to_batches())

@@ -1,0 +1,183 @@
+"""Encodes keys and values without changing them.
+
+Formats lose things without an error: Protobuf reads a null list as an empty one, and a registered schema may have
+milliseconds, a ``float`` or a default. In place of a rule for each case, every value with a schema is decoded again and
+compared with its source.
+"""
+
+from array import array
+from collections.abc import Callable, Mapping
+from datetime import datetime
+from decimal import Decimal
+from functools import cache, partial
+from math import isfinite
+from typing import Any, Final, Literal
+from uuid import UUID
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from ottla.formats.registry_client import RegisteredSchema, RegistryClient
+from ottla.formats.serializer import Declared, Encode, framed_writer
+from ottla.formats.types.arrow import arrow_writer
+from ottla.formats.types.conversion import Convert, nullable, to_entries, unchanged, within
+from ottla.formats.types.json_values import is_object
+from ottla.formats.types.model import INTEGER_BITS, DataType, Field
+from ottla.formats.types.registered import (
+    declare_avro,
+    declare_json,
+    declare_protobuf,
+    declare_registered,
+    schema_type,
+    typed_reader,
+)
+from ottla.formats.values.decimals import abbreviated
+from ottla.formats.values.json_numbers import encode_decimals
+
+Format = Literal["json", "avro", "protobuf", "json-schema"]
+FORMAT_OF_SCHEMA: Final[Mapping[str, Format]] = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json-schema"}
+_FIRST_MESSAGE: Final = (0,)
+
+
+class Encoder(Struct, frozen=True, kw_only=True):
+    """Makes the bytes of keys or of values: the prefix, then the payload."""
+
+    payload: Encode
+    """Raises ``ValueError`` or ``TypeError``."""
+    prefix: Callable[[], bytes] = bytes
+    """The first call registers a new schema, so rows that fail before it leave none behind."""
+
+
+def json_encoder(data_type: DataType) -> Encoder:
+    """Return the encoder of JSON without a schema. Times are ISO 8601, and bytes base64."""
+    convert = nullable(_to_json(data_type))
+    return Encoder(payload=lambda value: encode_decimals(convert(value)))
+
+
+def text_encoder(data_type: DataType) -> Encoder:
+    """Return the encoder of keys without a schema: bytes and text as they are, and the rest as JSON."""
+    if data_type.kind == "bytes":
+        return Encoder(payload=bytes)
+    if data_type.kind == "string":
+        return Encoder(payload=str.encode)
+    if data_type.kind in ("date", "time", "timestamp"):
+        return Encoder(payload=lambda value: encode_decimals(value).strip(b'"'))
+    return json_encoder(data_type)
+
+
+def new_schema_encoder(data_type: DataType, form: Format, registry: RegistryClient, subject: str) -> Encoder:
+    """Return the encoder with a schema that is derived from a type. Raises ``ValueError``."""
+    declared = _declare(data_type, form)
+    schema = RegisteredSchema(0, declared.kind, declared.text)
+
+    @cache
+    def prefix() -> bytes:
+        number = registry.register(subject, declared.text, declared.kind)
+        return _prefix(declared, registry.schema(number, subject))
+
+    return Encoder(payload=_verified(declared, schema, form), prefix=prefix)
+
+
+def registered_encoder(data_type: DataType, schema: RegisteredSchema, subject: str) -> Encoder:
+    """Return the encoder with a subject's schema. Raises ``ValueError``."""
+    target = schema_type(schema.type, schema.text, schema.references)
+    for field in data_type.fields:
+        if target.kind == "struct" and target.field(field.name) is None:
+            raise ValueError(
+                f"the schema of {subject} has no field {field.name!r}; leave the column out, or register a new version"
+            )
+    declared = declare_registered(target, schema, decimals_as_numbers=True)
+    payload = _verified(declared, schema, f"the schema of {subject}")
+    return Encoder(payload=payload, prefix=partial(_prefix, declared, schema))
+
+
+def _prefix(declared: Declared, schema: RegisteredSchema) -> bytes:
+    return framed_writer(replace(declared, encode=bytes), schema)(b"")
+
+
+def _declare(data_type: DataType, form: Format) -> Declared:
+    names = [field.name for part in data_type.walk() for field in part.fields]
+    for name in names:
+        if form != "json-schema" and not (name.isascii() and name.isidentifier()):
+            raise ValueError(f"{name!r} is not a valid name in {form}; rename it with AS, to letters, digits and _")
+    if form == "avro":
+        return declare_avro(data_type)
+    if form == "protobuf":
+        return declare_protobuf(data_type, nullables="optional")
+    if any(part.local for part in data_type.walk()):
+        raise ValueError("JSON Schema has no timestamp without a time zone; add one, or use avro")
+    return declare_json(_with_iso_dates(data_type), decimals_as_numbers=True)
+
+
+def _with_iso_dates(data_type: DataType) -> DataType:
+    """As numbers, the timestamps of a JSON Schema would have only milliseconds."""
+    return replace(
+        data_type,
+        textual=data_type.kind in ("date", "timestamp"),
+        keys=data_type.keys and _with_iso_dates(data_type.keys),
+        items=data_type.items and _with_iso_dates(data_type.items),
+        fields=tuple(Field(field.name, _with_iso_dates(field.type)) for field in data_type.fields),
+    )
+
+
+def _verified(declared: Declared, schema: RegisteredSchema, label: str) -> Encode:
+    read = typed_reader(schema, _FIRST_MESSAGE)
+    narrow = unchanged
+    if schema.type == "JSON":
+        narrow = nullable(_narrowing(schema_type(schema.type, schema.text, schema.references)))
+
+    def encode(value: Any) -> bytes:
+        payload = declared.encode(value)
+        decoded, _ = read(payload)
+        if change := _change(value, narrow(decoded)):
+            raise ValueError(f"{change} with {label}")
+        return payload
+
+    return encode
+
+
+def _narrowing(data_type: DataType) -> Convert | None:
+    """Return what a reader makes of JSON's numbers, whose declared width no validation checks."""
+    if data_type.kind == "float32":
+        return lambda number: array("f", [number])[0]
+    if data_type.kind in (*INTEGER_BITS, "float64") or data_type.scale is not None:
+        return arrow_writer(replace(data_type, name=None))
+    return within(data_type, _narrowing)
+
+
+def _change(source: Any, decoded: Any) -> str | None:
+    """Describe the first difference. Fields that only the schema has are none."""
+    if source == decoded or (source != source and decoded != decoded):  # noqa: PLR0124 - both are NaN
+        return None
+    if isinstance(source, dict) and isinstance(decoded, dict):
+        changes = ((name, _change(item, decoded.get(name))) for name, item in source.items())
+        return next((f"field {name}: {change}" for name, change in changes if change), None)
+    if isinstance(source, list | tuple) and isinstance(decoded, list | tuple) and len(source) == len(decoded):
+        return next(filter(None, map(_change, source, decoded)), None)
+    if {type(source), type(decoded)} == {Decimal, float} and Decimal(str(source)) == Decimal(str(decoded)):
+        return None  # SQL's 0.1 is a decimal, and fits a double.
+    if isinstance(decoded, UUID) and source == str(decoded):
+        return None
+    if isinstance(source, datetime) and isinstance(decoded, datetime) and decoded.tzinfo and not source.tzinfo:
+        return f"{source} has no time zone, but would be read back as UTC"
+    return f"{_shown(source)} would be read back as {_shown(decoded)}"
+
+
+def _shown(value: Any) -> str:
+    if value is None:
+        return "NULL"
+    return repr(abbreviated(value)) if isinstance(value, str) else abbreviated(str(value))
+
+
+def _to_json(data_type: DataType) -> Convert | None:
+    if data_type.kind in ("float32", "float64"):
+        return _finite
+    if data_type.kind == "map" and not is_object(data_type):
+        return to_entries(data_type, _to_json)
+    return within(data_type, _to_json)
+
+
+def _finite(number: float) -> float:
+    if not isfinite(number):
+        raise ValueError(f"JSON has no {number}; use avro or protobuf")
+    return number

@@ -1,0 +1,257 @@
+"""Turns rows into records: which column goes where, and with which schema.
+
+``_key``, ``_timestamp`` and ``_headers`` go where a query has read them from. ``_partition`` and ``_offset`` are a
+place in another topic, and are never part of the value.
+"""
+
+import time
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from types import NoneType
+from typing import Any, Final, TypedDict, get_args
+
+import pyarrow as pa
+from msgspec import Struct
+from msgspec.structs import replace
+
+from ottla.analytics.writing.encoders import (
+    FORMAT_OF_SCHEMA,
+    Encoder,
+    Format,
+    new_schema_encoder,
+    registered_encoder,
+    text_encoder,
+)
+from ottla.analytics.writing.tables import SourceColumn
+from ottla.formats.framing import without_schema_headers
+from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError, topic_subject
+from ottla.formats.types.conversion import Convert, expect, nullable
+from ottla.formats.types.model import INTEGER_BITS, DataType, struct_of
+from ottla.formats.types.temporal import EPOCH, epoch_milliseconds
+
+_METADATA: Final = ("_key", "_timestamp", "_headers", "_partition", "_offset")
+_SUBJECT_NOT_FOUND: Final = 40401
+
+Headers = Sequence[tuple[str, bytes | None]]
+
+
+class WriteOptions(TypedDict, total=False):
+    """How rows are written to a topic."""
+
+    format: Format | None
+    """By default that of the topic's registered schema, else ``json``."""
+    key: str | Sequence[str] | None
+    """The columns of the key, which also stay in the value. By default ``_key``, if the table has it."""
+    tombstones: bool | None
+    """Whether a row whose value has only NULLs deletes its key. Such a row with a ``_key`` needs this choice."""
+    keep_partitions: bool
+    """Send each row to its ``_partition``, and not to the partition of its key."""
+    transaction: bool
+    """With False, a failure leaves the earlier rows in the topic."""
+
+
+class Target(Struct, frozen=True, kw_only=True):
+    """A topic and its ``WriteOptions``, with their defaults."""
+
+    topic: str
+    format: Format | None = None
+    key: str | Sequence[str] | None = None
+    tombstones: bool | None = None
+    keep_partitions: bool = False
+    transaction: bool = True
+
+
+class Record(Struct, frozen=True, gc=False):
+    key: bytes | None
+    value: bytes | None
+    timestamp_ms: int
+    headers: Headers
+    partition: int | None
+
+
+class RecordEncoder:
+    """Encodes the batches of one table in order. Raises ``ValueError`` and ``RegistryClientError``."""
+
+    def __init__(self, columns: Sequence[SourceColumn], target: Target, registry: RegistryClient | None) -> None:
+        self._columns = {column.name: column for column in columns}
+        _check_names(columns)
+        _check_metadata(self._columns, target)
+        self._key = _key_part(self._columns, target.key)
+        self._value = _value_part(columns)
+        self._target = target
+        self._key_encoder, self._value_encoder = _encoders(self._key.type, self._value.type, target, registry)
+        self._rows_before = 0
+
+    def encode(self, batch: pa.RecordBatch) -> list[Record]:
+        cells = {name: column.values(batch) for name, column in self._columns.items()}
+        nulls = [None] * len(batch)
+        keys = self._each(nullable(self._key_encoder.payload), self._key.values(cells) or nulls, "key")
+        values = self._each(self._value_payload, self._value.values(cells), "value")
+        timestamps = self._each(_timestamp_ms, cells.get("_timestamp", nulls), "_timestamp")
+        headers = self._each(_headers, cells.get("_headers", nulls), "_headers")
+        partitions = cells["_partition"] if self._target.keep_partitions else nulls
+        self._rows_before += len(batch)
+        keys = _prefixed(self._key_encoder.prefix(), keys)
+        values = _prefixed(self._value_encoder.prefix(), values)
+        return list(map(Record, keys, values, timestamps, headers, partitions))
+
+    def register(self) -> None:
+        """Register the schemas, if no row has done so."""
+        self._key_encoder.prefix()
+        self._value_encoder.prefix()
+
+    def _value_payload(self, value: Any) -> bytes | None:
+        if value is None:
+            return None
+        if self._value.column is None and all(cell is None for cell in value.values()):
+            if self._target.tombstones:
+                return None
+            # A query reads both a tombstone and a value of nulls as such a row.
+            if self._target.tombstones is None and self._key.column == "_key":
+                raise ValueError(
+                    "all columns are NULL; say whether such rows delete their key with tombstones=True or False "
+                    "(--tombstones or --no-tombstones)"
+                )
+        return self._value_encoder.payload(value)
+
+    def _each(self, convert: Convert, values: Sequence[Any], part: str) -> list[Any]:
+        converted = []
+        for row, value in enumerate(values, self._rows_before + 1):
+            try:
+                converted.append(convert(value))
+            except (ValueError, TypeError, OverflowError) as error:
+                raise ValueError(f"{part} of row {row}: {error}") from None
+        return converted
+
+
+class _Part(Struct, frozen=True, kw_only=True):
+    """The key or the value: one column as it is, or a struct of columns."""
+
+    type: DataType
+    column: str | None = None
+
+    @classmethod
+    def of_column(cls, column: SourceColumn, name: str) -> "_Part":
+        struct_name = name if column.type.kind == "struct" else None
+        return cls(type=replace(column.type, optional=False, name=struct_name), column=column.name)
+
+    @classmethod
+    def of_fields(cls, columns: Sequence[SourceColumn], name: str) -> "_Part":
+        return cls(type=struct_of([(column.name, column.type) for column in columns], name=name))
+
+    def values(self, cells: Mapping[str, list[Any]]) -> list[Any]:
+        if self.column is not None:
+            return cells[self.column]
+        names = [field.name for field in self.type.fields]
+        return [dict(zip(names, row, strict=True)) for row in zip(*(cells[name] for name in names), strict=True)]
+
+
+def _check_names(columns: Sequence[SourceColumn]) -> None:
+    # SQL could not tell `ID` from `id` when it reads the topic.
+    for name, count in Counter(column.name.lower() for column in columns).items():
+        if count > 1:
+            raise ValueError(f"there are {count} columns named {name!r}; rename them")
+    for column in columns:
+        if any(len({field.name.lower() for field in part.fields}) < len(part.fields) for part in column.type.walk()):
+            raise ValueError(f"column {column.name!r}: the fields of a struct need different names")
+
+
+def _check_metadata(columns: Mapping[str, SourceColumn], target: Target) -> None:
+    if target.keep_partitions and ("_partition" not in columns or columns["_partition"].type.kind not in INTEGER_BITS):
+        raise ValueError("keeping the partitions needs a column _partition of integers")
+    timestamp = columns.get("_timestamp")
+    if timestamp is not None and (timestamp.type.kind != "timestamp" or timestamp.type.local):
+        raise ValueError("the column _timestamp must be a timestamp with a time zone")
+
+
+def _key_part(columns: Mapping[str, SourceColumn], key: str | Sequence[str] | None) -> _Part:
+    if key is None:
+        key = ["_key"] if "_key" in columns else []
+    names = [key] if isinstance(key, str) else list(dict.fromkeys(key))
+    for name in names:
+        if name not in columns:
+            raise ValueError(f"there is no column {name!r} for the key; the columns are {', '.join(columns)}")
+    if not names:
+        return _Part(type=DataType("bytes"))
+    if len(names) == 1:
+        return _Part.of_column(columns[names[0]], "Key")
+    return _Part.of_fields([columns[name] for name in names], "Key")
+
+
+def _value_part(columns: Sequence[SourceColumn]) -> _Part:
+    fields = [column for column in columns if column.name not in _METADATA]
+    if not fields:
+        raise ValueError("there is no column for the value; for tombstones, add NULL AS _value")
+    if [field.name for field in fields] == ["_value"]:
+        return _Part.of_column(fields[0], "Value")
+    return _Part.of_fields(fields, "Value")
+
+
+def _encoders(
+    key: DataType, value: DataType, target: Target, registry: RegistryClient | None
+) -> tuple[Encoder, Encoder]:
+    """Return the encoders of keys and values. A topic keeps the schemas that its readers know."""
+    form = target.format or "json"
+    if form not in get_args(Format):
+        raise ValueError(f"the format {form!r} is not one of {', '.join(get_args(Format))}")
+    if registry is None:
+        if form != "json":
+            raise ValueError(f"{form} needs a schema registry")
+        return text_encoder(key), text_encoder(value)
+    key_subject = topic_subject(target.topic, "key")
+    value_subject = topic_subject(target.topic, "value")
+    try:
+        key_schema = _latest(registry, key_subject)
+        value_schema = _latest(registry, value_subject)
+    except RegistryClientError as error:
+        # The command assumes a registry beside a local broker, which may have none.
+        if target.format == "json" and not error.status:
+            return text_encoder(key), text_encoder(value)
+        if target.format is None:
+            error.add_note('to write without a schema, pass format="json" (--value-format json)')
+        raise
+    key_encoder = text_encoder(key) if key_schema is None else registered_encoder(key, key_schema, key_subject)
+    if value_schema is not None:
+        if target.format not in (None, FORMAT_OF_SCHEMA[value_schema.type]):
+            raise ValueError(f"the schema of {value_subject} is {FORMAT_OF_SCHEMA[value_schema.type]}, not {form}")
+        return key_encoder, registered_encoder(value, value_schema, value_subject)
+    if form == "json":
+        return key_encoder, text_encoder(value)
+    if key_schema is None and key.kind not in ("string", "bytes"):
+        key_encoder = new_schema_encoder(key, form, registry, key_subject)
+    return key_encoder, new_schema_encoder(value, form, registry, value_subject)
+
+
+def _latest(registry: RegistryClient, subject: str) -> RegisteredSchema | None:
+    try:
+        return registry.latest(subject)
+    except RegistryClientError as error:
+        if error.code != _SUBJECT_NOT_FOUND:
+            raise
+        return None
+
+
+def _prefixed(prefix: bytes, payloads: list[bytes | None]) -> list[bytes | None]:
+    return [None if payload is None else prefix + payload for payload in payloads]
+
+
+def _timestamp_ms(moment: datetime | None) -> int:
+    if moment is None:
+        return time.time_ns() // 1_000_000
+    if moment.microsecond % 1000 or moment < EPOCH:
+        raise ValueError(f"a record's timestamp is whole milliseconds since 1970, which {moment} is not")
+    return epoch_milliseconds(moment)
+
+
+def _headers(cell: Any) -> Headers:
+    """Return the headers of a map, or of a list of structs with a name and a value."""
+    if cell is None:
+        return ()
+    pairs = cell.items() if isinstance(cell, dict) else [expect(item, dict).values() for item in expect(cell, list)]
+    headers = [
+        (expect(name, str), value.encode() if isinstance(value, str) else expect(value, bytes, NoneType))
+        for name, value in pairs
+    ]
+    # These name the schemas of the record that the row was read from.
+    return without_schema_headers(("key", "value"), headers)

@@ -1,0 +1,91 @@
+"""DataFrames and Arrow data as a stream of batches, and their columns as values of Ottla's logical types."""
+
+import sys
+from typing import Any
+
+import pyarrow as pa
+from msgspec.structs import replace
+
+from ottla.formats.types.arrow import arrow_type, from_arrow
+from ottla.formats.types.conversion import Convert, from_entries, nullable, within
+from ottla.formats.types.expansion import ANY
+from ottla.formats.types.model import DataType, Field
+from ottla.formats.values.json_numbers import decode_json
+
+
+def batches_of(data: Any) -> pa.RecordBatchReader:
+    """Return the batches of a DataFrame, or of anything that exports an Arrow stream. Raises ``ValueError``."""
+    pandas = sys.modules.get("pandas")
+    if pandas is not None and isinstance(data, pandas.DataFrame):
+        # A named index, as after `groupby`, is data. An unnamed one only numbers the rows.
+        named_levels = [name for name in data.index.names if name is not None]
+        try:
+            data = pa.Table.from_pandas(data.reset_index(named_levels) if named_levels else data, preserve_index=False)
+        except pa.ArrowException as error:
+            raise ValueError("; ".join(map(str, error.args))) from None
+    polars = sys.modules.get("polars")
+    if polars is not None and isinstance(data, polars.DataFrame):
+        data = data.to_arrow()  # Arrow cannot decode the categories of its stream.
+    if isinstance(data, pa.RecordBatchReader):
+        return data
+    if not hasattr(data, "__arrow_c_stream__"):
+        raise TypeError(f"expected a DataFrame, an Arrow table or a query's result, not {type(data).__name__}")
+    return pa.RecordBatchReader.from_stream(data)
+
+
+class SourceColumn:
+    """A column of the table that is written. Raises ``ValueError`` with the column's name."""
+
+    def __init__(self, field: pa.Field, sql_type: Any = None) -> None:
+        """``sql_type`` is that of a query's column. Only it tells JSON from other text."""
+        self.name: str = field.name
+        try:
+            self._arrow = arrow_type(from_arrow(field.type))
+        except ValueError as error:
+            raise ValueError(f"column {self.name!r}: {error}; cast it to text or a number") from None
+        self.type = from_arrow(self._arrow, optional=True)
+        if sql_type is not None:
+            self.type = _with_json(self.type, sql_type)
+        self._convert = _conversion(self.type)
+
+    def values(self, batch: pa.RecordBatch) -> list[Any]:
+        try:
+            # The cast refuses to drop nanoseconds.
+            array = batch.column(self.name).cast(self._arrow)
+            array.validate(full=True)  # 24:00 would become midnight.
+            values: list[Any] = array.to_pylist()
+            return values if self._convert is None else list(map(nullable(self._convert), values))
+        except OverflowError:
+            raise ValueError(f"column {self.name!r}: a date is outside the years 1 to 9999") from None
+        except (ValueError, pa.ArrowException) as error:
+            raise ValueError(f"column {self.name!r}: {error}") from None
+
+
+def _with_json(data_type: DataType, sql_type: Any) -> DataType:
+    if str(sql_type) == "JSON":
+        return replace(ANY, optional=True)
+    if not data_type.is_container:
+        return data_type
+    parts = [part for _, part in sql_type.children]
+    if data_type.kind == "struct":
+        pairs = zip(data_type.fields, parts, strict=True)
+        return replace(
+            data_type, fields=tuple(Field(field.name, _with_json(field.type, part)) for field, part in pairs)
+        )
+    return replace(data_type, items=_with_json(data_type.item, parts[1 if data_type.kind == "map" else 0]))
+
+
+def _conversion(data_type: DataType) -> Convert | None:
+    if data_type.kind == "any":
+        return lambda text: decode_json(text.encode())
+    if data_type.kind != "map":
+        return within(data_type, _conversion)
+    to_map = from_entries(data_type, _conversion)
+
+    def convert(pairs: list[tuple[Any, Any]]) -> Any:
+        entries = to_map(pairs)
+        if len(entries) != len(pairs):
+            raise ValueError("a map has the same key twice")
+        return entries
+
+    return convert

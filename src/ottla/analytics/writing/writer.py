@@ -1,0 +1,120 @@
+"""Sends a table to a topic, batch by batch, in one transaction.
+
+An error after the first record was sent has a note that says what the topic holds.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any, Final
+from uuid import uuid4
+
+import pyarrow as pa
+
+from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.writing.records import Record, RecordEncoder, Target
+from ottla.analytics.writing.tables import SourceColumn, batches_of
+from ottla.client import Delivery
+from ottla.client.sync import Producer
+from ottla.formats.registry_client import RegistryClient
+
+ROWS_AT_ONCE: Final = 4096
+TRANSACTION_TIMEOUT_MS: Final = 900_000
+"""The most that brokers allow by default."""
+
+
+def write_table(
+    data: Any,
+    sql_types: Mapping[str, Any],
+    target: Target,
+    registry: RegistryClient | None,
+    producer_arguments: Mapping[str, Any],
+) -> int:
+    """Write all rows and return their number. ``sql_types`` are those of a query's columns, by name."""
+    with _refusing(target.topic):
+        batches = batches_of(data)
+        columns = [SourceColumn(field, sql_types.get(field.name)) for field in batches.schema]
+        encoder = RecordEncoder(columns, target, registry)
+        if not target.transaction and producer_arguments.get("transactional_id"):
+            raise ValueError("transactional.id is set, but the rows are to be written without a transaction")
+    write = _write_transaction if target.transaction else _write_directly
+    return write(_chunks(batches, encoder, target.topic), target.topic, producer_arguments)
+
+
+def _chunks(batches: Iterable[pa.RecordBatch], encoder: RecordEncoder, topic: str) -> Iterator[list[Record]]:
+    for batch in batches:
+        for start in range(0, len(batch), ROWS_AT_ONCE):
+            with _refusing(topic):
+                records = encoder.encode(batch.slice(start, ROWS_AT_ONCE))
+            yield records
+    encoder.register()
+
+
+@contextmanager
+def _refusing(topic: str) -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise AnalyticsError(f"cannot write to {topic}: {error}") from None
+
+
+def _write_transaction(chunks: Iterable[list[Record]], topic: str, given: Mapping[str, Any]) -> int:
+    arguments = {
+        "transactional_id": f"ottla-query-{uuid4()}",
+        "transaction_timeout_ms": TRANSACTION_TIMEOUT_MS,
+        **given,
+    }
+    delivery = Delivery()
+    outcome = "no record was committed"
+    try:
+        with Producer(**arguments) as producer, producer.transaction():
+            _send(producer, topic, chunks, delivery)
+            outcome = "the commit was not confirmed: the topic has either all records or none"
+        outcome = "all records were committed"
+        # A commit is confirmed before its markers reach the partitions, so a query could still miss some rows. The
+        # next producer with the same id starts only after that.
+        with Producer(**arguments):
+            return delivery.acknowledged
+    except BaseException as error:
+        error.add_note(outcome)
+        raise
+
+
+def _write_directly(chunks: Iterable[list[Record]], topic: str, arguments: Mapping[str, Any]) -> int:
+    delivery = Delivery()
+    try:
+        with Producer(**arguments) as producer:
+            _send(producer, topic, chunks, delivery)
+    except BaseException as error:
+        unconfirmed = delivery.failed + delivery.pending
+        doubt = f"; {unconfirmed:,} more were sent but not acknowledged" if unconfirmed else ""
+        error.add_note(f"{delivery.acknowledged:,} records were written{doubt}")
+        raise
+    return delivery.acknowledged
+
+
+def _send(producer: Producer, topic: str, chunks: Iterable[list[Record]], delivery: Delivery) -> None:
+    producer.partitions_for(topic)  # A topic that cannot be created gets no schema.
+    for chunk in chunks:
+        for partition, records in _by_partition(chunk).items():
+            producer.send_columns(
+                topic,
+                [record.key for record in records],
+                [record.value for record in records],
+                [record.timestamp_ms for record in records],
+                record_headers=[record.headers for record in records],
+                partition=partition,
+                delivery=delivery,
+            )
+        if delivery.error is not None:
+            break
+    producer.flush()
+    if delivery.error is not None:
+        raise delivery.error
+
+
+def _by_partition(records: Sequence[Record]) -> Mapping[int | None, list[Record]]:
+    groups = defaultdict(list)
+    for record in records:
+        groups[record.partition].append(record)
+    return groups
