@@ -40,6 +40,7 @@ COMMANDS: Final = {
     "partition": ("ottla.cli.commands.partition", "List and reassign partitions; elect leaders."),
     "produce": ("ottla.cli.commands.produce", "Send lines, JSON or CSV to a topic."),
     "profile": ("ottla.cli.commands.profile", "Manage connection profiles."),
+    "query": ("ottla.cli.commands.query", "Query topics as tables, with standard SQL."),
     "quota": ("ottla.cli.commands.quota", "List, set and remove client quotas."),
     "registry": ("ottla.cli.commands.registry", "Run a schema registry for any Kafka cluster."),
     "schema": ("ottla.cli.commands.schema", "List, register, check and delete schemas."),

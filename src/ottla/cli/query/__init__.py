@@ -1,0 +1,1 @@
+"""The parts of `ottla query`. They need the ``analytics`` extra: import them late."""

@@ -1,0 +1,121 @@
+"""Runs statements, and sends their rows to stdout, a file or a topic."""
+
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import duckdb
+
+from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result
+from ottla.analytics.decoding import WiderColumnsError
+from ottla.cli.calls.schemas import failure_of
+from ottla.cli.options import Failure
+from ottla.cli.output.pipe import stdout_is_pipe
+from ottla.cli.output.printing import count_text, emit, say
+from ottla.cli.query.options import QueryOptions
+from ottla.cli.query.output import encoded, print_table, replacing, rows_of, write_parquet
+from ottla.cli.query.scripts import Statement
+from ottla.cli.query.watch import Watch
+from ottla.formats.registry_client import RegistryClientError
+
+
+@contextmanager
+def open_runner(options: QueryOptions) -> "Iterator[Runner]":
+    memory_bytes = options.memory_bytes()
+    memory_limit = None if memory_bytes is None else f"{memory_bytes}B"
+    with explained(), options.connector()(memory_limit=memory_limit, csv=options.csv_settings()) as connection:
+        yield Runner(connection, options)
+
+
+class Runner:
+    """The statements of one command share a connection, and so its views and settings."""
+
+    def __init__(self, connection: Connection, options: QueryOptions) -> None:
+        self.connection = connection
+        self._options = options
+
+    def run(self, statements: Sequence[Statement]) -> None:
+        """Run statements up to the first error. Only the rows of the last one go to a file or a topic."""
+        for statement in statements:
+            with explained(statement.place):
+                self._run(statement.text, is_last=statement is statements[-1])
+
+    def _run(self, text: str, *, is_last: bool) -> None:
+        options = self._options
+        has_target = options.to_file is not None or options.to_topic is not None
+        prints = not (has_target and is_last)
+        with Watch(self.connection, prints=prints) as watch, self.connection.sql(text) as result:
+            if prints:
+                _print(result, "table" if has_target else options.output, watch)
+            elif not result.columns:
+                raise Failure("the last statement has no result to write")
+            elif options.to_file is not None:
+                _write_file(result, Path(options.to_file), options.output)
+            elif options.to_topic is not None:
+                self._write_topic(result, options.to_topic, watch)
+        for topic, count in result.skipped.items():
+            say(f"warning: skipped {count_text(count, 'bad record')} of {topic}")
+
+    def _write_topic(self, result: Result, topic: str, watch: Watch) -> None:
+        options = self._options
+        count = result.to_topic(
+            topic,
+            format=options.value_format,
+            key=options.key_columns or None,
+            tombstones=options.tombstones,
+            keep_partitions=options.keep_partitions,
+            transaction=not options.no_transaction,
+        )
+        watch.hide_progress()
+        say(f"wrote {count_text(count, 'record')} to {topic}")
+
+
+@contextmanager
+def explained(place: str = "") -> Iterator[None]:
+    """Raise the errors of DuckDB, of tables and of the registry as ``Failure``."""
+    try:
+        yield
+    except BaseException as error:
+        # A write notes how many records it has left in the topic.
+        for note in getattr(error, "__notes__", ()):
+            say(note)
+        if isinstance(error, RegistryClientError):
+            raise failure_of(error) from None
+        if isinstance(error, duckdb.Error | AnalyticsError):
+            raise Failure(f"{place}: {error}" if place else str(error), _fix_of(error)) from None
+        raise
+
+
+def _fix_of(error: Exception) -> str | None:
+    if isinstance(error, BadRecordError) and not isinstance(error.__context__, WiderColumnsError):
+        return (
+            f"`ottla consume {error.topic} -p {error.partition} -o {error.offset} -n 1` prints the record; "
+            "--skip-bad-records skips and counts such records."
+        )
+    if isinstance(error, duckdb.OutOfMemoryException):
+        return "raise --memory-limit."
+    return None
+
+
+def _print(result: Result, output: str, watch: Watch) -> None:
+    if not result.columns:
+        return
+    names, pages = rows_of(result)
+    if sys.stdout.isatty() or stdout_is_pipe():
+        # The rows may reach the terminal that shows the bar.
+        watch.hide_progress()
+    if output in ("table", "wide"):
+        print_table(names, pages, output)
+    else:
+        for piece in encoded(names, pages, output):
+            emit(piece)
+    sys.stdout.flush()
+
+
+def _write_file(result: Result, path: Path, output: str) -> None:
+    with replacing(path) as file:
+        if output == "parquet":
+            write_parquet(result, file)
+        else:
+            file.writelines(encoded(*rows_of(result), output))
