@@ -24,7 +24,7 @@ _NAME: Final = r"(?:[^\0=,]|=2C|=3D)++"
 _EXTENSIONS: Final = r"(?:,[A-Za-z]++=[^\0,]++)*"
 _CLIENT_FIRST: Final = re.compile(
     rf"(?P<header>n,(?:a=(?P<authorization_id>{_NAME}))?,)"
-    rf"(?P<bare>n=(?P<user>{_NAME}),r=(?P<nonce>[!-+\--~]++)(?P<extensions>{_EXTENSIONS}))"
+    rf"(?P<bare>n=(?P<user>{_NAME}|),r=(?P<nonce>[!-+\--~]++)(?P<extensions>{_EXTENSIONS}))"
 )
 _CLIENT_FINAL: Final = re.compile(r"(?P<signed>c=(?P<binding>[^,]*+),r=(?P<nonce>[^,]++).*),p=(?P<proof>[^,]++)")
 
@@ -111,8 +111,14 @@ class _Challenge(NamedTuple):
 class ScramExchange:
     """Implements ``Exchange``."""
 
-    def __init__(self, mechanism: ScramMechanism, find_user: FindUser, *, nonce: str, secret: bytes) -> None:
-        """``nonce`` must be random. The salts of unknown users are derived from ``secret``."""
+    def __init__(
+        self, mechanism: ScramMechanism, find_user: FindUser, *, nonce: str, secret: bytes, name_required: bool = True
+    ) -> None:
+        """``nonce`` must be random. The salts of unknown users are derived from ``secret``.
+
+        PostgreSQL's clients name the user before the exchange, and leave its name empty.
+        """
+        self._name_required = name_required
         self._mechanism = mechanism
         self._find_user = find_user
         self._nonce = nonce
@@ -126,7 +132,7 @@ class ScramExchange:
 
     def _first(self, text: str) -> bytes:
         first = _CLIENT_FIRST.fullmatch(text)
-        if first is None:
+        if first is None or (self._name_required and not first["user"]):
             raise self._failed("the first message is malformed, or asks for channel binding")
         if first["authorization_id"] not in (None, first["user"]):
             raise self._failed("the authorization id is not the user name")
