@@ -1,0 +1,186 @@
+"""Runs the queries of the catalog. Before each, it loads the current facts that the query can see."""
+
+import json
+import zlib
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import Final, NamedTuple
+
+import duckdb
+from duckdb.sqltypes import DuckDBPyType
+
+from ottla import __version__
+from ottla.analytics.catalog import table_names
+from ottla.analytics.database import literal, open_database
+from ottla.analytics.postgres.cancellation import Cancellation
+from ottla.analytics.postgres.catalog.definitions import STATEMENTS, needed_by
+from ottla.analytics.postgres.catalog.demand import Demand
+from ottla.analytics.postgres.catalog.dialect import Dialect, with_column_names
+from ottla.analytics.postgres.errors import TOPIC_ERRORS, PostgresError, SqlState
+from ottla.analytics.postgres.portals import Rows
+from ottla.analytics.postgres.settings import CATALOG_BYTES_MAX, DATABASE
+from ottla.analytics.postgres.statements.tokens import substitute
+from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of, constant_text, find, transform
+from ottla.analytics.postgres.topics import Topics
+from ottla.analytics.postgres.values.arguments import Argument
+from ottla.analytics.postgres.values.types import TYPES, Field, PgType, field_of
+from ottla.analytics.postgres.variables import Variables
+
+_FIRST_OID: Final = 16_384
+_BATCH_ROWS: Final = 2048
+
+
+class _Relation(NamedTuple):
+    schema: str
+    name: str
+    topic: str
+
+
+class Catalog:
+    """Implements ``Backend``. Its database is sandboxed like that of the topics, and also parses all queries."""
+
+    def __init__(self, topics: Topics, variables: Variables, cancellation: Cancellation, process_id: int) -> None:
+        self._topics = topics
+        self._variables = variables
+        self._cancellation = cancellation
+        self._process_id = process_id
+        self._database = open_database(
+            memory_limit=f"{CATALOG_BYTES_MAX}B", threads=1, spill_directory="", sandboxed=True
+        )
+        self._created: set[str] = set()
+        self._loaded: dict[str, str] = {}
+        self.parser = Parser(self._database)
+
+    def describe(self, text: str, arguments: Sequence[Argument] = ()) -> list[Field]:
+        translated = self.parser.text(self._translate(text, arguments, is_running=False))
+        self._create(needed_by(translated))
+        relation = self._database.sql(translated)
+        return list(map(_field, relation.columns, relation.types))
+
+    def run(self, text: str, arguments: Sequence[Argument]) -> Rows:
+        tree = self._translate(text, arguments, is_running=True)
+        translated = self.parser.text(tree)
+        needed = needed_by(translated)
+        if "_columns" in needed:
+            needed.append("_relations")
+        self._create(needed)
+        self._load_session()
+        relations = self._load_relations() if "_relations" in needed else {}
+        warnings = []
+        if "_columns" in needed:
+            oids = Demand(self._database, self.parser).relations(tree)
+            warnings = self._load_columns({oid: relations[oid] for oid in oids})
+        relation = self._database.sql(translated)
+        fields = list(map(_field, relation.columns, relation.types))
+        unreported = iter(warnings)
+        rows = Rows(fields, relation.to_arrow_reader(_BATCH_ROWS), new_warnings=lambda: list(unreported))
+        rows.hold(self._topics.free_bytes(), "the result is too large for a query of the catalog")
+        return rows
+
+    def interrupt(self) -> None:
+        self._database.interrupt()
+
+    def close(self) -> None:
+        self._database.close()
+
+    def _translate(self, text: str, arguments: Sequence[Argument], *, is_running: bool) -> Node:
+        tree = self.parser.parse(substitute(text, lambda number: _constant(arguments[number - 1])))
+        if tree is None:
+            raise PostgresError(SqlState.FEATURE_NOT_SUPPORTED, "EXPLAIN is not supported for the catalog")
+        _require_unconditional_set_config(tree)
+        tree = transform(tree, with_column_names)
+        tree = transform(tree, partial(self._with_variables, is_running=is_running))
+        return Dialect(self.parser).translate(tree)
+
+    def _with_variables(self, node: Node, *, is_running: bool) -> Node:
+        """Replace a call of ``current_setting`` or ``set_config`` by its result."""
+        function = node.get("function_name", "").lower()
+        if function not in ("current_setting", "set_config"):
+            return node
+        value = self._variables.call(function, list(map(constant_text, arguments_of(node)))) if is_running else ""
+        return self.parser.string(value) | {"alias": node["alias"]}
+
+    def _create(self, names: Iterable[str]) -> None:
+        for name in names:
+            if name not in self._created:
+                self._database.execute(STATEMENTS[name].replace("CREATE", "CREATE OR REPLACE", 1))
+                self._created.add(name)
+
+    def _load_session(self) -> None:
+        variables = self._variables.all()
+        banner = f"PostgreSQL {variables['server_version']} (Ottla {__version__}, DuckDB {duckdb.__version__})"
+        self._database.execute(f"SET TimeZone = {literal(variables['TimeZone'])}")
+        self._load("_session", [(variables["session_authorization"], DATABASE, self._process_id, banner)])
+        self._load("pg_settings", list(variables.items()))
+        self._load("_types", [_type_row(pg_type) for pg_type in TYPES.values()])
+
+    def _load_relations(self) -> dict[int, _Relation]:
+        relations: dict[int, _Relation] = {}
+        for topic, name in table_names(self._topics.names()).items():
+            for schema in ("public", "latest"):
+                # Clients keep an OID across connections, so it follows from the name.
+                oid = _FIRST_OID + zlib.crc32(f"{schema}.{topic}".encode()) // 4
+                while oid in relations:
+                    oid += 1
+                relations[oid] = _Relation(schema, name, topic)
+        self._load("_relations", [(oid, relation.schema, relation.name) for oid, relation in relations.items()])
+        return relations
+
+    def _load_columns(self, relations: dict[int, _Relation]) -> list[str]:
+        """Return a warning for each unreadable table. If the query is about that table alone, raise its error."""
+        rows = []
+        warnings = []
+        for oid, relation in relations.items():
+            self._cancellation.check()
+            try:
+                fields = self._topics.columns(relation.topic, latest=relation.schema == "latest")
+            except TOPIC_ERRORS as error:
+                if len(relations) == 1:
+                    raise
+                warnings.append(f"the columns of {relation.schema}.{relation.name} are missing: {error}")
+                continue
+            for number, field in enumerate(fields, 1):
+                rows.append((oid, number, field.name, field.type.oid, field.modifier))
+        self._load("_columns", rows)
+        return warnings
+
+    def _load(self, table: str, rows: Sequence[Sequence[object]]) -> None:
+        """Replace the rows of a table, if it has been needed."""
+        content = json.dumps(rows)
+        if table not in self._created or self._loaded.get(table) == content:
+            return
+        self._loaded.pop(table, None)
+        self._created.remove(table)
+        self._create([table])  # Unlike DELETE, this frees the memory of the old rows.
+        if rows:
+            cells = ", ".join(f"cells[{number}]" for number, _ in enumerate(rows[0], 1))
+            source = "unnest(from_json($1, '[[\"TEXT\"]]')) AS loaded(cells)"
+            self._database.execute(f"INSERT INTO {table} SELECT {cells} FROM {source}", [content])  # noqa: S608 - own names
+        self._loaded[table] = content
+
+
+def _require_unconditional_set_config(tree: Node) -> None:
+    """Calls are made during translation, so they must be where the query would make them exactly once."""
+    is_plain = tree["type"] == "SELECT_NODE" and tree["from_table"]["type"] == "EMPTY" and not tree["where_clause"]
+    for call in find(tree, "FUNCTION"):
+        if call["function_name"].lower() == "set_config" and not (is_plain and call in tree["select_list"]):
+            raise PostgresError(SqlState.FEATURE_NOT_SUPPORTED, "set_config must be a column of a SELECT without FROM")
+
+
+def _type_row(pg_type: PgType) -> tuple[object, ...]:
+    element_oid = pg_type.element.oid if pg_type.element else 0
+    return pg_type.oid, pg_type.array_oid, element_oid, pg_type.name, pg_type.sql_name, pg_type.length, pg_type.category
+
+
+def _constant(argument: Argument) -> str:
+    def scalar(text: str | None) -> str:
+        return "NULL" if text is None else literal(text)
+
+    if isinstance(argument.value, list):
+        return f"[{', '.join(map(scalar, argument.value))}]::{argument.type_name}"
+    return f"{scalar(argument.value)}::{argument.type_name}"
+
+
+def _field(name: str, source: DuckDBPyType) -> Field:
+    special = "char" if source.id == "enum" else {"UINTEGER": "oid", "UINTEGER[]": "_oid"}.get(str(source))
+    return Field(name=name, type=TYPES[special], source=source) if special else field_of(name, source)

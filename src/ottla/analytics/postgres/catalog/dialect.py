@@ -1,0 +1,147 @@
+"""Translates a query of the catalog where DuckDB parses PostgreSQL's SQL but gives it another meaning, or none."""
+
+import re
+from typing import Final
+
+from ottla.analytics.postgres.catalog.definitions import OID_TYPES, STATEMENTS, catalog_name
+from ottla.analytics.postgres.errors import PostgresError, SqlState
+from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of, constant_text, transform
+from ottla.analytics.postgres.values.arrays import parse_array
+
+_TYPES: Final = {"oid": "UINTEGER", "name": "VARCHAR", "jsonb": "JSON"}
+_FUNCTIONS: Final = {"json_build_object": "json_object", "~": "regexp_matches"}
+# In PostgreSQL a backslash escapes by default. JDBC's patterns rely on it.
+_LIKE: Final = {"~~": "like_escape", "!~~": "not_like_escape", "~~*": "ilike_escape", "!~~*": "not_ilike_escape"}
+# These occur only in conditions on pg_description and pg_depend.
+_CATALOG_OIDS: Final = {
+    "pg_type": 1247,
+    "pg_proc": 1255,
+    "pg_class": 1259,
+    "pg_constraint": 2606,
+    "pg_namespace": 2615,
+    "pg_extension": 3079,
+}
+
+
+def with_column_names(node: Node) -> Node:
+    """Name the columns of a SELECT as PostgreSQL does, before translation changes their expressions."""
+    if node.get("type") != "SELECT_NODE":
+        return node
+    return node | {
+        "select_list": [item | {"alias": item["alias"] or _implicit_alias(item)} for item in node["select_list"]]
+    }
+
+
+def _implicit_alias(expression: Node) -> str:
+    match expression:
+        case {"class": "FUNCTION", "is_operator": False, "function_name": str(name)}:
+            return name
+        case {"class": "CAST", "child": {"column_names": [*_, str(name)]}}:
+            return name
+        case {"class": "CAST", "child": child}:
+            return _implicit_alias(child)
+    return ""
+
+
+class Dialect:
+    """The rules of the translation. Each takes a node whose children are translated."""
+
+    def __init__(self, parser: Parser) -> None:
+        self._parser = parser
+
+    def translate(self, tree: Node) -> Node:
+        # Whether a regclass is a name or a number depends on its parent, so that is decided first.
+        return transform(transform(tree, self._with_oids_shown), self._translated)
+
+    def _with_oids_shown(self, node: Node) -> Node:
+        match node:
+            case {"type": "SELECT_NODE", "select_list": items}:
+                return node | {"select_list": [self._shown(item) for item in items]}
+            case {"class": "CAST", "child": child} if _cast_type(node) in ("text", "varchar", "name"):
+                return node | {"child": self._shown(child)}
+        return node
+
+    def _shown(self, node: Node) -> Node:
+        kind = _cast_type(node) or node.get("function_name", "").removeprefix("to_")
+        if kind not in OID_TYPES:
+            return node
+        template = f"coalesce(_{kind}_name($oid), if($oid = 0, '-', $oid::TEXT))"
+        return self._parser.expression(template, oid=node | {"alias": ""}) | {"alias": node["alias"]}
+
+    def _translated(self, node: Node) -> Node:
+        match node:
+            case {"type": "BASE_TABLE"}:
+                return _table(node)
+            case {"class": "TYPE", "type_name": name}:
+                return _renamed(node, "type_name", _TYPES.get(name.lower(), name))
+            case {"class": _, "alias": alias}:
+                return self._expression(node) | {"alias": alias}
+        return node
+
+    def _expression(self, node: Node) -> Node:
+        match node:
+            case {"class": "COLUMN_REF", "column_names": ["pg_catalog" | "information_schema", *names]} if names:
+                return node | {"column_names": names}
+            case {"class": "COLLATE", "child": dict(child), "collation": "pg_catalog.default" | "default"}:
+                return child
+            case {"class": "CAST"}:
+                return self._cast(node)
+            case {"class": "COMPARISON", "right": right} if re.fullmatch(r"\{[\d,]*\}", constant_text(right) or ""):
+                return node | {"right": self._parser.expression("$items::INT8[]", items=self._list(right))}
+            case {"class": "FUNCTION", "function_name": "unnest", "arguments": [{"expression": items}]}:
+                return self._parser.expression("unnest($items)", items=self._list(items))
+            case {"class": "FUNCTION", "function_name": name} if name in _LIKE:
+                text, pattern = arguments_of(node)
+                return self._parser.expression(f"{_LIKE[name]}($text, $pattern, '\\')", text=text, pattern=pattern)
+            case {"class": "FUNCTION", "function_name": name} if name in _FUNCTIONS:
+                return _renamed(node, "function_name", _FUNCTIONS[name]) | {"is_operator": False}
+            case {"function_name": name, "schema": "pg_catalog" | "information_schema"}:
+                return _renamed(node, "function_name", name)
+        return node
+
+    def _cast(self, cast: Node) -> Node:
+        kind = _cast_type(cast)
+        child = cast["child"]
+        constant = (constant_text(child) or "").removeprefix("pg_catalog.")
+        if kind == "list":
+            return cast | {"child": self._list(child)}
+        if kind == "regproc":
+            return self._parser.expression("replace($name::TEXT, 'pg_catalog.', '')", name=child)
+        if kind == "regclass" and constant in _CATALOG_OIDS:
+            return self._parser.expression(f"{_CATALOG_OIDS[constant]}::UINTEGER")
+        if kind in OID_TYPES:
+            unknown = f"error('{kind} \"' || $name::TEXT || '\" does not exist')"
+            template = f"coalesce(TRY_CAST($name AS UINTEGER), to_{kind}($name::TEXT), {unknown})"
+            return self._parser.expression(template, name=child)
+        return cast
+
+    def _list(self, node: Node) -> Node:
+        """Return a list for an array literal such as ``'{a,b}'``, and any other node as it is."""
+        try:
+            elements = parse_array(constant_text(node) or "")
+        except ValueError:
+            return node
+        arguments = [{"name": "", "expression": self._parser.string(element)} for element in elements]
+        return self._parser.expression("list_value()") | {"arguments": arguments}
+
+
+def _table(table: Node) -> Node:
+    name = catalog_name(table)
+    if name is None:
+        return table
+    if name not in STATEMENTS:
+        message = f'relation "{table["schema_name"]}.{table["table_name"]}" does not exist'
+        raise PostgresError(SqlState.UNDEFINED_TABLE, message)
+    unqualified = {"schema_name": "", "catalog_name": "", "table_name": name, "qualified_name": {"path": [name]}}
+    return table | unqualified | {"alias": table["alias"] or table["table_name"]}
+
+
+def _renamed(node: Node, key: str, name: str) -> Node:
+    return node | {key: name, "schema": "", "qualified_name": {"path": [name]}}
+
+
+def _cast_type(node: Node) -> str:
+    match node:
+        case {"class": "CAST", "type_expr": {"type_name": str(name)}}:
+            return name.lower()
+    return ""

@@ -1,0 +1,1 @@
+"""The text of statements: tokens, the commands of a session, and the syntax trees and parameters of queries."""

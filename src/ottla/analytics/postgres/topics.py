@@ -1,0 +1,82 @@
+"""Queries of topics, on a session's sandboxed connection."""
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+
+from ottla.analytics.connection import Connection
+from ottla.analytics.database import Column, literal
+from ottla.analytics.postgres.portals import Rows
+from ottla.analytics.postgres.statements.tokens import substitute
+from ottla.analytics.postgres.values.arguments import Argument
+from ottla.analytics.postgres.values.types import Field, field_of
+from ottla.analytics.postgres.variables import Variables
+from ottla.analytics.result import Result
+
+
+class Topics:
+    """Implements ``Backend``. The connection runs one query at a time, while a session can have many open portals."""
+
+    def __init__(self, connection: Connection, variables: Variables, free_bytes: Callable[[], int]) -> None:
+        self._connection = connection
+        self._variables = variables
+        self.free_bytes = free_bytes
+        self._streaming: Rows | None = None
+        self._zone = ""
+
+    def names(self) -> list[str]:
+        return self._connection.topics()
+
+    def columns(self, topic: str, *, latest: bool) -> list[Field]:
+        return _fields(self._idle_connection().columns(topic, latest))
+
+    def describe(self, text: str, arguments: Sequence[Argument] = ()) -> list[Field]:
+        return _fields(self._idle_connection().describe(*_with_casts(text, arguments)))
+
+    def run(self, text: str, arguments: Sequence[Argument]) -> Rows:
+        result = self._idle_connection().sql(*_with_casts(text, arguments))
+        _fields(result.columns)  # Refuse an unsupported type before reading.
+        batches = result.batches()  # This can widen the columns.
+        self._streaming = Rows(_fields(result.columns), batches, new_warnings=_Skipped(result), close=result.close)
+        return self._streaming
+
+    def interrupt(self) -> None:
+        self._connection.interrupt()
+
+    def _idle_connection(self) -> Connection:
+        if self._streaming is not None:
+            reason = "the unread rows of this cursor were too large to keep during another query: use two connections"
+            self._streaming.hold(self.free_bytes(), reason)
+            self._streaming = None
+        if (zone := self._variables.get("TimeZone")) != self._zone:
+            self._connection.sql(f"SET TimeZone = {literal(zone)}").close()
+            self._zone = zone
+        return self._connection
+
+
+class _Skipped:
+    """Reports each skipped record once, also if the result is fetched in parts."""
+
+    def __init__(self, result: Result) -> None:
+        self._result = result
+        self._reported: Counter[str] = Counter()
+
+    def __call__(self) -> list[str]:
+        new = Counter(self._result.skipped) - self._reported
+        self._reported += new
+        return [f"bad records skipped in topic {topic}: {count}" for topic, count in new.items()]
+
+
+def _with_casts(text: str, arguments: Sequence[Argument]) -> tuple[str, dict[str, object]]:
+    """Return the query with a cast around each parameter, and the values of the parameters that it uses."""
+    values: dict[str, object] = {}
+
+    def cast(number: int) -> str:
+        argument = arguments[number - 1]
+        values[str(number)] = argument.value
+        return f"${number}::{argument.type_name}"
+
+    return substitute(text, cast), values
+
+
+def _fields(columns: Sequence[Column]) -> list[Field]:
+    return [field_of(column.name, column.type) for column in columns]
