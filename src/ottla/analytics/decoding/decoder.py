@@ -143,7 +143,8 @@ class TopicDecoder:
             raise error
         for index in sorted(faults):
             on_bad(BadRecordError(*records.position(index), faults[index]))
-        return _without(outcome, faults) if faults else outcome
+        rows = replace(outcome, columns={name: outcome.columns[name] for name in columns})
+        return _without(rows, faults) if faults else rows
 
     def _with(self, key: PartDecoder, value: PartDecoder) -> "TopicDecoder":
         return self if key is self._key and value is self._value else TopicDecoder(key, value)
@@ -152,6 +153,8 @@ class TopicDecoder:
         self, records: Records, columns: Collection[str], faults: dict[int, str], *, latest: bool
     ) -> Decoded | Widening:
         """Return a row for every record, and add the reasons of the bad ones to ``faults``."""
+        if not latest and KEY not in columns and self._key.is_text and records.has_ascii_keys():
+            return self._read_values(records, columns, faults, latest=False)
         keys = self._key.read(records.keys)
         if isinstance(keys, Widening):
             return replace(keys, reason=f"key: {keys.reason}")
@@ -159,9 +162,8 @@ class TopicDecoder:
         if isinstance(rows, Widening):
             return rows
         faults.update({index: f"key: {reason}" for index, reason in keys.faults.items()})
-        arrays = rows.columns | {KEY: keys.array}
         identity = self._identity(records.keys, keys) if latest else None
-        return replace(rows, columns={name: arrays[name] for name in columns}, identity=identity)
+        return replace(rows, columns=rows.columns | {KEY: keys.array}, identity=identity)
 
     def _read_values(
         self, records: Records, columns: Collection[str], faults: dict[int, str], *, latest: bool

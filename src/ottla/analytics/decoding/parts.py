@@ -70,6 +70,11 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
         except ValueError as error:
             raise AnalyticsError(f"topic {self.topic}: {error}") from None
 
+    @property
+    def is_text(self) -> bool:
+        """True if any valid UTF-8 fits."""
+        return self.encoding is TEXT and self.type.kind == "string"
+
     def with_current_versions(self) -> Self:
         """Return the decoder with the versions that the registry has now, if it has the records' schemas."""
         if self.subjects is None or self.encoding not in (None, self.subjects):
@@ -91,7 +96,7 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
         if self.encoding is None:
             first = next(index for index, data in enumerate(records.data) if data is not None)
             return Widening(self._with_encoding(records), first, f"no sampled record has a {records.part}")
-        if self.encoding is TEXT and self.type.kind == "string":
+        if self.is_text:
             with suppress(ValueError):  # Most keys are text. Arrow checks that without making objects.
                 return Reading(records.data, pa.array(records.data, pa.binary()).cast(pa.string()), {})
         return self._read_payloads(self.encoding, records)

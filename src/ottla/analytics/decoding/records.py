@@ -57,6 +57,10 @@ class Records:
     def values(self) -> Serialized:
         return self._serialized("value", (batch.values for batch in self._batches))
 
+    def has_ascii_keys(self) -> bool:
+        """Return True if all keys are ASCII or null, without making an object of each."""
+        return all(data.isascii() for data, _ in (batch.keys.joined() for batch in self._batches))
+
     def value_blocks(self) -> Iterator[list[bytes | None]]:
         """Yield the values in short lists. Each is valid until the next one is taken."""
         block: list[bytes | None] = []
@@ -66,7 +70,7 @@ class Records:
             for start in range(0, len(values.sizes), _BLOCK_RECORDS):
                 end = start + _BLOCK_RECORDS
                 block += slices(body, values.starts[start:end], values.sizes[start:end])
-                if len(block) >= _BLOCK_RECORDS // 2:
+                if len(block) >= _BLOCK_RECORDS:
                     yield block
                     block.clear()
         yield block
