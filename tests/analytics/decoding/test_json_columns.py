@@ -149,7 +149,7 @@ def test_a_bad_key_drops_the_row_even_if_it_is_not_selected():
 
 
 def test_declared_types_convert_but_never_widen():
-    declared = {"A": pa.decimal128(5, 2), "rare": pa.string(), "_key": pa.int64()}
+    declared = {"A": pa.decimal128(5, 2), "rare": pa.string(), "_KEY": pa.int64()}
     values = [b'{"a": "19.99"}', b'{"a": 1, "rare": %d}' % 10**50, b'{"a": 0.001}']
     table = Table([Sent(value, struct.pack(">q", 2**40)) for value in values], sampled=1, declared=declared)
     assert table.sql("FROM records") == [(2**40, Decimal("19.99"), None), (2**40, 1, str(10**50))]

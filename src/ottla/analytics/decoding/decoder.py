@@ -90,12 +90,11 @@ class TopicDecoder:
             types = {name: declared_type(arrow) for name, arrow in (declared or {}).items()}
         except ValueError as error:
             raise AnalyticsError(f"topic {topic}: a column cannot have its declared type: {error}") from None
+        whole = {name.lower(): types.pop(name) for name in list(types) if name.lower() in (KEY, VALUE)}
         key_subjects = None if registry is None else Subjects(registry, topic, "key")
         value_subjects = None if registry is None else Subjects(registry, topic, "value")
-        key = PartDecoder(topic=topic, subjects=key_subjects, declared=types.pop(KEY, None))
-        value = PartDecoder(
-            topic=topic, subjects=value_subjects, declared=types.pop(VALUE, None), declared_columns=types
-        )
+        key = PartDecoder(topic=topic, subjects=key_subjects, declared=whole.get(KEY))
+        value = PartDecoder(topic=topic, subjects=value_subjects, declared=whole.get(VALUE), declared_columns=types)
         return cls(key, value).refreshed(sample)
 
     def refreshed(self, sample: Sequence[RecordBatch]) -> "TopicDecoder":

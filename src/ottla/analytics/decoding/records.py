@@ -14,7 +14,7 @@ from ottla.formats.framing import Headers, Part
 from ottla.records.columns import take
 from ottla.records.scan import slices
 
-_BLOCK_RECORDS: Final = 1000
+_BLOCK_RECORDS: Final = 2000
 """The objects of so many records reuse the memory of those before them. Page faults would cost as much as parsing."""
 
 
