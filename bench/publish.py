@@ -53,6 +53,7 @@ PARTS = {
     ),
     "connect": Part("connect.py --workloads upsert --rows 1200000 --warm-up 2", "--rows 150000 --warm-up-max 0"),
     "idle": Part("sql.py --workloads idle --engines ottla --seconds 15", "--seconds 1"),
+    "analytics": Part("analytics.py", "--scale 0.01"),
     "demo": Part("demo.py", "--seconds 1"),
     "failover": Part("failover.py", ""),
     "registry": Part("registry.py", "--subjects 100"),

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+import bench_results
+
 BENCHES = Path(__file__).parents[2] / "bench"
 COMMANDS = sorted(path.name for path in BENCHES.glob("*.py") if "__main__" in path.read_text())
 # One process for all benchmarks, because nearly all of the time goes into the imports that they share.
@@ -29,3 +31,15 @@ def test_each_bench_imports_and_says_what_it_does() -> None:
     done = subprocess.run(command, cwd=BENCHES, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert done.stdout.count("usage:") == len(COMMANDS) > 0
+
+
+@pytest.mark.parametrize(
+    "workloads", ["avro", pytest.param("json group-by latest last-minute", marks=pytest.mark.soak)]
+)
+def test_the_analytics_bench_measures_both_contenders(workloads: str, tmp_path: Path) -> None:
+    pytest.importorskip("duckdb", reason="the analytics extra is not installed")
+    options = ["--scale", "0.01", "--save", tmp_path / "analytics.json", "--workloads", *workloads.split()]
+    subprocess.run([sys.executable, BENCHES / "analytics.py", *options], check=True)
+    samples = bench_results.load(tmp_path)["analytics"].samples
+    for workload in workloads.split():
+        assert len(samples[workload]["per_cpu_second"]) == 2

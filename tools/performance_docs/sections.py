@@ -164,6 +164,23 @@ def _idle(results: Results) -> Iterator[str]:
     )
 
 
+def _analytics(results: Results) -> Iterator[str]:
+    def rate(name: str) -> str:
+        load = Workload(results, name)
+        return f"{load.figure('per_cpu_second')} ({times(load.ratio('per_cpu_second', 'ottla', 'pull query'))})"
+
+    def peaks(name: str) -> str:
+        return " and ".join(Workload(results, name).figure("peak_megabytes", topic) for topic in ("short", "long"))
+
+    minute = Workload(results, "last-minute").figure
+    yield (
+        f"Records per CPU second in a `GROUP BY`, against a pull query: JSON {rate('json')}, Avro {rate('avro')}. "
+        f"At 2 and 20 million records it takes {peaks('group-by')} MB; on `latest`, with half as many keys, "
+        f"{peaks('latest')} MB. The last of 200 minutes takes {minute('ms', 'long')} ms, and that minute alone "
+        f"{minute('ms', 'short')} ms."
+    )
+
+
 def _demo(results: Results) -> Iterator[str]:
     figure = Workload(results, "demo").figure
     yield f"All processes of `ottla demo` take {figure('core_percent')}% of a core and {figure('megabytes')} MB."
@@ -214,6 +231,7 @@ SECTIONS = {
     "streams": Section("Streams", "applications, compared with Kafka Streams", _streams),
     "sql": Section("SQL", "queries, compared with Flink SQL", _sql),
     "idle": Section("Idle queries", "queries without input", _idle),
+    "analytics": Section("Analytics", "`ottla query`, compared with pull queries", _analytics),
     "connect": Section("JDBC sink", "the JDBC sink, compared with `COPY`", _connect),
     "demo": Section("Demo", "`ottla demo`", _demo),
     "registry": Section("Schema registry", "a registry with many schemas", _registry),
