@@ -21,6 +21,13 @@ nav:
   - streams-groups.md
   - schemas.md
   - csv.md
+  - Analytics:
+      - analytics.md
+      - analytics/tutorial.md
+      - analytics/tables.md
+      - analytics/types.md
+      - analytics/command.md
+      - analytics/postgresql.md
   - Services:
       - registry.md
       - connect.md

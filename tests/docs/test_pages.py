@@ -35,13 +35,17 @@ SERVICES = {
     "sql/extensions.md": "sql",
 }
 """The service that each of these pages needs."""
-PORTS = {"bootstrap": 9092, "registry": 8081, "connect": 8083, "sql": 8088, "console": 8080}
-"""The default ports, as the pages write them, by the names in the `ready` lines of `ottla start`."""
+PORTS = {"bootstrap": 9092, "registry": 8081, "connect": 8083, "sql": 8088, "console": 8080, "query": 5433}
+"""The default ports, as the pages write them, by the names in the `ready` lines."""
 CLUSTERS = ("run-a-cluster.md", "grow-a-cluster.md", "tiered-storage.md", "recover.md")
 """The pages that start their own nodes: `test_cluster_page`."""
 CDC_TUTORIAL = "cdc-tutorial.md"
 """The page that needs a database: `test_cdc_tutorial`."""
 OWN_TESTS = (*CLUSTERS, CDC_TUTORIAL, "acls.md", "secure-a-cluster.md", "two-teams.md")
+ANALYTICS_TUTORIAL = DOCS / "analytics" / "tutorial.md"
+"""The page that needs a gateway and psql: `test_analytics_tutorial`."""
+ORDINARY_PAGES = [page for page in PAGES if page.name not in OWN_TESTS and page != ANALYTICS_TUTORIAL]
+"""The pages that need only `ottla start`."""
 BLOCK = re.compile(r"^```(\w+)(?: title=\"([\w.]+)\")?\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
@@ -91,7 +95,7 @@ def service(request: pytest.FixtureRequest, cluster_kind: str, tmp_path: Path) -
 @pytest.mark.soak
 @pytest.mark.parametrize(
     "page",
-    [page for page in PAGES if page not in {DOCS / name for name in SERVICES} and page.name not in OWN_TESTS],
+    [page for page in ORDINARY_PAGES if page not in {DOCS / name for name in SERVICES}],
     ids=lambda page: page.stem,
 )
 def test_page(page: Path, fresh: clusters.Cluster, tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from docs.test_pages import DOCS, OWN_TESTS, PAGES, blocks, execute
+from docs.test_pages import DOCS, ORDINARY_PAGES, PAGES, blocks, execute
 from harness.started import started
 from harness.story import README, Story
 
@@ -24,8 +24,7 @@ def test_no_page_overwrites_a_file_of_another() -> None:
 @pytest.mark.timeout(600)
 def test_pages_work_one_after_another(tmp_path: Path) -> None:
     navigation = (DOCS.parent / "mkdocs.yml").read_text(encoding="utf-8")
-    pages = [page for page in PAGES if page.name not in OWN_TESTS]
-    pages.sort(key=lambda page: navigation.index(f" {page.relative_to(DOCS)}\n"))
+    pages = sorted(ORDINARY_PAGES, key=lambda page: navigation.index(f" {page.relative_to(DOCS)}\n"))
     with started(tmp_path, "--services", "all") as (_, addresses):
         story = Story(tmp_path, addresses)
         story.run(story.commands)

@@ -1,0 +1,35 @@
+"""The analytics tutorial. Its one ``sh`` block is the gateway, which the reader starts in another terminal."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+
+from docs.test_pages import ANALYTICS_TUTORIAL, blocks, environment, execute, service  # noqa: F401  # a fixture
+from harness.postgres import programs
+from harness.processes import end, first_line, spawn
+
+
+@pytest.mark.parametrize("service", ["registry"], indirect=True)
+def test_the_tutorial(service: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
+    pytest.importorskip("duckdb", reason="the analytics extra is not installed")
+    pytest.importorskip("pandas", reason="pandas is not installed (extra `interop`)")
+    if (binaries := programs()) is None:
+        pytest.skip("PostgreSQL is not installed")
+    monkeypatch.setenv("PATH", str(binaries), prepend=os.pathsep)
+    monkeypatch.setenv("PSQLRC", os.devnull)
+    (serve,) = (block for block in blocks(ANALYTICS_TUTORIAL.read_text(encoding="utf-8")) if block.language == "sh")
+    command = ["env", *shlex.split(serve.content), "--port", "0"]
+    log = tmp_path / "gateway.log"
+    gateway = spawn(command, stderr=log, env=environment(tmp_path, service))
+    try:
+        url = urlsplit(first_line(gateway, seconds=60).removeprefix("ready query="))
+        assert url.port, log.read_text()
+        execute(ANALYTICS_TUTORIAL, tmp_path, service | {"query": f"{url.hostname}:{url.port}"})
+    finally:
+        status = end(gateway)
+    assert status == 0, log.read_text()
