@@ -27,9 +27,15 @@ QUERIES = dict(
     re.findall(r"^-- (\d+): .*\n([^;]+);", Path(__file__).with_name("queries.sql").read_text(), re.MULTILINE)
 )
 PARTITIONS = 3
+TINY_SCALE = "0.001"
+SLOW_FORMATS = ("avro", "protobuf")
+"""CI runs these only on Ottla. `tools/soak apache` runs all formats on Apache Kafka."""
+SLOW_FORMATS_IN_SOAK = [pytest.param(name, marks=pytest.mark.soak) for name in SLOW_FORMATS]
+
+pytestmark = pytest.mark.timeout(1800)
 
 
-@pytest.fixture(scope="module", params=["0.001", pytest.param("0.05", marks=pytest.mark.soak)])
+@pytest.fixture(scope="module", params=[TINY_SCALE, pytest.param("0.05", marks=pytest.mark.soak)])
 def original(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[duckdb.DuckDBPyConnection]:
@@ -45,34 +51,43 @@ def original(
         yield database
 
 
-@pytest.fixture(scope="module")
-def expected(original: duckdb.DuckDBPyConnection) -> dict[str, list[tuple[object, ...]]]:
-    """The rows of each query on the files."""
-    views = {table: table for table in TABLES}
-    results = {number: original.sql(query.format(**views)).fetchall() for number, query in QUERIES.items()}
-    assert len(results) == 22
-    # No rows, or a sum that is NULL or 0, would also be the result of losing the records.
-    assert [number for number, rows in results.items() if not any(all(row[:2]) for row in rows)] == []
-    return results
-
-
-@pytest.fixture(params=SERIALIZERS)
-def topics(
-    request: pytest.FixtureRequest,
+# One test runs all queries, so that only one process of pytest-xdist loads a format.
+@pytest.mark.parametrize("value_format", ["json", *SLOW_FORMATS_IN_SOAK])
+def test_on_any_cluster(
+    value_format: str,
     original: duckdb.DuckDBPyConnection,
     bootstrap: str,
     registry_url: str,
     make_topic: Callable[..., str],
-) -> dict[str, str]:
-    """The topic of each table, in one format."""
-    names = {table: make_topic(PARTITIONS, prefix=table) for table in TABLES}
+) -> None:
+    topics = {table: make_topic(PARTITIONS, prefix=table) for table in TABLES}
+    load(original, topics, bootstrap, registry_url, value_format)
+    compare(original, topics, bootstrap, registry_url)
+
+
+@pytest.mark.parametrize("original", [TINY_SCALE], indirect=True)
+@pytest.mark.parametrize("value_format", SLOW_FORMATS)
+def test_on_ottla(
+    value_format: str,
+    original: duckdb.DuckDBPyConnection,
+    ottla_bootstrap: str,
+    registry_url: str,
+    make_ottla_topic: Callable[..., str],
+) -> None:
+    topics = {table: make_ottla_topic(PARTITIONS, prefix=table) for table in TABLES}
+    load(original, topics, ottla_bootstrap, registry_url, value_format)
+    compare(original, topics, ottla_bootstrap, registry_url)
+
+
+def load(
+    original: duckdb.DuckDBPyConnection, topics: dict[str, str], bootstrap: str, registry_url: str, value_format: str
+) -> None:
     producer = Producer({"bootstrap.servers": bootstrap, "queue.buffering.max.messages": 0})
     with SchemaRegistryClient({"url": registry_url}) as registry:
-        for table, topic in names.items():
+        for table, topic in topics.items():
             rows = original.table(table).to_arrow_table()
-            produce(producer, topic, rows, SERIALIZERS[request.param](rows.schema, registry))
+            produce(producer, topic, rows, SERIALIZERS[value_format](rows.schema, registry))
     assert producer.flush(120) == 0
-    return names
 
 
 def produce(producer: Producer, topic: str, rows: pa.Table, serialize: Serializer) -> None:
@@ -83,11 +98,12 @@ def produce(producer: Producer, topic: str, rows: pa.Table, serialize: Serialize
             producer.produce(topic, serialize(row, context), key=str(row[key_column]))
 
 
-# One test for all queries, so that only one process of pytest-xdist loads each format.
-@pytest.mark.timeout(900)
-def test_all_queries_equal_duckdb_on_the_files(
-    expected: dict[str, list[tuple[object, ...]]], topics: dict[str, str], bootstrap: str, registry_url: str
-) -> None:
+def compare(original: duckdb.DuckDBPyConnection, topics: dict[str, str], bootstrap: str, registry_url: str) -> None:
+    assert len(QUERIES) == 22
+    views = {table: table for table in TABLES}
     with connect(bootstrap, registry=registry_url) as connection:
         for number, query in QUERIES.items():
-            assert connection.sql(query.format(**topics)).fetchall() == expected[number], f"query {number}"
+            expected = original.sql(query.format(**views)).fetchall()
+            # No rows, or a sum that is NULL or 0, would also be the result of losing the records.
+            assert any(all(row[:2]) for row in expected), f"query {number} selects nothing"
+            assert connection.sql(query.format(**topics)).fetchall() == expected, f"query {number}"
