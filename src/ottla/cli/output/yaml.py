@@ -39,5 +39,13 @@ def _item(item: Any) -> list[str]:
 def _scalar(value: Any) -> str:
     if isinstance(value, str):
         plain = _PLAIN.match(value) is not None and value.lower() not in _NOT_TEXT
-        return value if plain else json.dumps(value)
+        return value if plain else _quoted(value)
+    if isinstance(value, float):
+        # Readers of YAML 1.1 take 1e-05 for text.
+        return re.sub(r"^(-?\d)e", r"\1.0e", json.dumps(value))
     return bytes(value).decode() if isinstance(value, Raw) else json.dumps(value)
+
+
+def _quoted(text: str) -> str:
+    """Escape as JSON does, but without surrogate pairs, which YAML does not have."""
+    return '"' + "".join(f"\\U{ord(c):08x}" if ord(c) > 0xFFFF else json.dumps(c)[1:-1] for c in text) + '"'
