@@ -148,6 +148,13 @@ def test_a_second_write_uses_the_registered_schemas(db: Connection, make_ottla_t
     assert rows == [(1, Decimal("1.50"), True), (2, Decimal("1.50"), None)]
 
 
+@pytest.mark.parametrize("form", FORMATS)
+def test_a_value_need_not_be_a_struct(db: Connection, make_ottla_topic, form: str) -> None:
+    topic = make_ottla_topic()
+    db.write(topic, pa.table({"_value": [b"\xff", None]}), format=form)
+    assert db.sql(f"SELECT _value FROM {topic}").fetchall() == [(b"\xff",), (None,)]
+
+
 def test_plain_json_has_the_usual_spellings(db: Connection, make_ottla_topic, ottla_bootstrap: str) -> None:
     topic = make_ottla_topic()
     db.sql(

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 from ottla.formats.serializer import Declared, Encode, framed_writer
 from ottla.formats.types.arrow import arrow_writer
-from ottla.formats.types.conversion import Convert, nullable, to_entries, unchanged, within
+from ottla.formats.types.conversion import Convert, expect, nullable, to_entries, unchanged, within
 from ottla.formats.types.json_values import is_object
 from ottla.formats.types.model import INTEGER_BITS, DataType, Field
 from ottla.formats.types.registered import (
@@ -96,10 +96,11 @@ def _prefix(declared: Declared, schema: RegisteredSchema) -> bytes:
 
 
 def _declare(data_type: DataType, form: Format) -> Declared:
-    names = [field.name for part in data_type.walk() for field in part.fields]
-    for name in names:
-        if form != "json-schema" and not (name.isascii() and name.isidentifier()):
-            raise ValueError(f"{name!r} is not a valid name in {form}; rename it with AS, to letters, digits and _")
+    for field in (field for part in data_type.walk() for field in part.fields):
+        if form != "json-schema" and not (field.name.isascii() and field.name.isidentifier()):
+            raise ValueError(f"{field.name!r} is not a valid name in {form}; rename it with AS")
+        if form == "avro" and any(part.kind == "any" for part in field.type.walk()):
+            raise ValueError(f"field {field.name}: Avro has no type for JSON; cast it")
     if form == "avro":
         return declare_avro(data_type)
     if form == "protobuf":
@@ -121,10 +122,12 @@ def _with_iso_dates(data_type: DataType) -> DataType:
 
 
 def _verified(declared: Declared, schema: RegisteredSchema, label: str) -> Encode:
+    data_type = schema_type(schema.type, schema.text, schema.references)
+    if schema.type == "AVRO" and data_type.kind == "bytes" and not data_type.optional:
+        # Confluent's serializers write these without a length.
+        return lambda value: expect(value, bytes)
     read = typed_reader(schema, _FIRST_MESSAGE)
-    narrow = unchanged
-    if schema.type == "JSON":
-        narrow = nullable(_narrowing(schema_type(schema.type, schema.text, schema.references)))
+    narrow = nullable(_narrowing(data_type)) if schema.type == "JSON" else unchanged
 
     def encode(value: Any) -> bytes:
         payload = declared.encode(value)

@@ -219,7 +219,10 @@ def _encoders(
     if form == "json":
         return key_encoder, text_encoder(value)
     if key_schema is None and key.kind not in ("string", "bytes"):
-        key_encoder = new_schema_encoder(key, form, registry, key_subject)
+        try:
+            key_encoder = new_schema_encoder(key, form, registry, key_subject)
+        except ValueError as error:
+            raise ValueError(f"key: {error}") from None
     return key_encoder, new_schema_encoder(value, form, registry, value_subject)
 
 

@@ -64,6 +64,8 @@ class SourceColumn:
 def _with_json(data_type: DataType, sql_type: Any) -> DataType:
     if str(sql_type) == "JSON":
         return replace(ANY, optional=True)
+    if sql_type.id == "variant":
+        raise ValueError("VARIANT is not supported; cast it to JSON")
     if not data_type.is_container:
         return data_type
     parts = [part for _, part in sql_type.children]
