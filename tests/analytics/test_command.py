@@ -94,16 +94,22 @@ def test_values_are_printed_exactly(query: Query) -> None:
 def test_all_formats_have_all_rows_and_columns(query: Query, monkeypatch, count: int) -> None:
     yaml = pytest.importorskip("yaml")
     monkeypatch.setattr("ottla.cli.query.output.PAGE_ROWS", 3)
-    text = 'é, "b"\n'
-    statement = f"SELECT range AS a, '{text}' AS a, NULL::INT AS a_1 FROM range({count})"
-    rows = [{"a": n, "a_2": text, "a_1": None} for n in range(count)]
+    text = 'é🦆, "b"\n'
+    statement = f"SELECT range AS a, '{text}' AS a, NULL::INT AS a_1, 1e-9 AS f, '[1]'::JSON AS j FROM range({count})"
+    rows = [{"a": n, "a_2": text, "a_1": None, "f": 1e-9, "j": [1]} for n in range(count)]
     assert json.loads(query(statement, "-o", "json").out) == rows
     assert yaml.safe_load(query(statement, "-o", "yaml").out) == rows
     cells = list(csv.reader(io.StringIO(query(statement, "-o", "csv").out)))
-    assert cells == [["a", "a", "a_1"], *([str(n), text, ""] for n in range(count))]
+    assert cells == [["a", "a", "a_1", "f", "j"], *([str(n), text, "", "1e-9", "[1]"] for n in range(count))]
     assert len(query(statement).out.splitlines()) == count + 1
     query(statement, "--to-file", "out.parquet")
     assert json.loads(query("FROM 'out.parquet'", "-o", "json").out) == rows
+
+
+def test_a_plan_is_drawn_and_what_cannot_be_printed_is_refused(query: Query) -> None:
+    assert len(query("EXPLAIN SELECT 1").out.splitlines()) > 2
+    for value in ("1::VARIANT", "'[NaN]'::JSON"):
+        assert "VARCHAR" in query(f"SELECT {value}", code=1).err
 
 
 def test_a_failure_keeps_the_old_file(query: Query, tmp_path: Path) -> None:
@@ -158,6 +164,7 @@ def test_a_bad_record_is_named_or_counted(query: Query, ottla_bootstrap: str, ma
 def test_a_result_goes_to_a_topic(query: Query, orders: str, make_ottla_topic, registry_url: str) -> None:
     topic = make_ottla_topic(2)
     options = ["--to-topic", topic, "--value-format", "protobuf", "--key-column", "id"]
+    assert query("SELECT 1 AS a", "--to-topic", "a b", code=1).err.startswith("no record was committed\nerror: ")
     assert "needs a schema registry" in query(f"SELECT id FROM {orders}", *options, code=1).err
     assert (
         query(f"SELECT id FROM {orders}", *options, "--registry", registry_url).err == f"wrote 4 records to {topic}\n"

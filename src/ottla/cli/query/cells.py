@@ -17,7 +17,9 @@ from duckdb.sqltypes import DuckDBPyType
 
 from ottla.cli.options import Failure
 from ottla.formats.types.json_values import schemaless_json
+from ottla.formats.values.decimals import abbreviated
 
+_CAST: Final = "cast the column, as in ::VARCHAR."
 _TEXT: Final = "cell::VARCHAR"
 _ISO_8601: Final = r"""
     (cell::VARCHAR)
@@ -32,8 +34,10 @@ def cells_of(array: pa.Array, sql_type: DuckDBPyType) -> list[Any]:
     """Return the values of a column, ready for ``msgspec.json.encode``."""
     types = pa.types
     arrow = array.type
+    if isinstance(arrow, pa.BaseExtensionType) or sql_type.id == "variant":
+        raise Failure(f"the type {sql_type} cannot be printed", _CAST)
     if str(sql_type) == "JSON":
-        return _each(array, lambda text: msgspec.Raw(msgspec.json.format(text, indent=-1)))
+        return _each(array, _json)
     if types.is_nested(arrow):
         return _nested(array, sql_type)
     if types.is_decimal(arrow):
@@ -47,8 +51,6 @@ def cells_of(array: pa.Array, sql_type: DuckDBPyType) -> list[Any]:
         return _temporal(array)
     if types.is_binary(arrow) or types.is_large_binary(arrow):
         return _each(array, lambda data: b64encode(data).decode())
-    if isinstance(arrow, pa.BaseExtensionType):
-        raise Failure(f"the type {sql_type} cannot be printed", "cast the column, as in ::VARCHAR.")
     return list(array.to_pylist())
 
 
@@ -59,6 +61,14 @@ def text_of(cell: Any) -> str:
 
 def _each(array: pa.Array, convert: Callable[[Any], Any]) -> list[Any]:
     return [None if value is None else convert(value) for value in array.to_pylist()]
+
+
+def _json(text: str) -> msgspec.Raw:
+    try:
+        return msgspec.Raw(msgspec.json.format(text, indent=-1))
+    except msgspec.DecodeError:
+        # DuckDB also accepts NaN and trailing commas.
+        raise Failure(f"{abbreviated(text)!r} is not standard JSON", _CAST) from None
 
 
 def _nested(array: pa.Array, sql_type: DuckDBPyType) -> list[Any]:

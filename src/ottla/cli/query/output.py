@@ -16,9 +16,10 @@ import pyarrow as pa
 from ottla.analytics import Result
 from ottla.analytics.frames import unique_names
 from ottla.cli.options import Failure
+from ottla.cli.output.printing import put
 from ottla.cli.output.yaml import to_yaml
 from ottla.cli.query.cells import cells_of, text_of
-from ottla.cli.sql.results import Table, table_width
+from ottla.cli.sql.results import Table, cell_text, table_width
 
 PAGE_ROWS: Final = 5000
 ROW_GROUP_BYTES: Final = 32 * 1024 * 1024
@@ -39,6 +40,11 @@ def rows_of(result: Result) -> tuple[list[str], Iterator[Page]]:
 
 
 def print_table(names: Sequence[str], pages: Iterable[Page], output: str) -> None:
+    if list(names) == ["explain_key", "explain_value"]:
+        # The result of EXPLAIN is a drawing.
+        lines = (line for page in pages for _, plan in page for line in str(plan).splitlines())
+        put("".join(f"{cell_text(line)}\n" for line in lines))
+        return
     width = table_width(output)
     table = Table(names, width)
     for page in pages:
@@ -64,7 +70,10 @@ def write_parquet(result: Result, file: BinaryIO) -> None:
 
     batches = result.batches()
     names = unique_names(batches.schema.names)
-    schema = pa.schema(field.with_name(name) for field, name in zip(batches.schema, names, strict=True))
+    schema = pa.schema(
+        (name, pa.json_() if str(column.type) == "JSON" else arrow)
+        for name, column, arrow in zip(names, result.columns, batches.schema.types, strict=True)
+    )
     for field, column in zip(schema, result.columns, strict=True):
         try:
             ParquetWriter(pa.MockOutputStream(), pa.schema([field])).close()
@@ -74,7 +83,7 @@ def write_parquet(result: Result, file: BinaryIO) -> None:
             ) from None
     with ParquetWriter(file, schema, compression="zstd") as writer:
         for group in _row_groups(batches):
-            writer.write_table(pa.Table.from_batches(group).rename_columns(names))
+            writer.write_table(pa.Table.from_batches(group).rename_columns(names).cast(schema))
 
 
 @contextmanager

@@ -24,7 +24,9 @@ from ottla.formats.registry_client import RegistryClientError
 def open_runner(options: QueryOptions) -> "Iterator[Runner]":
     memory_bytes = options.memory_bytes()
     memory_limit = None if memory_bytes is None else f"{memory_bytes}B"
-    with explained(), options.connector()(memory_limit=memory_limit, csv=options.csv_settings()) as connection:
+    with explained():
+        connection = options.connector()(memory_limit=memory_limit, csv=options.csv_settings())
+    with connection:
         yield Runner(connection, options)
 
 
