@@ -1,11 +1,12 @@
 """What has no counterpart in PostgreSQL: DuckDB's types, the catalog of topics, and bad records."""
 
 from datetime import date
+from decimal import Decimal
 
 import pytest
 
 from analytics.postgres.serving import COLUMNS, fails_with, psycopg
-from ottla.analytics import AnalyticsError, Connection
+from ottla.analytics import Connection
 from ottla.analytics.postgres.values.types import TYPES_BY_OID
 from ottla.client.sync import Producer
 
@@ -41,7 +42,8 @@ def test_a_value_that_would_change_is_refused(client, expression):
 
 @pytest.mark.parametrize("binary", [False, True])
 def test_nested_values_stay_in_their_rows_across_batches(client, binary):
-    query = "SELECT if(n % 3 = 0, NULL, COLUMNS(* EXCLUDE n)) FROM (SELECT range AS n, [n], MAP {'k': [n]}, {a: n} FROM range(9000))"
+    nested = "SELECT range AS n, [n], MAP {'k': [n]}, {a: n} FROM range(9000)"
+    query = f"SELECT if(n % 3 = 0, NULL, COLUMNS(* EXCLUDE n)) FROM ({nested})"
     expected = [([n], {"k": [n]}, {"a": n}) if n % 3 else (None, None, None) for n in range(9000)]
     assert client.execute(query, binary=binary).fetchall() == expected
 
@@ -66,6 +68,29 @@ def test_types_of_parameters_are_inferred(client, orders, query, types):
 def test_an_argument_is_never_rounded(client):
     with fails_with("22P02"):
         client.execute("SELECT 2 = %s", ["1.5"])
+    with fails_with("22P02"):
+        client.execute("SELECT %s::date", ["01/02/03"])
+    query = "SELECT CAST(%s AS numeric), %b::numeric, %s::numeric, %s::numeric[], CAST(%s AS numeric(2, 1))"
+    exact = Decimal("1.23456")
+    row = client.execute(query, [exact, str(exact), float(exact), [exact], exact]).fetchone()
+    assert row == (exact, exact, exact, [exact], Decimal("1.2"))
+    query = "SELECT list_contains([9007199254740993], %s), DATE '2020-01-01' + %s"
+    assert client.execute(query, ["9007199254740992", "1"]).fetchone() == (False, date(2020, 1, 2))
+
+
+def test_topics_and_the_catalog_agree_on_names(client, orders):
+    for table in (f'"ottla".latest.{orders}', "pg_type"):
+        query = f"SELECT current_user, current_database(), current_schema, $$a$$ FROM {table} WHERE 'a' = E'a'"
+        assert client.execute(query).fetchone() == ("ottla", "ottla", "public", "a")
+    assert (orders,) in client.execute("SHOW TABLES")
+    assert client.execute("SELECT 'int'::regtype, 7 / 2, 7.0 / 2").fetchone() == ("integer", 3, 3.5)
+
+
+def test_thousands_of_topics_fit_into_the_catalog(client, monkeypatch):
+    topics = [f"topic-{number}" for number in range(5000)]
+    monkeypatch.setattr(Connection, "topics", lambda _: topics)
+    rows = client.execute("SELECT oid::regclass FROM pg_class WHERE pg_table_is_visible(oid)")
+    assert {name for (name,) in rows} == {f'"{topic}"' for topic in topics}
 
 
 def test_the_time_zone_applies_to_calculations(served):
@@ -80,6 +105,8 @@ def test_the_time_zone_applies_to_calculations(served):
 @pytest.mark.parametrize(
     ("statement", "state"),
     [
+        ("SELECT 1 /* WHERE false", "42601"),
+        ("SET application_name = E'a'", "42601"),
         ("SET DateStyle = German", "0A000"),
         ("SET search_path = latest", "0A000"),
         ("SET client_encoding = LATIN1", "0A000"),
@@ -109,15 +136,10 @@ def test_a_bad_record_is_an_error_or_a_warning(client, serve, ottla_bootstrap, m
     assert warnings == [f"bad records skipped in topic {topic}: 1"]
 
 
-def test_an_unreadable_topic_does_not_hide_the_others(served, orders, sampled, make_ottla_topic, monkeypatch):
-    def columns(connection, topic, latest):
-        if topic == unreadable:
-            raise AnalyticsError("unreadable")
-        return readable(connection, topic, latest)
-
+def test_an_unreadable_topic_does_not_hide_the_others(served, orders, sampled, ottla_bootstrap, make_ottla_topic):
     unreadable = make_ottla_topic()
-    readable = Connection.columns
-    monkeypatch.setattr(Connection, "columns", columns)
+    with Producer(ottla_bootstrap) as producer:
+        producer.send(unreadable, (30583).to_bytes(5) + b"abc")
     query = (
         "SELECT DISTINCT table_name FROM information_schema.{} WHERE table_schema = 'public' AND table_name = ANY(%s)"
     )
@@ -127,8 +149,9 @@ def test_an_unreadable_topic_does_not_hide_the_others(served, orders, sampled, m
         assert client.execute(query.format("tables"), [[orders, unreadable]]).rowcount == 2
         assert not sampled
         assert client.execute(query.format("columns"), [[orders, unreadable]]).fetchall() == [(orders,)]
-        assert warnings == [f"the columns of public.{unreadable} are missing: unreadable"]
-        with fails_with("22000", match="unreadable"):
+        [warning] = warnings
+        assert warning.startswith(f"the columns of public.{unreadable} are missing")
+        with fails_with("22000", match="30583"):
             client.execute(query.format("columns"), [[unreadable]])
 
 

@@ -16,7 +16,7 @@ from ottla.analytics.postgres.portals import Backend, Namespace, Portal, Prepare
 from ottla.analytics.postgres.statements.commands import Command, Control, Declare, Fetch, Set, Show, parse_command
 from ottla.analytics.postgres.statements.parameters import parameter_types
 from ottla.analytics.postgres.statements.queries import parse_query
-from ottla.analytics.postgres.statements.tokens import Token, text_of
+from ottla.analytics.postgres.statements.tokens import Token, text_of, without_database
 from ottla.analytics.postgres.topics import Topics
 from ottla.analytics.postgres.transaction import Status, Transaction
 from ottla.analytics.postgres.values.arguments import Argument, example_argument
@@ -46,6 +46,7 @@ class Executor:
             tokens = tokens[command.query_start :]
         elif command is not None:
             return Prepared(command=command, size=size)
+        tokens = without_database(tokens)
         text = text_of(tokens)
         query = parse_query(tokens, self._catalog.parser)
         backend: Backend = self._catalog if is_catalog_query(query.tree) else self._topics

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from ottla.analytics.connection import Connection
 from ottla.analytics.database import Column, literal
 from ottla.analytics.postgres.portals import Rows
+from ottla.analytics.postgres.settings import DATABASE
 from ottla.analytics.postgres.statements.tokens import substitute
 from ottla.analytics.postgres.values.arguments import Argument
 from ottla.analytics.postgres.values.types import Field, field_of
@@ -22,6 +23,12 @@ class Topics:
         self.free_bytes = free_bytes
         self._streaming: Rows | None = None
         self._zone = ""
+        names = {"current_catalog": DATABASE, "current_database": DATABASE, "current_schema": "public"}
+        names |= dict.fromkeys(
+            ("current_role", "current_user", "session_user", "user"), variables.get("session_authorization")
+        )
+        for function, name in names.items():
+            connection.database.execute(f'CREATE MACRO "{function}"() AS {literal(name)}')
 
     def names(self) -> list[str]:
         return self._connection.topics()
@@ -70,12 +77,11 @@ def _with_casts(text: str, arguments: Sequence[Argument]) -> tuple[str, dict[str
     """Return the query with a cast around each parameter, and the values of the parameters that it uses."""
     values: dict[str, object] = {}
 
-    def cast(number: int) -> str:
-        argument = arguments[number - 1]
-        values[str(number)] = argument.value
-        return f"${number}::{argument.type_name}"
+    def use(number: int) -> str:
+        values[str(number)] = arguments[number - 1].value
+        return f"${number}"
 
-    return substitute(text, cast), values
+    return substitute(text, arguments, use), values
 
 
 def _fields(columns: Sequence[Column]) -> list[Field]:

@@ -7,6 +7,7 @@ from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.variables import Assignments, Variables
 
 _SAVEPOINTS_MAX: Final = 10_000
+_NAME_LENGTH_MAX: Final = 255
 
 
 class Status(Enum):
@@ -54,8 +55,8 @@ class Transaction:
 
     def save(self, name: str) -> None:
         self.require_block("SAVEPOINT")
-        if len(self._savepoints) >= _SAVEPOINTS_MAX:
-            raise PostgresError(SqlState.PROGRAM_LIMIT_EXCEEDED, f"more than {_SAVEPOINTS_MAX} savepoints")
+        if len(self._savepoints) >= _SAVEPOINTS_MAX or len(name) > _NAME_LENGTH_MAX:
+            raise PostgresError(SqlState.PROGRAM_LIMIT_EXCEEDED, "too many savepoints, or too long a name")
         self._savepoints.append(_Savepoint(name, self._variables.assignments))
 
     def release(self, name: str) -> None:

@@ -84,7 +84,7 @@ class Catalog:
         self._database.close()
 
     def _translate(self, text: str, arguments: Sequence[Argument], *, is_running: bool) -> Node:
-        tree = self.parser.parse(substitute(text, lambda number: _constant(arguments[number - 1])))
+        tree = self.parser.parse(substitute(text, arguments, lambda number: _constant(arguments[number - 1].value)))
         if tree is None:
             raise PostgresError(SqlState.FEATURE_NOT_SUPPORTED, "EXPLAIN is not supported for the catalog")
         _require_unconditional_set_config(tree)
@@ -172,13 +172,10 @@ def _type_row(pg_type: PgType) -> tuple[object, ...]:
     return pg_type.oid, pg_type.array_oid, element_oid, pg_type.name, pg_type.sql_name, pg_type.length, pg_type.category
 
 
-def _constant(argument: Argument) -> str:
-    def scalar(text: str | None) -> str:
-        return "NULL" if text is None else literal(text)
-
-    if isinstance(argument.value, list):
-        return f"[{', '.join(map(scalar, argument.value))}]::{argument.type_name}"
-    return f"{scalar(argument.value)}::{argument.type_name}"
+def _constant(value: str | list[str | None] | None) -> str:
+    if isinstance(value, list):
+        return f"[{', '.join(map(_constant, value))}]"
+    return "NULL" if value is None else literal(value)
 
 
 def _field(name: str, source: DuckDBPyType) -> Field:

@@ -9,7 +9,7 @@ from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of
 from ottla.analytics.postgres.values.arrays import parse_array
 
 _TYPES: Final = {"oid": "UINTEGER", "name": "VARCHAR", "jsonb": "JSON"}
-_FUNCTIONS: Final = {"json_build_object": "json_object", "~": "regexp_matches"}
+_FUNCTIONS: Final = {"json_build_object": "json_object", "~": "regexp_matches", "/": "divide"}
 # In PostgreSQL a backslash escapes by default. JDBC's patterns rely on it.
 _LIKE: Final = {"~~": "like_escape", "!~~": "not_like_escape", "~~*": "ilike_escape", "!~~*": "not_ilike_escape"}
 # These occur only in conditions on pg_description and pg_depend.
@@ -35,7 +35,7 @@ def with_column_names(node: Node) -> Node:
 def _implicit_alias(expression: Node) -> str:
     match expression:
         case {"class": "FUNCTION", "is_operator": False, "function_name": str(name)}:
-            return name
+            return "count" if name == "count_star" else name
         case {"class": "CAST", "child": {"column_names": [*_, str(name)]}}:
             return name
         case {"class": "CAST", "child": child}:
@@ -72,7 +72,7 @@ class Dialect:
         match node:
             case {"type": "BASE_TABLE"}:
                 return _table(node)
-            case {"class": "TYPE", "type_name": name}:
+            case {"class": "TYPE", "type_name": str(name)}:
                 return _renamed(node, "type_name", _TYPES.get(name.lower(), name))
             case {"class": _, "alias": alias}:
                 return self._expression(node) | {"alias": alias}

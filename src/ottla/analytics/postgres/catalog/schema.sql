@@ -204,7 +204,10 @@ CREATE MACRO _regclass_name(id) AS (
     SELECT map(list(oid), list(concat(nullif(schema_name, 'public') || '.', quote_ident(table_name)))) FROM _relations
 )[id::UINTEGER];
 CREATE MACRO to_regtype(dotted) AS (
-    SELECT map(list(name), list(oid)) FROM (SELECT name, oid FROM _types UNION SELECT sql_name, oid FROM _types)
+    SELECT map(list(name), list(oid::UINTEGER)) FROM (
+        SELECT name, oid FROM _types UNION SELECT sql_name, oid FROM _types
+        UNION VALUES ('int', 23), ('float', 701), ('decimal', 1700)
+    )
 )[_name_parts(dotted)[-1]];
 CREATE MACRO _regtype_name(id) AS (SELECT map(list(oid), list(sql_name)) FROM _types)[id::UINTEGER];
 CREATE MACRO to_regnamespace(dotted) AS (SELECT map(list(nspname), list(oid)) FROM pg_namespace)[_name_parts(dotted)[1]];

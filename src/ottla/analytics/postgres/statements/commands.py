@@ -72,7 +72,6 @@ _SPELLED_OUT: Final = {
 def parse_command(tokens: list[Token]) -> Command | None:
     """Return the command, or None for a statement that is for DuckDB."""
     words = [token.word for token in tokens]
-    name = None if words[-1] == "all" else tokens[-1].value
     match words:
         case ["begin" | "start" | "commit" | "end" | "rollback" | "abort" | "savepoint" | "release", *_]:
             return _transaction_command(tokens)
@@ -82,13 +81,13 @@ def parse_command(tokens: list[Token]) -> Command | None:
         case ["set", *_]:
             return _set(tokens[1:], local=False)
         case ["reset", _, *_]:
-            return Control("RESET", name and _variable(tokens[1:]))
+            return Control("RESET", _name(tokens[-1]) and _variable(tokens[1:]))
         case ["show", _, *_] if "tables" not in words:
             return Show(_variable(tokens[1:]))
         case ["deallocate", _] | ["deallocate", "prepare", _]:
-            return Control("DEALLOCATE", name)
+            return Control("DEALLOCATE", _name(tokens[-1]))
         case ["close", _]:
-            return Control("CLOSE CURSOR", name)
+            return Control("CLOSE CURSOR", _name(tokens[-1]))
         case ["discard", "all"]:
             return Control("DISCARD ALL")
         case ["unlisten", _]:
@@ -143,6 +142,10 @@ def _set(tokens: list[Token], *, local: bool) -> Set:
         case [_, "to" | "=", _, *_]:
             return Set(tokens[0].value, "".join(token.value for token in tokens[2:]), local)
     raise _unsupported([Token("SET "), *tokens])
+
+
+def _name(token: Token) -> str | None:
+    return None if token.word == "all" else token.value
 
 
 def _variable(tokens: list[Token]) -> str:

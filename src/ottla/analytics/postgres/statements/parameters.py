@@ -16,8 +16,14 @@ from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of
 from ottla.analytics.postgres.values.types import TYPES, TYPES_BY_OID, Field, PgType
 
 _UNSPECIFIED: Final = (0, 705)
-_CANDIDATES: Final = ("text", "float8", "int8", "int4", "interval", "timestamptz", "_text")
+_CANDIDATES: Final = ("text", "numeric", "int8", "int4", "interval", "timestamptz", "_text")
 _UNIFORM_FUNCTIONS: Final = ("+", "-", "*", "/", "//", "%", "greatest", "least", "nullif")
+_SECOND_OPERANDS: Final = {
+    ("date", "+"): "int4",
+    ("interval", "*"): "float8",
+    ("interval", "/"): "float8",
+    **{(name, sign): "interval" for name in ("time", "timestamp", "timestamptz") for sign in "+-"},
+}
 
 
 def parameter_types(
@@ -70,9 +76,7 @@ class _Inference:
                 return element.array() if element and not element.element else None
             case [_, {"function_name": name} as function, *_] if name in _UNIFORM_FUNCTIONS:
                 other = self._operand_type(arguments_of(function), path)
-                if other and other.category == "D" and name in ("+", "-"):
-                    return TYPES["interval"]
-                return None if other == TYPES["interval"] else other
+                return other and TYPES[_SECOND_OPERANDS.get((other.name, name), other.name)]
         return None
 
     def by_trial(self, path: Sequence[Node]) -> PgType | None:

@@ -1,10 +1,14 @@
 """Statements as tokens. DuckDB's own tokenizer decides what is a string or a comment."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from itertools import groupby, pairwise
 
 import duckdb
 from msgspec import Struct
+
+from ottla.analytics.postgres.errors import PostgresError, SqlState
+from ottla.analytics.postgres.settings import DATABASE
+from ottla.analytics.postgres.values.arguments import Argument, decimal_type
 
 
 class Token(Struct, frozen=True):
@@ -24,6 +28,8 @@ class Token(Struct, frozen=True):
         quote = text[0]
         if quote in "'\"" and text.endswith(quote):
             return text[1:-1].replace(quote * 2, quote)
+        if "'" in text or quote in '$"':
+            raise PostgresError(SqlState.SYNTAX_ERROR, f"expected a name or a plain string, not {text}")
         return self.word
 
 
@@ -39,6 +45,8 @@ def tokenize(text: str) -> list[Token]:
     sources: list[str] = []
     for (start, kind), (end, _) in pairwise([*duckdb.tokenize(text), (len(data), None)]):
         source = data[start:end].decode()
+        if source.startswith("/*") and not source.rstrip().endswith("*/"):
+            raise PostgresError(SqlState.SYNTAX_ERROR, "unterminated /* comment")
         if kind == duckdb.token_type.comment or not source.strip():
             if sources:
                 sources[-1] += " "
@@ -58,8 +66,17 @@ def parameter_number(token: Token) -> int | None:
     return int(word[1:]) if word.startswith("$") and word[1:].isdecimal() else None
 
 
-def substitute(text: str, expression: Callable[[int], str]) -> str:
-    """Return the text with an expression in place of each parameter.
+def without_database(tokens: list[Token]) -> list[Token]:
+    """Shorten ``ottla.public.orders`` to ``public.orders``. DuckDB's database has another name."""
+    names = [token.word.strip('"') for token in tokens]
+    prefixes = [[DATABASE, ".", schema, "."] for schema in ("public", "latest")]
+    starts = {index for index in range(len(names)) if names[index : index + 4] in prefixes}
+    starts -= {index + 1 for index, name in enumerate(names) if name == "."}
+    return [token for index, token in enumerate(tokens) if index not in starts and index - 1 not in starts]
+
+
+def substitute(text: str, arguments: Sequence[Argument], expression: Callable[[int], str]) -> str:
+    """Return the text with an expression of the argument's type in place of each parameter.
 
     SQLAlchemy sends ``$1::NUMERIC`` and ``$1::FLOAT``. They keep PostgreSQL's meaning: in DuckDB both would round.
     """
@@ -68,14 +85,16 @@ def substitute(text: str, expression: Callable[[int], str]) -> str:
     for index, token in enumerate(tokens):
         if (number := parameter_number(token)) is None:
             continue
-        sources[index] = f" ({expression(number)}) "
-        match [following.word for following in tokens[index + 1 : index + 5]]:
-            case ["::", _, "(", *_]:
+        argument = arguments[number - 1]
+        value = expression(number)
+        sources[index] = f" ({value}::{argument.type_name}) "
+        match [following.word for following in tokens[index + 1 : index + 4]]:
+            case [_, _, "("]:
                 pass
-            case ["::", "float", *_]:
-                sources[index + 2] = "DOUBLE "
-            case ["::", "numeric" | "decimal", "[", "]"]:
-                sources[index + 1 : index + 5] = [""] * 4
-            case ["::", "numeric" | "decimal", *_]:
-                sources[index + 1 : index + 3] = [""] * 2
+            case ["::" | "as" as cast, name, *_] if cast == "::" or tokens[index - 1].word == "(":
+                if name == "float":
+                    sources[index + 2] = "DOUBLE "
+                elif name in ("numeric", "decimal"):
+                    sources[index] = f" {value} "
+                    sources[index + 2] = decimal_type(argument)
     return "".join(sources)

@@ -4,7 +4,7 @@ import re
 import struct
 from collections.abc import Callable, Sequence
 from datetime import UTC
-from decimal import Decimal
+from decimal import Context, Decimal
 from functools import partial
 from typing import Final
 from uuid import UUID
@@ -52,6 +52,17 @@ def example_argument(pg_type: PgType) -> Argument:
     return Argument(_EXAMPLES.get(pg_type.name, "1"), pg_type.duckdb_name)
 
 
+def decimal_type(argument: Argument) -> str:
+    """Return the DECIMAL type that holds an argument of any type, or the elements of an array."""
+    texts = argument.value if isinstance(argument.value, list) else [argument.value]
+    try:
+        return _decimal_type([_numeric(text) for text in texts if text is not None])
+    except ValueError as error:
+        raise PostgresError(
+            SqlState.INVALID_TEXT_REPRESENTATION, f"invalid parameter of type numeric: {error}"
+        ) from None
+
+
 def _texts(data: bytes, pg_type: PgType, *, binary: bool) -> Sequence[str | None]:
     """Return the value, or the elements of an array, in PostgreSQL's text format."""
     if not binary:
@@ -76,9 +87,9 @@ def _decimal_type(texts: Sequence[str | None]) -> str:
 
 
 def _numeric(text: str) -> str:
-    value = Decimal(text)
+    value = Decimal(text, Context(traps=[]))  # Invalid text becomes NaN.
     if not value.is_finite() or abs(value.adjusted()) > _DECIMAL_DIGITS_MAX:
-        raise ValueError(f"DECIMAL cannot hold {value:.6}")
+        raise ValueError(f"DECIMAL cannot hold {text[:50]!r}")
     return numbers.numeric_text(value)
 
 
@@ -99,6 +110,9 @@ def _blob(text: str) -> str:
 
 def _moment(text: str) -> str:
     """Move the era behind the date. pgJDBC sends a date as ``2024-01-31 +01``, which means its midnight."""
+    # DuckDB would take the first number of 01/02/03 for the year.
+    if re.match(r"\s*\d{1,2}\D", text):
+        raise ValueError("write the date as YYYY-MM-DD")
     if " BC" in text:
         text = re.sub(r"^[\d-]+", r"\g<0> (BC)", text.replace(" BC", ""))
     return re.sub(r"^([\d-]+(?: \(BC\))?) (?=[+-])", r"\1 00:00:00", text)
