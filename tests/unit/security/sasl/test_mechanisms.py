@@ -87,6 +87,7 @@ def test_scram_follows_the_example_of_the_rfc() -> None:
         (FIRST.replace(b"n,,", b"n,a=admin,"), FINAL, "authorization id"),
         (FIRST.replace(b"n,,", b"n,a=user,"), FINAL, "final message is malformed"),
         (FIRST.replace(b"user", b"other"), FINAL, "unknown"),
+        (FIRST.replace(b"user", b""), FINAL, "first message is malformed"),
         (FIRST, FINAL.replace(b"p=d", b"p=e"), "wrong password"),
         (FIRST, FINAL.replace(b"p=dHzb", b"p="), "proof is malformed"),
         (FIRST, FINAL.replace(b"r=r", b"r=x"), "nonce"),
