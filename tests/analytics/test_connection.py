@@ -114,6 +114,7 @@ def test_a_sandbox_reads_topics_and_no_files(ottla_bootstrap, topic, tmp_path, m
             "SET memory_limit = '1TB'",
             "COPY (SELECT 1) TO 'out.csv'",
             "COPY (SELECT 1) TO ':memory:'",
+            "WITH c AS (COPY (SELECT 1) TO ':memory:') SELECT 1",
             f"EXPLAIN ANALYZE COPY (SELECT 1) TO '{spill}/out.csv'",
         ):
             with pytest.raises((duckdb.PermissionException, duckdb.InvalidInputException)):

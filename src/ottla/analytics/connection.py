@@ -11,7 +11,15 @@ import duckdb
 from duckdb import StatementType
 
 from ottla.analytics.catalog import qualified, table_names
-from ottla.analytics.database import Column, Parameters, arrow_type, bind, columns_of, register_collection
+from ottla.analytics.database import (
+    Column,
+    Parameters,
+    arrow_type,
+    bind,
+    columns_of,
+    may_write_files,
+    register_collection,
+)
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.files.csv import CsvSettings
 from ottla.analytics.files.views import CsvViews
@@ -26,7 +34,7 @@ from ottla.formats.registry.config import configured_url, split_config
 from ottla.formats.registry_client import RegistryClient
 from ottla.operations.positions import parse_time
 
-MEMORY_LIMIT: Final = "256MB"
+MEMORY_LIMIT: Final = "200MB"
 THREADS: Final = 2
 """Each of DuckDB's threads needs memory, and the scans, which take most of the time, share one interpreter."""
 
@@ -200,6 +208,8 @@ class Connection:
             raise duckdb.ParserException("the text has no statement")
         if any(parsed.type == StatementType.TRANSACTION for parsed in statements):
             raise AnalyticsError("transactions are not supported: each statement reads up to its own end offsets")
+        if self.sandboxed and any(map(may_write_files, statements)):
+            raise duckdb.PermissionException("Permission Error: a sandboxed connection cannot use files")
         return statements
 
     def _start(self, parsed: duckdb.Statement, parameters: Values, skipped: Mapping[str, int]) -> Result:

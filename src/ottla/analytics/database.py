@@ -1,5 +1,6 @@
 """Opens DuckDB, and holds every use of its private interface (decision 0116)."""
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, Protocol
 
@@ -16,6 +17,8 @@ __all__ = ["Output", "Signature", "SourceHandle", "bind", "nodes", "register_col
 Parameters = list[Any] | dict[str, Any] | None
 
 _ERROR_CLASSES: Final = {name.lower(): kind for name, kind in vars(duckdb).items() if name.endswith("Exception")}
+
+_FILE_KEYWORD: Final = re.compile(rb"(?i)(copy|attach|export)\b")
 
 SANDBOX_SPILL_MAX: Final = "16GiB"
 _SANDBOX: Final = f"""
@@ -71,6 +74,14 @@ def open_database(
     if sandboxed:
         database.execute(_SANDBOX)
     return database
+
+
+def may_write_files(statement: duckdb.Statement) -> bool:
+    """Return True for COPY and the like, also in EXPLAIN or PREPARE. DuckDB's sandbox admits its spill directory."""
+    if statement.type == duckdb.StatementType.SELECT:
+        return False
+    text = statement.query.encode()
+    return any(_FILE_KEYWORD.match(text, position) for position, _ in duckdb.tokenize(statement.query))
 
 
 def register(database: duckdb.DuckDBPyConnection, name: str, source: Source) -> SourceHandle:

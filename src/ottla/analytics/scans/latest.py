@@ -1,8 +1,8 @@
 """``latest.TOPIC``: the query that reduces the changes of a topic to the newest row of each key, and its input.
 
 Offsets order the records of a key within a partition, as in compaction. Timestamps decide only between the newest
-records of several partitions. The query has windows and no aggregates, because DuckDB cannot spill the strings in the
-state of ``arg_max``.
+records of several partitions. The query finds the offsets of the newest records, and joins them with the spilled
+changes. It does not group or sort whole rows, which would need memory in proportion to their size.
 """
 
 from typing import Final
@@ -24,60 +24,67 @@ _CHANGE_FIELDS: Final = (
 )
 
 _QUERY: Final = """
-WITH newest_in_partition AS (
-    SELECT * {known_values}
+WITH changes AS MATERIALIZED (
     FROM {changes}
-    WINDOW history AS (PARTITION BY __ottla_identity, _partition ORDER BY _offset ASC ROWS UNBOUNDED PRECEDING)
-    QUALIFY lead(_offset) OVER history IS NULL
-), judged AS (
-    SELECT *, CASE
-        WHEN __ottla_deleted OR __ottla_identity IS NULL THEN false
-        WHEN lead(_offset) OVER partitions IS NOT NULL THEN false
-        ELSE {survives_truncates}
-    END AS __ottla_is_current
-    FROM newest_in_partition
-    WINDOW partitions AS (PARTITION BY __ottla_identity ORDER BY _timestamp ASC NULLS FIRST, _partition ASC)
+), newest_in_partition AS (
+    SELECT __ottla_identity, _partition, max(_offset) AS _offset,
+        arg_max(coalesce(epoch_ms(_timestamp), -1), _offset)::HUGEINT * 4294967296 + _partition AS recency
+    FROM changes WHERE __ottla_identity IS NOT NULL GROUP BY __ottla_identity, _partition
+), newest AS (
+    SELECT arg_max(_partition, recency) AS _partition, arg_max(_offset, recency) AS _offset
+    FROM newest_in_partition GROUP BY __ottla_identity
+), live AS NOT MATERIALIZED (
+    FROM changes SEMI JOIN newest USING (_partition, _offset) WHERE NOT __ottla_deleted
 )
-SELECT COLUMNS(lambda name: NOT starts_with(name, '__ottla_'))
-FROM (SELECT * {required_values} FROM judged WHERE __ottla_is_current)
+SELECT COLUMNS(lambda name: NOT starts_with(name, '__ottla_')) FROM ({rows})
 """
 
 # A truncate event is in one partition. Only positions in the source database order it with the rows of the others.
-_SURVIVES_TRUNCATES: Final = """CASE
-    WHEN _offset < max(_offset) FILTER (__ottla_truncated) OVER (PARTITION BY _partition) THEN false
-    WHEN count_if(__ottla_truncated) OVER () = count_if(__ottla_truncated) OVER (PARTITION BY _partition) THEN true
-    WHEN __ottla_position > max(__ottla_position) FILTER (__ottla_truncated) OVER () THEN true
-    WHEN __ottla_position < max(__ottla_position) FILTER (__ottla_truncated) OVER () THEN false
+_WITHOUT_TRUNCATED: Final = """
+WITH truncates AS (
+    SELECT _partition, max(_offset) AS _offset, arg_max_null(__ottla_position, _offset) AS position
+    FROM changes WHERE __ottla_truncated GROUP BY _partition
+)
+FROM live, (SELECT list(truncates) AS __ottla_truncates FROM truncates)
+WHERE __ottla_truncates IS NULL OR list_bool_and(list_transform(__ottla_truncates, lambda __ottla_truncate: CASE
+    WHEN _partition = __ottla_truncate._partition THEN _offset > __ottla_truncate._offset
+    WHEN __ottla_position != __ottla_truncate.position THEN __ottla_position > __ottla_truncate.position
     ELSE {error}
-END"""
+END))
+"""
 
-# The value is in a list, to tell a NULL from a placeholder, which is passed over, and from the end of the row.
+_WITH_UNCHANGED_VALUES: Final = """
+WITH present AS MATERIALIZED (
+    {rows}
+), incomplete AS (
+    SELECT __ottla_identity, _partition FROM present WHERE {is_incomplete}
+), completed AS (
+    SELECT * REPLACE ({known_values}), lead(_offset) OVER history IS NULL AS __ottla_is_newest
+    FROM changes SEMI JOIN incomplete USING (__ottla_identity, _partition)
+    WINDOW history AS (PARTITION BY __ottla_identity ORDER BY _offset ASC ROWS UNBOUNDED PRECEDING)
+)
+FROM present WHERE NOT ({is_incomplete})
+UNION ALL BY NAME
+SELECT * REPLACE ({required_values}) FROM completed WHERE __ottla_is_newest
+"""
+# The value is in a list, to tell a NULL from a placeholder, which is passed over, and from a deleted row.
 _KNOWN_VALUE: Final = """last_value(
     CASE WHEN __ottla_deleted THEN [] WHEN NOT {unavailable} THEN [{column}] END IGNORE NULLS
 ) OVER history AS {column}"""
 _REQUIRED_VALUE: Final = (
-    "CASE WHEN len({column}) = 1 THEN {column}[1] WHEN __ottla_is_current THEN {error} END AS {column}"
+    "CASE WHEN len({column}) = 1 THEN {column}[1] WHEN __ottla_is_newest THEN {error} END AS {column}"
 )
 
 
 def latest_query(topic: str, changes: str, decoder: TopicDecoder | None) -> str:
     """Return the query over the table ``changes``. Without a decoder, it is that for a topic of plain rows."""
-    survives_truncates = "true"
+    rows = "FROM live"
     if decoder is not None and decoder.is_debezium:
         error = _error(topic, "the row cannot be ordered with the truncate event in another partition")
-        survives_truncates = _SURVIVES_TRUNCATES.format(error=error)
-    known_values = []
-    required_values = []
-    for name, flag in _unavailable_flags(decoder).items():
-        error = _error(topic, f"the event omits the unchanged value of {name}, and no earlier event has it")
-        known_values.append(_KNOWN_VALUE.format(column=identifier(name), unavailable=flag))
-        required_values.append(_REQUIRED_VALUE.format(column=identifier(name), error=error))
-    return _QUERY.format(
-        changes=changes,
-        survives_truncates=survives_truncates,
-        known_values=_replace(known_values),
-        required_values=_replace(required_values),
-    )
+        rows = _WITHOUT_TRUNCATED.format(error=error)
+        if decoder.may_be_unavailable:
+            rows = _with_unchanged_values(topic, rows, _unavailable_flags(decoder))
+    return _QUERY.format(changes=changes, rows=rows)
 
 
 def changes_schema(decoder: TopicDecoder) -> pa.Schema:
@@ -104,14 +111,26 @@ def keyless(decoded: Decoded) -> pa.BooleanArray:
     return missing if decoded.truncated is None else pc.and_not(missing, decoded.truncated)
 
 
-def _unavailable_flags(decoder: TopicDecoder | None) -> dict[str, str]:
+def _unavailable_flags(decoder: TopicDecoder) -> dict[str, str]:
     """Return the columns that can hold Debezium's placeholder for an unchanged value, and the names of their flags."""
-    names = [] if decoder is None else sorted(decoder.may_be_unavailable)
+    names = sorted(decoder.may_be_unavailable)
     return {name: f"__ottla_unavailable_{index}" for index, name in enumerate(names)}
 
 
-def _replace(expressions: list[str]) -> str:
-    return f"REPLACE ({', '.join(expressions)})" if expressions else ""
+def _with_unchanged_values(topic: str, rows: str, flags: dict[str, str]) -> str:
+    """Return a query that replaces the placeholders in ``rows`` with the values of earlier events."""
+    known_values = []
+    required_values = []
+    for name, flag in flags.items():
+        error = _error(topic, f"the event omits the unchanged value of {name}, and no earlier event has it")
+        known_values.append(_KNOWN_VALUE.format(column=identifier(name), unavailable=flag))
+        required_values.append(_REQUIRED_VALUE.format(column=identifier(name), error=error))
+    return _WITH_UNCHANGED_VALUES.format(
+        rows=rows,
+        is_incomplete=" OR ".join(flags.values()),
+        known_values=", ".join(known_values),
+        required_values=", ".join(required_values),
+    )
 
 
 def _error(topic: str, reason: str) -> str:
