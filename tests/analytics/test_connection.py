@@ -5,6 +5,7 @@ import gc
 import os
 import subprocess
 import sys
+from datetime import timedelta
 from decimal import Decimal
 from pathlib import Path
 
@@ -15,14 +16,14 @@ from analytics.logs import moment, wait_until
 from ottla.analytics import AnalyticsError, connect
 from ottla.client.sync import Producer
 
-RECORDS = 100_000
+RECORDS = 60_000
 
 
 @pytest.fixture(scope="module")
 def topic(ottla_bootstrap, make_ottla_topic):
     topic = make_ottla_topic()
     with Producer(ottla_bootstrap, batch_size=16 * 1024) as producer:
-        producer.send_many(topic, [b'{"n": %d, "text": "%s"}' % (n, b"x" * 200) for n in range(RECORDS)])
+        producer.send_many(topic, [b'{"n": %d, "text": "%s"}' % (n, b"x" * 400) for n in range(RECORDS)])
     return topic
 
 
@@ -38,9 +39,9 @@ def test_data_frames_are_exact(connection):
     big = 2**53 + 1
     result = connection.sql(
         "SELECT n, n, sum(n) OVER () AS total, n::HUGEINT * n AS square, n * 0.01 AS price, [n, NULL] AS items,"
-        f" {{'n': n}} AS nested FROM (VALUES ({big}), (NULL)) t(n) ORDER BY 1"
+        f" {{'n': n}} AS nested, INTERVAL 25 HOUR AS span FROM (VALUES ({big}), (NULL)) t(n) ORDER BY 1"
     )
-    first = [big, big, big, big * big, Decimal(big) / 100, [big, None], {"n": big}]
+    first = [big, big, big, big * big, Decimal(big) / 100, [big, None], {"n": big}, timedelta(hours=25)]
     frame = result.df()
     assert [frame[name].tolist()[0] for name in frame] == first
     assert frame["n_1"][1] is pandas.NA
@@ -48,7 +49,9 @@ def test_data_frames_are_exact(connection):
     assert list(result.pl().row(0)) == first
 
 
-@pytest.mark.parametrize("value", [str(2**127 - 1), "[TIMETZ '01:00:00+02']", "BIT '101'"])
+@pytest.mark.parametrize(
+    "value", [str(2**127 - 1), "[TIMETZ '01:00:00+02']", "BIT '101'", "{'a': [to_hours(3000000)]}"]
+)
 def test_values_that_arrow_would_change_are_refused(connection, value):
     result = connection.sql(f"SELECT {value} AS v")
     with pytest.raises(AnalyticsError, match="column v"):
@@ -114,7 +117,7 @@ def test_a_sandbox_reads_topics_and_no_files(ottla_bootstrap, topic, tmp_path, m
             "SET memory_limit = '1TB'",
             "COPY (SELECT 1) TO 'out.csv'",
             "COPY (SELECT 1) TO ':memory:'",
-            "WITH c AS (COPY (SELECT 1) TO ':memory:') SELECT 1",
+            f"WITH c AS (COPY (SELECT 1) TO '{spill}/out.csv') SELECT 1",
             f"EXPLAIN ANALYZE COPY (SELECT 1) TO '{spill}/out.csv'",
         ):
             with pytest.raises((duckdb.PermissionException, duckdb.InvalidInputException)):

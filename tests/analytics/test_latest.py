@@ -9,6 +9,7 @@ import pytest
 from analytics.logs import START_MS, Entry, moment, numbered, write
 from harness import seeds
 from ottla.analytics import BadRecordError, connect
+from ottla.client.sync import Producer
 
 UNAVAILABLE = "__debezium_unavailable_value"
 
@@ -102,3 +103,13 @@ def test_change_events_that_do_not_tell_a_row_are_an_error(ottla_bootstrap, make
         write(ottla_bootstrap, topic, [event("t", None, None, 1, None)])
         with pytest.raises(duckdb.Error, match="truncate event in another partition"):
             connection.sql(f"SELECT id FROM latest.{topic}").fetchall()
+
+
+def test_rows_that_exceed_the_memory_limit_spill(ottla_bootstrap, make_ottla_topic):
+    topic = make_ottla_topic()
+    value = b'{"text": "%s"}' % (b"x" * 2000)
+    with Producer(ottla_bootstrap, compression="lz4") as producer:
+        producer.send_many(topic, [(b"k%d" % (number % 30_000), value) for number in range(40_000)])
+    with connect(ottla_bootstrap, memory_limit="50MB", threads=1) as connection:
+        result = connection.sql(f"SELECT count(*), min(_offset), min(text) FROM latest.{topic}")
+        assert result.fetchall() == [(30_000, 10_000, "x" * 2000)]

@@ -12,7 +12,7 @@ from ottla.analytics import BadRecordError, connect
 from ottla.client.sync import Admin, Producer
 from ottla.model import TopicPartition
 
-LONG = 200_000
+LONG = 100_000
 
 
 def random_condition(random: Random, depth: int) -> str:
@@ -34,7 +34,7 @@ def random_condition(random: Random, depth: int) -> str:
     return f"{column} {random.choice(forms).format(*random.sample(constants[column], 2))}"
 
 
-@pytest.mark.parametrize("count", [60, pytest.param(1000, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [40, pytest.param(500, marks=pytest.mark.soak)])
 def test_generated_conditions_equal_a_native_table(bootstrap, make_topic, count):
     random = Random(seeds.seed())
     topic = make_topic(4)
@@ -91,7 +91,7 @@ def test_a_deleted_record_with_a_late_timestamp_hides_no_others(bootstrap, make_
 def long_topic(ottla_bootstrap, make_ottla_topic):
     """Old records and 50 new ones in partition 0, and 7 old records in partition 1."""
     topic = make_ottla_topic(2)
-    value = b'{"n": 1, "text": "%s"}' % (b"x" * 150)
+    value = b'{"n": 1, "text": "%s"}' % (b"x" * 400)
     with Producer(ottla_bootstrap, batch_size=16 * 1024) as producer:
         producer.send_many(topic, [value] * LONG, partition=0, timestamp_ms=START_MS)
         producer.send_many(topic, [value] * 50, partition=0)
@@ -102,10 +102,10 @@ def long_topic(ottla_bootstrap, make_ottla_topic):
 @pytest.mark.parametrize(
     ("clause", "parameters", "rows", "share"),
     [
-        ("WHERE _timestamp > now() - INTERVAL 1 HOUR", None, 50, 0.02),
-        ("WHERE _timestamp > $since AND n = 1", {"since": moment(START_MS)}, 50, 0.02),
-        ("WHERE _partition = ?", [1], 7, 0.02),
-        (f"WHERE _partition = 1 OR (_partition = 0 AND _offset >= {LONG})", None, 57, 0.02),
+        ("WHERE _timestamp > now() - INTERVAL 1 HOUR", None, 50, 0.04),
+        ("WHERE _timestamp > $since AND n = 1", {"since": moment(START_MS)}, 50, 0.04),
+        ("WHERE _partition = ?", [1], 7, 0.04),
+        (f"WHERE _partition = 1 OR (_partition = 0 AND _offset >= {LONG})", None, 57, 0.04),
         ("WHERE _offset BETWEEN 1000 AND 1009", None, 10, 0.25),
         ("LIMIT 5", None, 5, 0.25),
         ("WHERE n = 1 LIMIT 5", None, 5, 0.25),

@@ -88,7 +88,7 @@ class Catalog:
         if _MISSING_COLUMN.search(str(error)) and any(table.is_sampled for table in self.statement.tables.values()):
             return type(error)(f'{error}\nFor a field that few records have, use infer="all" (--infer all).')
         missing = _MISSING_TABLE.search(str(error))
-        if missing is None or not isinstance(error, duckdb.CatalogException):
+        if missing is None or missing[1] in self._names.values() or not isinstance(error, duckdb.CatalogException):
             return self._with_quoting_hint(error)
         name = missing[1]
         twins = [table for topic, table in self._names.items() if topic.lower() == name.lower() and table != topic]

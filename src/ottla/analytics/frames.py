@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import pyarrow as pa
@@ -19,12 +20,14 @@ def check_exact(batch: pa.RecordBatch, columns: Sequence[Column]) -> None:
     """Raise ``AnalyticsError`` where DuckDB's conversion to Arrow's standard types has changed a value."""
     for column, values in zip(columns, batch.columns, strict=True):
         kinds = _kinds(column.type)
-        is_exact = kinds.isdisjoint(("time with time zone", "bit", "uhugeint"))
+        is_exact = kinds.isdisjoint(("time with time zone", "bit", "uhugeint", "bignum", "variant"))
         if "hugeint" in kinds:
             try:
                 values.validate(full=True)
             except pa.ArrowInvalid:
                 is_exact = False
+        if "interval" in kinds and _has_overflowed_interval(values):
+            is_exact = False
         if not is_exact:
             raise AnalyticsError(f"Arrow cannot hold the {column.type} of column {column.name}; cast it to VARCHAR")
 
@@ -33,7 +36,7 @@ def to_pandas(table: pa.Table, columns: Sequence[Column]) -> "pandas.DataFrame":
     import pandas  # noqa: PLC0415 - not part of the extra
 
     series = {}
-    for index, values in enumerate(_with_integer_sums(table, columns).columns):
+    for index, values in enumerate(_with_native_types(table, columns).columns):
         if pa.types.is_nested(values.type):
             # In NumPy's arrays, integers beside a NULL would become floats.
             series[index] = pandas.Series(values.to_pylist(maps_as_pydicts="strict"), dtype=object)
@@ -48,7 +51,7 @@ def to_pandas(table: pa.Table, columns: Sequence[Column]) -> "pandas.DataFrame":
 def to_polars(table: pa.Table, columns: Sequence[Column]) -> "polars.DataFrame":
     import polars  # noqa: PLC0415 - not part of the extra
 
-    return polars.DataFrame(_with_integer_sums(table, columns).rename_columns(unique_names(table.column_names)))
+    return polars.DataFrame(_with_native_types(table, columns).rename_columns(unique_names(table.column_names)))
 
 
 def _kinds(kind: DuckDBPyType) -> set[str]:
@@ -58,13 +61,37 @@ def _kinds(kind: DuckDBPyType) -> set[str]:
     return {name for _, child in kind.children if isinstance(child, DuckDBPyType) for name in _kinds(child)}
 
 
-def _with_integer_sums(table: pa.Table, columns: Sequence[Column]) -> pa.Table:
-    """Convert HUGEINT, the type of a sum of integers, from decimals to 64-bit integers if all values fit."""
+def _has_overflowed_interval(values: pa.Array) -> bool:
+    """Return True if more than 292 years of microseconds have wrapped around in Arrow's nanoseconds."""
+    if pa.types.is_interval(values.type):
+        return any(interval.nanoseconds % 1000 for interval in values.drop_null().to_pylist())
+    if pa.types.is_struct(values.type) or pa.types.is_union(values.type):
+        return any(_has_overflowed_interval(values.field(index)) for index in range(values.type.num_fields))
+    return pa.types.is_nested(values.type) and _has_overflowed_interval(values.values)
+
+
+def _with_native_types(table: pa.Table, columns: Sequence[Column]) -> pa.Table:
+    """Convert sums of integers (HUGEINT) to 64 bits, and intervals to durations, if all values of a column fit."""
     for index, column in enumerate(columns):
         if column.type.id == "hugeint":
             with suppress(pa.ArrowInvalid):
                 table = table.set_column(index, column.name, table.column(index).cast(pa.int64()))
+        elif column.type.id == "interval":
+            table = table.set_column(index, column.name, _durations(table.column(index)))
     return table
+
+
+def _durations(values: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Return intervals as durations, unless one has months, whose length is not fixed."""
+    durations: list[timedelta | None] = []
+    for interval in values.to_pylist():
+        if interval is None:
+            durations.append(None)
+        elif interval.months:
+            return values
+        else:
+            durations.append(timedelta(days=interval.days, microseconds=interval.nanoseconds // 1000))
+    return pa.chunked_array([durations], pa.duration("us"))
 
 
 def unique_names(names: Sequence[str]) -> list[str]:

@@ -202,9 +202,12 @@ def _in_thread(action: Callable[[], T], interrupt: Callable[[], None]) -> T:
         # With a timeout, because the signal may be delivered to another thread.
         while not future.done():
             wait([future], CANCEL_CHECK_SECONDS)
-    finally:
+    except BaseException:
         future.cancel()
+        # Also if the action has just ended: its rows are lost, so its result must not continue.
+        interrupt()
         while not future.done():
-            interrupt()
             wait([future], CANCEL_CHECK_SECONDS)
+            interrupt()
+        raise
     return future.result()

@@ -23,6 +23,7 @@ _CHANGE_FIELDS: Final = (
     pa.field("__ottla_position", pa.int64()),
 )
 
+# ``recency`` is the timestamp and then the partition, as one number: aggregates of a fixed size can spill.
 _QUERY: Final = """
 WITH changes AS MATERIALIZED (
     FROM {changes}
@@ -34,7 +35,7 @@ WITH changes AS MATERIALIZED (
     SELECT arg_max(_partition, recency) AS _partition, arg_max(_offset, recency) AS _offset
     FROM newest_in_partition GROUP BY __ottla_identity
 ), live AS NOT MATERIALIZED (
-    FROM changes SEMI JOIN newest USING (_partition, _offset) WHERE NOT __ottla_deleted
+    FROM changes SEMI JOIN newest USING (_partition, _offset) WHERE NOT __ottla_deleted AND NOT __ottla_truncated
 )
 SELECT COLUMNS(lambda name: NOT starts_with(name, '__ottla_')) FROM ({rows})
 """
