@@ -118,6 +118,7 @@ def test_a_sandbox_reads_topics_and_no_files(ottla_bootstrap, topic, tmp_path, m
             "COPY (SELECT 1) TO 'out.csv'",
             "COPY (SELECT 1) TO ':memory:'",
             f"WITH c AS (COPY (SELECT 1) TO '{spill}/out.csv') SELECT 1",
+            "FROM json_execute_serialized_sql(json_serialize_sql('SELECT 1'))",
             f"EXPLAIN ANALYZE COPY (SELECT 1) TO '{spill}/out.csv'",
         ):
             with pytest.raises((duckdb.PermissionException, duckdb.InvalidInputException)):

@@ -67,7 +67,7 @@ def connect(
     - ``types``: SQL types by topic and column, such as ``{"orders": {"price": "DECIMAL(12,2)"}}``.
     - ``csv``: how to read a file such as ``FROM 'prices.csv'``, where detection is not enough.
     - ``memory_limit``, ``threads``: for DuckDB, which spills to a temporary directory.
-    - ``sandboxed``: deny SQL the use of files, the network, extensions and settings.
+    - ``sandboxed``: deny SQL the use of files, the network, extensions and settings. It is no privilege boundary.
     - ``config``: client settings by Kafka's names. ``client_settings`` are arguments such as ``tls`` and ``sasl``.
     """
     if bad_records not in ("error", "skip"):
@@ -209,7 +209,7 @@ class Connection:
         if any(parsed.type == StatementType.TRANSACTION for parsed in statements):
             raise AnalyticsError("transactions are not supported: each statement reads up to its own end offsets")
         if self.sandboxed and any(map(may_write_files, statements)):
-            raise duckdb.PermissionException("Permission Error: a sandboxed connection cannot use files")
+            raise duckdb.PermissionException("a sandboxed connection cannot use files or dynamic SQL")
         return statements
 
     def _start(self, parsed: duckdb.Statement, parameters: Values, skipped: Mapping[str, int]) -> Result:
@@ -219,7 +219,7 @@ class Connection:
             self._declare_topics(statement)
             if parsed.type == StatementType.SELECT:
                 signature = bind(self.database, statement.text, values=statement.parameters)
-                if not signature.writes:
+                if not signature.writes and not may_write_files(parsed):
                     return columns_of(signature)
             return self._execute(statement)
 

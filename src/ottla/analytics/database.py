@@ -18,7 +18,8 @@ Parameters = list[Any] | dict[str, Any] | None
 
 _ERROR_CLASSES: Final = {name.lower(): kind for name, kind in vars(duckdb).items() if name.endswith("Exception")}
 
-_FILE_KEYWORD: Final = re.compile(rb"(?i)(copy|attach|export)\b")
+_TOKEN_START: Final = re.compile(rb'"?(\w+|.)')
+_NESTED_STATEMENT: Final = re.compile(rb"\b(as|materialized)( \()+ copy\b|\b(query|json_execute_serialized_sql) \(")
 
 SANDBOX_SPILL_MAX: Final = "16GiB"
 _SANDBOX: Final = f"""
@@ -77,11 +78,18 @@ def open_database(
 
 
 def may_write_files(statement: duckdb.Statement) -> bool:
-    """Return True for COPY and the like, also in EXPLAIN or PREPARE. DuckDB's sandbox admits its spill directory."""
-    if statement.type == duckdb.StatementType.SELECT:
-        return False
+    """Return True if a statement is or contains COPY or the like, or runs SQL from a string.
+
+    DuckDB's sandbox would let it write to the spill directory.
+    """
     text = statement.query.encode()
-    return any(_FILE_KEYWORD.match(text, position) for position, _ in duckdb.tokenize(statement.query))
+    words = []
+    for position, kind in duckdb.tokenize(statement.query):
+        if kind != duckdb.token_type.comment and (token := _TOKEN_START.match(text, position)):
+            words.append(token[1].lower())
+    if statement.type != duckdb.StatementType.SELECT and not {b"copy", b"attach", b"export"}.isdisjoint(words):
+        return True
+    return _NESTED_STATEMENT.search(b" ".join(words)) is not None
 
 
 def register(database: duckdb.DuckDBPyConnection, name: str, source: Source) -> SourceHandle:

@@ -74,6 +74,9 @@ class Scan:
                 raise IncompleteHistoryError(self._table.snapshot.topic, reason)
 
     def _rows(self, chunk: Sequence[RecordBatch]) -> pa.RecordBatch | None:
+        if self._condition is None and self._decoded_names() == self._schema.names:
+            decoded = self._decoder.decode(chunk, self._schema.names, self._on_bad, latest=self._changes)
+            return pa.RecordBatch.from_pydict(decoded.columns, self._schema)
         metadata = positions_of(chunk)
         selected = None if self._condition is None else matches(self._condition, metadata)
         if selected is not None and not selected.true_count:
@@ -102,13 +105,15 @@ class Scan:
         places = cache(lambda: set(_places(selected)))
 
         def on_bad(error: BadRecordError) -> None:
-            if (error.partition, error.offset) not in places():
-                return
-            if not self._settings.skip_bad_records:
-                raise error
-            self._execution.record_skipped(error)
+            if (error.partition, error.offset) in places():
+                self._on_bad(error)
 
         return on_bad
+
+    def _on_bad(self, error: BadRecordError) -> None:
+        if not self._settings.skip_bad_records:
+            raise error
+        self._execution.record_skipped(error)
 
 
 def _places(metadata: pa.RecordBatch) -> Iterator[tuple[int, int]]:
