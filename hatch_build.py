@@ -1,4 +1,4 @@
-"""Compiles the record scanner and the column loops if there is a C compiler; otherwise the wheel is pure Python.
+"""Compiles the scanners and the column loops if there is a C compiler; otherwise the wheel is pure Python.
 
 Each of these modules is Python; a `.pxd` file beside it has the types that let Cython make C of it. `OTTLA_PURE=1`
 leaves it at that. `python hatch_build.py` compiles in place, for a checkout.
@@ -19,10 +19,11 @@ try:
 except ImportError:  # compiling in place needs no build backend
     BuildHookInterface = object
 
-PACKAGE = "src/ottla/records"
+PACKAGES = {"scan": "ottla/records", "columns": "ottla/records", "json_scan": "ottla/analytics/decoding"}
 MODULES = {
     "scan": {"boundscheck": False, "wraparound": False, "initializedcheck": False},
     "columns": {},
+    "json_scan": {"wraparound": False},
 }
 """The compiled modules, with their own directives."""
 DIRECTIVES = {
@@ -43,32 +44,34 @@ class ScannerHook(BuildHookInterface):
         if self.target_name != "wheel" or os.environ.get("OTTLA_PURE"):
             return
         root = Path(self.root)
-        directory = root / PACKAGE if version == "editable" else Path(tempfile.mkdtemp())
+        directory = None if version == "editable" else Path(tempfile.mkdtemp())
         try:
-            extensions = [compile_module(name, root, directory) for name in MODULES]
+            extensions = {name: compile_module(name, root, directory) for name in MODULES}
         except CannotCompile as reason:
             self.app.display_warning(f"ottla is built as pure Python: {reason}")
             return
         if version != "editable":
-            for extension in extensions:
-                build_data["force_include"][str(extension)] = f"ottla/records/{extension.name}"
+            for name, extension in extensions.items():
+                build_data["force_include"][str(extension)] = f"{PACKAGES[name]}/{extension.name}"
             build_data["pure_python"] = False
             build_data["infer_tag"] = True
 
 
-def compile_module(name: str, root: Path, directory: Path) -> Path:
-    """Compile a module of the checkout at ``root`` into ``directory``. Raises ``CannotCompile``."""
+def compile_module(name: str, root: Path, directory: Path | None = None) -> Path:
+    """Compile a module of the checkout at ``root`` into ``directory``, or in place. Raises ``CannotCompile``."""
     try:
         from Cython.Compiler.Main import compile_single
         from Cython.Compiler.Options import CompilationOptions, default_options
     except ImportError as error:
         raise CannotCompile(f"no Cython ({error})") from error
+    source = root / "src" / PACKAGES[name] / f"{name}.py"
+    directory = directory or source.parent
     extension = directory / f"{name}{sysconfig.get_config_var('EXT_SUFFIX')}"
     with tempfile.TemporaryDirectory() as scratch:
         c_file = Path(scratch) / f"{name}.c"
         directives = DIRECTIVES | MODULES[name]
         options = CompilationOptions(default_options, output_file=str(c_file), compiler_directives=directives)
-        result = compile_single(str(root / PACKAGE / f"{name}.py"), options, full_module_name=f"ottla.records.{name}")
+        result = compile_single(str(source), options, full_module_name=f"{PACKAGES[name].replace('/', '.')}.{name}")
         if result.num_errors:
             raise CannotCompile(f"Cython refuses {name}.py")
         built = Path(scratch) / extension.name
@@ -93,4 +96,4 @@ def compile_module(name: str, root: Path, directory: Path) -> Path:
 if __name__ == "__main__":
     here = Path(__file__).resolve().parent
     for module in MODULES:
-        print(compile_module(module, here, here / PACKAGE))
+        print(compile_module(module, here))

@@ -1,8 +1,10 @@
 """The fast paths give what the general ones give, and those give what was written."""
 
 import json
+import runpy
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from pathlib import Path
 from random import Random
 
 import pyarrow as pa
@@ -11,13 +13,17 @@ from msgspec.structs import replace
 
 from analytics.decoding.topics import Table, batches
 from harness import seeds
-from ottla.analytics.decoding import TopicDecoder, WiderColumnsError
-from ottla.analytics.decoding.columns import declared_type, to_arrow
+from ottla.analytics.decoding import TopicDecoder, WiderColumnsError, json_scan
+from ottla.analytics.decoding.columns import UNKNOWN, declared_type, to_arrow
+from ottla.analytics.decoding.flat_json import read_flat
+from ottla.analytics.decoding.inference import widen
 from ottla.analytics.decoding.json_rows import JsonRows
 from ottla.analytics.decoding.scalars import scalar_converter
 from ottla.analytics.decoding.vectorized import vectorized
+from ottla.analytics.decoding.writers import parse_json
 
 FIELDS = {"i": "1", "s": '"é\\n"', "b": "true", "m": "19.99", "f": "1e-30", "d": '"2024-02-29"', "n": '{"x": [1]}'}
+FLAT = {"i": "-10", "s": '"é, }"', "b": "true", "m": "19.99", "d": '"2024-02-29"', "t": '"2024-02-29T10:00:00.5Z"'}
 UNUSUAL = ["null", "1.0", "-0", "1e2", str(2**63), str(2**63 - 1), str(-(2**63) - 1), str(2**64), '"1"', "[]", "{}"]
 
 
@@ -54,8 +60,44 @@ def test_typed_json_with_any_columns_equals_the_general_path_with_all(monkeypatc
     assert fast == [outcome(decoder, records, list(FIELDS), columns) for records, columns in cases]
 
 
+def flat_record(random: Random) -> bytes | None:
+    fields = [(name, value) for name, value in FLAT.items() if random.random() < 0.8]
+    unusual = [*UNUSUAL, *FLAT.values(), "null", "false", "-0.0", "0.001", "01", "1.", ".5", "-", '""', '"\\n"', " 1"]
+    data = bytearray(
+        document((name, random.choice(unusual) if random.random() < 0.05 else value) for name, value in fields)
+    )
+    if random.random() < 0.25:
+        start = random.randint(0, len(data))
+        data[start : start + random.choice([0, 1, 99])] = random.sample(b'\xff\0\n"\\{},:0e.- ', random.randrange(2))
+    return random.choice([None, None, b"", b"}"]) if random.random() < 0.1 else bytes(data)
+
+
+@pytest.mark.parametrize("form", ["installed", "source"])
+def test_flat_json_with_any_columns_equals_the_general_path(monkeypatch, form):
+    if form == "source":
+        source = runpy.run_path(str(Path(json_scan.__file__).with_name("json_scan.py")))
+        monkeypatch.setattr(json_scan, "scan_objects", source["scan_objects"])
+    monkeypatch.setattr(JsonRows, "read", lambda *_: None)
+    random = Random(seeds.seed())
+    sample = document(FLAT.items())
+    decoder = TopicDecoder.infer("orders", batches([sample]), None)
+    struct = widen(UNKNOWN, [parse_json(sample)])
+    accepted = 0
+    for _ in range(1500):
+        values = [flat_record(random), flat_record(random)]
+        try:
+            arrays = read_flat(pa.array(values, pa.binary()), struct, random.sample(list(FLAT), 3))
+        except ValueError:
+            continue
+        accepted += 1
+        assert arrays == decoder.decode(batches(values), list(arrays), lambda error: pytest.fail(str(error))).columns
+    assert accepted > 300
+
+
+@pytest.mark.parametrize("scanned", [False, True])
 @pytest.mark.parametrize("size", [1, 700, 2600])
-def test_blocks_keep_all_records_in_order(size):
+def test_blocks_keep_all_records_in_order(monkeypatch, size, scanned):
+    monkeypatch.setattr(json_scan, "COMPILED", scanned)
     records = batches((f'{{"a": {number}}}' for number in range(2700)), size)
     decoded = TopicDecoder.infer("orders", records[:1], None).decode(records, ["a"], pytest.fail)
     assert decoded.columns["a"].to_pylist() == list(range(2700))

@@ -112,7 +112,7 @@ class TopicDecoder:
     def widened(self, batches: Sequence[RecordBatch]) -> "TopicDecoder":
         """Return the decoder that all valid records of the batches fit: this one if they already do."""
         records = Records(batches)
-        fits = self._json_rows is not None and self._json_rows.read(records.value_blocks(), ()) is not None
+        fits = self._json_rows is not None and self._json_rows.read(records, ()) is not None
         return self._with(self._key.widened(records.keys), self._value if fits else self._value.widened(records.values))
 
     def decode(
@@ -168,7 +168,7 @@ class TopicDecoder:
         self, records: Records, columns: Collection[str], faults: dict[int, str], *, latest: bool
     ) -> Decoded | Widening:
         row = self._row if latest else None
-        arrays = self._json_rows.read(records.value_blocks(), columns) if self._json_rows and row is None else None
+        arrays = self._json_rows.read(records, columns) if self._json_rows and row is None else None
         if arrays is not None:
             return Decoded(columns=arrays, count=records.count, deleted=_nulls(records.values.data) if latest else None)
         reading = self._value.read(records.values)

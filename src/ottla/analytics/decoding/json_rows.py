@@ -5,7 +5,8 @@ the parsers of Arrow and DuckDB take a batch as one text or coerce values. If an
 reads the batch; a property test holds the two equal.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from functools import cache
 from typing import Annotated, Any, Final, NoReturn
@@ -16,6 +17,8 @@ import pyarrow as pa
 from ottla.analytics.decoding.arrays import build_array
 from ottla.analytics.decoding.columns import to_arrow, value_columns
 from ottla.analytics.decoding.encodings import JSON_ERRORS
+from ottla.analytics.decoding.flat_json import can_scan, read_flat
+from ottla.analytics.decoding.records import Records
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.model import DataType, Kind
 from ottla.records.columns import has_null
@@ -34,6 +37,7 @@ class JsonRows:
         """Raises ``ValueError`` for a type that only the general path reads, as for field names with quotes."""
         if struct.kind != "struct" or (struct.field("schema") and struct.field("payload")):
             raise ValueError("the values are not plain objects")
+        self._struct = struct
         self._columns = value_columns(struct)
         fields = {f"field_{index}": field for index, field in enumerate(struct.fields)}
         self._getters = dict(zip(self._columns, map(_column_getter, fields), strict=True))
@@ -46,15 +50,18 @@ class JsonRows:
         )
         self._parse = msgspec.json.Decoder(row, float_hook=Decimal).decode
 
-    def read(self, blocks: Iterable[Sequence[Any]], selected: Collection[str]) -> dict[str, pa.Array] | None:
-        """Return at least the selected columns of some blocks of values, or None unless all fit."""
+    def read(self, records: Records, selected: Collection[str]) -> dict[str, pa.Array] | None:
+        """Return at least the selected columns of the values, or None unless all fit."""
+        if records.count and can_scan(self._struct):
+            with suppress(ValueError):
+                return read_flat(records.value_array(), self._struct, selected)
         chunks = {
             name: [pa.nulls(0, to_arrow(column))]
             for name, column in self._columns.items()
             if name in selected or column.kind not in _CHECKED
         }
         try:
-            for block in blocks:
+            for block in records.value_blocks():
                 self._append(block, chunks)
         except JSON_ERRORS:
             return None

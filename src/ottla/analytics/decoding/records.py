@@ -7,6 +7,7 @@ from itertools import accumulate, chain
 from random import Random
 from typing import Final
 
+import pyarrow as pa
 from msgspec import Struct
 
 from ottla.client import BytesColumn, RecordBatch
@@ -14,6 +15,8 @@ from ottla.formats.framing import Headers, Part
 from ottla.records.columns import take
 from ottla.records.scan import slices
 
+_SMALL_BATCH_RECORDS: Final = 100
+"""An array for a batch costs as much as an object for each of so many records."""
 _BLOCK_RECORDS: Final = 2000
 """The objects of so many records reuse the memory of those before them. Page faults would cost as much as parsing."""
 
@@ -60,6 +63,12 @@ class Records:
     def has_ascii_keys(self) -> bool:
         """Return True if all keys are ASCII or null, without making an object of each."""
         return all(data.isascii() for data, _ in (batch.keys.joined() for batch in self._batches))
+
+    def value_array(self) -> pa.Array:
+        """Return the values as one binary array."""
+        if self.count <= _SMALL_BATCH_RECORDS * len(self._batches):
+            return pa.array(self.values.data, pa.binary())
+        return pa.concat_arrays([batch.values.to_arrow() for batch in self._batches])
 
     def value_blocks(self) -> Iterator[list[bytes | None]]:
         """Yield the values in short lists. Each is valid until the next one is taken."""

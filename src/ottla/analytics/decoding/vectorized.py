@@ -42,32 +42,32 @@ def vectorized(values: Sequence[Any], column: DataType) -> pa.Array | None:
             return pa.array(values, to_arrow(column))
         if classes <= {int, Decimal} and column.kind in ("decimal", "float64"):
             return _numbers(values, column)
-        if classes == {str} and column.kind == "date":
-            return _parsed(values, _DATE, column)
-        if column.kind == "timestamp" and column.unit == "us":
-            return _timestamps(values, classes, column)
+        if classes == {str} and column.kind in ("date", "timestamp") and column.unit != "ns":
+            return from_text(pa.array(values, pa.string()), column)
+        if classes == {datetime} and column.kind == "timestamp" and column.unit != "ns":
+            zones = {value.tzinfo for value in values if value}
+            return pa.array(values, to_arrow(column)) if zones == {None if column.local else UTC} else None
     return None
+
+
+def from_text(texts: pa.Array, column: DataType) -> pa.Array:
+    """Return decimals, dates or timestamps of microseconds. Raises ``ValueError`` for an unusual notation."""
+    if column.kind == "decimal":
+        whole = rf"\d{{1,{whole_digits(column)}}}" if whole_digits(column) else "0"
+        notation = rf"-?{whole}(\.\d{{0,{column.scale}}})?"
+    elif column.kind == "date":
+        notation = _DATE
+    else:
+        notation = _LOCAL_TIMESTAMP if column.local else _TIMESTAMP
+    if pc.match_substring_regex(texts, f"^{notation}$").false_count:
+        raise ValueError("a value has another notation")
+    return texts.cast(to_arrow(column))
 
 
 def _numbers(values: Sequence[Any], column: DataType) -> pa.Array | None:
-    texts = [None if value is None else str(value) for value in values]
+    written = pa.array([None if value is None else str(value) for value in values], pa.string())
     if column.kind == "decimal":
-        whole = rf"\d{{1,{whole_digits(column)}}}" if whole_digits(column) else "0"
-        return _parsed(texts, rf"-?{whole}(\.\d{{0,{column.scale}}})?", column)
-    written = pa.array(texts, pa.string())
+        return from_text(written, column)
     doubles = written.cast(pa.float64())
     printed_differently = pc.indices_nonzero(pc.not_equal(doubles.cast(pa.string()), written))
     return doubles if all(is_double(values[index]) for index in printed_differently.to_pylist()) else None
-
-
-def _timestamps(values: Sequence[Any], classes: set[type], column: DataType) -> pa.Array | None:
-    if classes == {str}:
-        return _parsed(values, _LOCAL_TIMESTAMP if column.local else _TIMESTAMP, column)
-    if classes == {datetime} and {value.tzinfo for value in values if value} == {None if column.local else UTC}:
-        return pa.array(values, to_arrow(column))
-    return None
-
-
-def _parsed(texts: Sequence[str | None], notation: str, column: DataType) -> pa.Array | None:
-    array = pa.array(texts, pa.string())
-    return None if pc.match_substring_regex(array, f"^{notation}$").false_count else array.cast(to_arrow(column))
