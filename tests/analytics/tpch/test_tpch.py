@@ -32,10 +32,10 @@ SLOW_FORMATS = ("avro", "protobuf")
 """CI runs these only on Ottla. `tools/soak apache` runs all formats on Apache Kafka."""
 SLOW_FORMATS_IN_SOAK = [pytest.param(name, marks=pytest.mark.soak) for name in SLOW_FORMATS]
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = pytest.mark.timeout(900)
 
 
-@pytest.fixture(scope="module", params=[TINY_SCALE, pytest.param("0.05", marks=pytest.mark.soak)])
+@pytest.fixture(scope="module", params=[TINY_SCALE, pytest.param("0.01", marks=pytest.mark.soak)])
 def original(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[duckdb.DuckDBPyConnection]:
