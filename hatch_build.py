@@ -26,6 +26,8 @@ MODULES = {
     "json_scan": {"wraparound": False},
 }
 """The compiled modules, with their own directives."""
+OPTIMIZATIONS = {"json_scan": ["-O3", "-DNDEBUG"]}
+"""In place of -O2. Without NDEBUG, Python's headers assert the type of an object for each byte that is read."""
 DIRECTIVES = {
     "language_level": 3,
     # Its annotations are for Python; the types for C are in the .pxd.
@@ -78,7 +80,8 @@ def compile_module(name: str, root: Path, directory: Path | None = None) -> Path
         command = [
             *shlex.split(sysconfig.get_config_var("LDSHARED") or "cc -shared"),
             "-Wl,-x",  # Local symbols are a tenth of the file.
-            *("-O2", "-fPIC", "-I", sysconfig.get_path("include"), str(c_file), "-o", str(built)),
+            *OPTIMIZATIONS.get(name, ["-O2"]),
+            *("-fPIC", "-I", sysconfig.get_path("include"), str(c_file), "-o", str(built)),
         ]
         try:
             done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
