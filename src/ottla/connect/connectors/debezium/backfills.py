@@ -116,7 +116,8 @@ class Backfills:
         listed = ", ".join(names[:_DROPPED_SHOWN])
         if len(names) > _DROPPED_SHOWN:
             listed += f" and {len(names) - _DROPPED_SHOWN} more"
-        fix = "delete those topics, or exclude the tables"
+        # MySQL's catalog also leaves out the tables that the account has no privilege on.
+        fix = "delete those topics or exclude the tables, unless the account has only lost its privileges on them"
         return [f"the topics of dropped or renamed tables keep their rows ({listed}): {fix}"]
 
     def step(self) -> Iterator[bool]:

@@ -79,6 +79,7 @@ class IncrementalSnapshot:
         self._held: tuple[Request, Chunk] | None = None
         self._rows: dict[str, tuple[Row | None, Row]] = {}
         self._failures: dict[TableId, _Failure] = {}
+        self._last_read_failed = False
 
     @property
     def problems(self) -> list[str]:
@@ -96,7 +97,7 @@ class IncrementalSnapshot:
             return True
         if self.is_paused:
             return False
-        due = next(filter(self._is_due, self._queue.requests("incremental")), None)
+        due = self._next_request()
         if due is not None:
             self._read(due)
         return due is not None
@@ -123,17 +124,29 @@ class IncrementalSnapshot:
     def truncated(self) -> None:
         self._rows.clear()
 
+    def _next_request(self) -> Request | None:
+        due = filter(self._is_due, self._queue.requests("incremental"))
+        if self._last_read_failed:
+            # Otherwise tables whose attempts outlast their backoff would keep all later ones from being read.
+            return min(due, key=self._retry_at, default=None)
+        return next(due, None)
+
     def _is_due(self, request: Request) -> bool:
         backfill = self._queue.backfills.get(request.table)
         if backfill is not None and backfill.needs_mark:
             return False
+        return self._retry_at(request) <= time.monotonic()
+
+    def _retry_at(self, request: Request) -> float:
         failure = self._failures.get(request.table)
-        return failure is None or failure.retry_at <= time.monotonic()
+        return 0.0 if failure is None else failure.retry_at
 
     def _read(self, request: Request) -> None:
+        self._last_read_failed = False
         try:
             chunk = self._reader.read_chunk(request)
         except UnreadableTableError as error:
+            self._last_read_failed = True
             reason = f"the snapshot of {request.table} cannot proceed: {error}"
             earlier = self._failures.get(request.table)
             backoff = Backoff(0.02, 10) if earlier is None else earlier.backoff

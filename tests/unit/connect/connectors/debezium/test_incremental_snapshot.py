@@ -1,5 +1,6 @@
 """The window between reading a chunk and emitting it."""
 
+from itertools import count
 from typing import Any
 from unittest.mock import Mock
 
@@ -8,7 +9,7 @@ import pytest
 from ottla.connect.api import DataType, Setting, Type
 from ottla.connect.connectors.debezium.events import Events, source_schema
 from ottla.connect.connectors.debezium.filters import TableId
-from ottla.connect.connectors.debezium.incremental import Chunk, IncrementalSnapshot
+from ottla.connect.connectors.debezium.incremental import Chunk, IncrementalSnapshot, UnreadableTableError
 from ottla.connect.connectors.debezium.names import Names
 from ottla.connect.connectors.debezium.options import capture_options
 from ottla.connect.connectors.debezium.settings import COMMON
@@ -92,3 +93,18 @@ def test_a_truncate_empties_the_chunk(window: Window) -> None:
 def test_a_stopped_snapshot_emits_nothing(window: Window) -> None:
     window.queue.complete(TABLE)
     assert window.close() == []
+
+
+def test_tables_that_keep_failing_do_not_hold_back_later_ones(window: Window, monkeypatch: pytest.MonkeyPatch) -> None:
+    window.close()
+    # Each attempt takes longer than any backoff, as when it waits for a lock.
+    clock = Mock(**{"monotonic.side_effect": count(step=60)})
+    monkeypatch.setattr("ottla.connect.connectors.debezium.incremental.time", clock)
+    read_chunk = Mock(side_effect=UnreadableTableError("it is locked"))
+    monkeypatch.setattr(window, "read_chunk", read_chunk)
+    for name in "abc":
+        window.queue.backfill(TableId("public", name), "a test", keeps_keys=True)
+    for _ in range(6):
+        window.snapshot.step()
+    assert [call.args[0].table.name for call in read_chunk.call_args_list] == list("abcabc")
+    assert len(window.snapshot.problems) == 3
