@@ -39,6 +39,7 @@ TIERED: Final = {
     "local.retention.bytes": "1",
     "retention.ms": "-1",
 }
+BACKLOG_BYTES_MAX: Final = 20 * SEGMENT_BYTES
 SECONDS: Final = 180
 FAILURE_SHARE: Final = 0.1
 UNANSWERED_RECORDS_MAX: Final = 5 * 7
@@ -52,6 +53,7 @@ class Workload:
 
     def __init__(self, bootstrap: str) -> None:
         self.stopped = Event()
+        self.is_paused = False
         self._config = {
             "bootstrap.servers": bootstrap,
             "reconnect.backoff.max.ms": 200,
@@ -66,7 +68,7 @@ class Workload:
 
         producer, acknowledged = Producer({**self._config, "enable.idempotence": True}), Records()
         while not self.stopped.wait(0.02):
-            if len(producer) < 100:
+            if len(producer) < 100 and not self.is_paused:
                 self._send(
                     producer, [partition for partition in PARTITIONS if partition.topic != TRANSACTIONAL], acknowledged
                 )
@@ -83,6 +85,8 @@ class Workload:
         )
         _retried(producer.init_transactions)
         while not self.stopped.wait(0.02):
+            if self.is_paused:
+                continue
             producer.begin_transaction()
             sent = Records()
             for _ in range(rng.randint(1, 12)):
@@ -244,6 +248,7 @@ def _run(nemesis: Nemesis, rounds: int) -> Records:
         )
         try:
             for number in range(rounds):
+                _limit_backlog(nemesis, workload)
                 nemesis.round(number)
                 if number == 0:
                     wait_until(lambda: _is_deleted(admin), seconds=SECONDS, what="the deletion of a topic")
@@ -260,6 +265,19 @@ def _run(nemesis: Nemesis, rounds: int) -> Records:
             lambda change=change: not any(admin.alter_configs(change).values()), seconds=SECONDS, what="a setting"
         )
     return acknowledged
+
+
+def _limit_backlog(nemesis: Nemesis, workload: Workload) -> None:
+    """Pause the producers while the uploads are far behind.
+
+    On busy cores they outrun the uploads, and a wiped replica would have more segments to copy in each round.
+    """
+
+    def is_small() -> bool:
+        workload.is_paused = any(tiers.local_bytes > BACKLOG_BYTES_MAX for tiers in nemesis.tiers())
+        return not workload.is_paused
+
+    wait_until(is_small, seconds=SECONDS, what="the backlog of uploads", pause=0.2)
 
 
 def _is_deleted(admin: Admin) -> bool:
