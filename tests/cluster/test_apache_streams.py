@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness.several import OttlaCluster, wait_in_sync
-from harness.streams_smoke import DURATIONS, LOOKED_TWICE, PARTITIONS, TOPICS, run_smoke_test
+from harness.streams_smoke import DURATIONS, PARTITIONS, TOPICS, run_smoke_test
 from ottla.client import NewTopic
 from ottla.client.sync import Admin
 
@@ -24,9 +24,7 @@ SETTINGS = {
 
 @pytest.mark.parametrize("seconds", DURATIONS)
 def test_smoke_test_exactly_once_while_nodes_restart(tmp_path: Path, seconds: int) -> None:
-    verdict = smoke_tested(tmp_path / "first", seconds)
-    if LOOKED_TWICE in verdict:
-        verdict = smoke_tested(tmp_path / "second", seconds)
+    verdict = smoke_tested(tmp_path, seconds)
     assert "SUCCESS" in verdict.split(), verdict[-3000:]
 
 

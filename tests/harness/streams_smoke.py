@@ -26,10 +26,6 @@ RESTARTS = 4
 DURATIONS = (40, pytest.param(90, marks=pytest.mark.soak))
 """Seconds over which the driver spreads its records. Kafka's own driver takes 90."""
 DRIVER_SECONDS = 300.0
-LOOKED_TWICE = "is larger than topic endOffset"
-"""The driver's last question is whether all transactions are over. It asks for the ends of the partitions twice, and
-gives up where the second lies behind the first: a marker that the application, which goes on, has written in between is
-enough, on any broker. One such verdict is none."""
 APPLICATION = "org.apache.kafka.streams.tests.StreamsSmokeTest"
 FLAGS = ("-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", LOG_FLAG)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness.clusters import make_node
-from harness.streams_smoke import DURATIONS, LOOKED_TWICE, PARTITIONS, TOPICS, run_smoke_test
+from harness.streams_smoke import DURATIONS, PARTITIONS, TOPICS, run_smoke_test
 
 pytestmark = pytest.mark.usefixtures("apache_kafka")
 
@@ -20,15 +20,12 @@ SETTINGS = {
 
 @pytest.mark.parametrize("seconds", DURATIONS)
 def test_smoke_test_exactly_once_under_restarts(cluster_kind: str, tmp_path: Path, seconds: int) -> None:
-    verdict = smoke_tested(cluster_kind, tmp_path / "first", seconds)
-    if LOOKED_TWICE in verdict:
-        verdict = smoke_tested(cluster_kind, tmp_path / "second", seconds)
+    verdict = smoke_tested(cluster_kind, tmp_path, seconds)
     assert "SUCCESS" in verdict.split(), verdict[-3000:]
 
 
 def smoke_tested(cluster_kind: str, directory: Path, seconds: int) -> str:
     """What the driver has printed in the end."""
-    directory.mkdir()
     node = make_node(cluster_kind, directory / "data", config=SETTINGS)
     node.start()
 

@@ -85,8 +85,6 @@ def test_smoke_test_exactly_once_under_restarts(node: Any, tmp_path: Path) -> No
         for topic in streams_smoke.TOPICS:
             connection.create_topic(topic, streams_smoke.PARTITIONS)
     verdict = streams_smoke.run_smoke_test(node.bootstrap, tmp_path, restart, 60, "group.protocol=streams\n")
-    if streams_smoke.LOOKED_TWICE in verdict:
-        pytest.skip("the driver has raced with a transaction marker, and gives no verdict")
     assert "SUCCESS" in verdict.split(), verdict[-3000:]
     assert group(node, "SmokeTest").topology is not None
 
