@@ -81,6 +81,30 @@ def test_a_value_sent_in_one_format_returns_in_the_other(client, real, kind):
         assert cells(client, echo, values, oids, [sent] * len(values), returned) == expected[returned]
 
 
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT x::numeric, CAST(x AS decimal) * x::numeric FROM (VALUES (1.23456), (0.00049), (NULL)) t(x)",
+        "SELECT x::numeric FROM (VALUES ('1.234567890123456789'), ('1e-18'), ('12345678901234567890'), (NULL)) t(x)",
+        "SELECT (1 / 300::float8)::numeric, round(1.0049::float8::numeric, 2), 123456.789::float8::numeric",
+        "SELECT NULL::numeric, numeric '0.12345', 0.1::real::numeric, 9223372036854775807::numeric * 10",
+        "SELECT 1.123456789012::numeric(38, 12)::numeric, 1.5::numeric::numeric, (SELECT 1.00001)::numeric, NULL::int::numeric",
+        "SELECT x::numeric, sum(x)::numeric, (count(*) OVER ())::numeric FROM (VALUES (0.00001)) t(x) GROUP BY x",
+        "SELECT x::numeric AS n FROM (VALUES (0.0001), (0.0002)) t(x) GROUP BY x::numeric ORDER BY n DESC",
+        "SELECT 'é', 16777217::float AS float, CAST(16777217 AS real), ARRAY[16777217]::FLOAT[], 0.1::float(53)",
+        r"SELECT 'a_b' LIKE p, 'A%B' NOT ILIKE p, 'a\b' LIKE 'a\\b' FROM (VALUES ('a\_b'), ('a\%b'), ('a_b')) t(p)",
+        r"SELECT 'é' LIKE p, 'é' ILIKE p, 'é_' LIKE p FROM (VALUES ('_'), ('__'), ('é'), ('_\_'), (NULL)) t(p)",
+        r"SELECT '\x00ff61'::bytea, '\x'::bytea, 'ab'::bytea, NULL::bytea",
+    ],
+)
+def test_what_drivers_generate_has_the_same_meaning(client, real, query):
+    ours = client.execute(query)
+    theirs = real.execute(query)
+    assert ours.fetchall() == theirs.fetchall()
+    assert [column.type_code for column in ours.description] == [column.type_code for column in theirs.description]
+    assert client.execute(f"EXPLAIN {query}").description[0].name == "explain_key"
+
+
 def query(text):
     return [(b"Q", text + b"\0")]
 

@@ -16,6 +16,12 @@ from ottla.analytics.postgres import Gateway, GatewaySettings
 ENDLESS_ROWS = "SELECT range, repeat('x', 100) FROM range(1_000_000_000_000_000)"
 
 
+def can_connect(served):
+    with suppress(psycopg.OperationalError), served.connect():
+        return True
+    return False
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [
@@ -69,6 +75,18 @@ def test_an_unfinished_login_is_closed(serve):
         assert wire.until_ready() == []
 
 
+def test_pending_logins_are_limited(serve, monkeypatch):
+    monkeypatch.setattr("ottla.analytics.postgres.gateway.LOGINS_MAX", 2)
+    with serve(connections_max=1, login_timeout_ms=600_000) as served:
+        with ExitStack() as sockets:
+            *admitted, refused = [sockets.enter_context(served.wire(logged_in=False)) for _ in range(4)]
+            assert refused.until_ready() == []
+            for wire in admitted:
+                wire.send(b"", struct.pack("!hh", 1234, 5679))
+                assert wire.read(1) == b"N"
+        wait_until(partial(can_connect, served), seconds=60, what="a free connection")
+
+
 @pytest.mark.parametrize(
     ("statement", "state"),
     [
@@ -79,6 +97,7 @@ def test_an_unfinished_login_is_closed(serve):
         ("PRAGMA memory_limit = '1TB'", "25006"),
         ("FROM enable_logging()", "42501"),
         ("DESCRIBE FROM query('SELECT 1')", "42501"),
+        ("SELECT json_serialize_plan('FROM duckdb_settings()')", "42501"),
         ("SET enable_external_access = true", "42704"),
         ("SET statement_timeout = 0", "22023"),
         ("SET statement_timeout = '1d'", "22023"),
@@ -152,17 +171,12 @@ def test_a_cancel_request_needs_the_key(served, client):
 
 
 def test_a_client_that_leaves_during_a_query_frees_its_connection(serve):
-    def can_connect():
-        with suppress(psycopg.OperationalError), served.connect():
-            return True
-        return False
-
     with serve(connections_max=1) as served:
         with served.wire() as wire:
             wire.send(b"Q", ENDLESS.encode() + b"\0")
             with pytest.raises(psycopg.OperationalError, match="too many connections"):
                 served.connect()
-        wait_until(can_connect, seconds=60, what="a free connection")
+        wait_until(partial(can_connect, served), seconds=60, what="a free connection")
 
 
 def test_the_gateway_ends_although_clients_are_busy_or_do_not_read(serve):

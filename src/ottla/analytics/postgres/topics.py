@@ -7,6 +7,7 @@ from ottla.analytics.connection import Connection
 from ottla.analytics.database import Column, literal
 from ottla.analytics.postgres.portals import Rows
 from ottla.analytics.postgres.settings import DATABASE
+from ottla.analytics.postgres.statements.compatibility import NUMERIC_MACROS
 from ottla.analytics.postgres.statements.tokens import substitute
 from ottla.analytics.postgres.values.arguments import Argument
 from ottla.analytics.postgres.values.types import Field, field_of
@@ -29,6 +30,7 @@ class Topics:
         )
         for function, name in names.items():
             connection.database.execute(f'CREATE MACRO "{function}"() AS {literal(name)}')
+        connection.database.execute(NUMERIC_MACROS)
 
     def names(self) -> list[str]:
         return self._connection.topics()

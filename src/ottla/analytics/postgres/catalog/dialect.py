@@ -5,13 +5,12 @@ from typing import Final
 
 from ottla.analytics.postgres.catalog.definitions import OID_TYPES, STATEMENTS, catalog_name
 from ottla.analytics.postgres.errors import PostgresError, SqlState
-from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of, constant_text, transform
+from ottla.analytics.postgres.statements.compatibility import with_like_escape
+from ottla.analytics.postgres.statements.trees import Node, Parser, constant_text, transform
 from ottla.analytics.postgres.values.arrays import parse_array
 
 _TYPES: Final = {"oid": "UINTEGER", "name": "VARCHAR", "jsonb": "JSON"}
 _FUNCTIONS: Final = {"json_build_object": "json_object", "~": "regexp_matches", "/": "divide"}
-# In PostgreSQL a backslash escapes by default. JDBC's patterns rely on it.
-_LIKE: Final = {"~~": "like_escape", "!~~": "not_like_escape", "~~*": "ilike_escape", "!~~*": "not_ilike_escape"}
 # These occur only in conditions on pg_description and pg_depend.
 _CATALOG_OIDS: Final = {
     "pg_type": 1247,
@@ -75,7 +74,7 @@ class Dialect:
             case {"class": "TYPE", "type_name": str(name)}:
                 return _renamed(node, "type_name", _TYPES.get(name.lower(), name))
             case {"class": _, "alias": alias}:
-                return self._expression(node) | {"alias": alias}
+                return self._expression(with_like_escape(node, self._parser)) | {"alias": alias}
         return node
 
     def _expression(self, node: Node) -> Node:
@@ -90,9 +89,6 @@ class Dialect:
                 return node | {"right": self._parser.expression("$items::INT8[]", items=self._list(right))}
             case {"class": "FUNCTION", "function_name": "unnest", "arguments": [{"expression": items}]}:
                 return self._parser.expression("unnest($items)", items=self._list(items))
-            case {"class": "FUNCTION", "function_name": name} if name in _LIKE:
-                text, pattern = arguments_of(node)
-                return self._parser.expression(f"{_LIKE[name]}($text, $pattern, '\\')", text=text, pattern=pattern)
             case {"class": "FUNCTION", "function_name": name} if name in _FUNCTIONS:
                 return _renamed(node, "function_name", _FUNCTIONS[name]) | {"is_operator": False}
             case {"function_name": name, "schema": "pg_catalog" | "information_schema"}:

@@ -56,8 +56,6 @@ class _Inference:
 
     def from_context(self, path: Sequence[Node]) -> PgType | None:
         match path[1:]:
-            case [{"class": "CAST", "type_expr": {"type_name": "FLOAT"}}, *_]:
-                return TYPES["float8"]
             case [{"class": "CAST"} as cast, *_]:
                 return self._first_column(self._parser.query("SELECT $cast", cast=cast), self.types)
             case [{"type": "LIMIT_MODIFIER"}, *_]:

@@ -23,8 +23,11 @@ _PARAMETERS_MAX: Final = 65_535
 
 
 class Query(Struct, frozen=True, kw_only=True):
-    """A statement that only reads. The tree of EXPLAIN is that of its query."""
+    """A statement that only reads."""
 
+    prefix: str
+    """EXPLAIN, which is not part of the body and the tree."""
+    body: str
     tree: Node
     parameter_count: int
 
@@ -33,23 +36,32 @@ def parse_query(tokens: list[Token], parser: Parser) -> Query:
     """Raises ``PostgresError`` unless the statement is a query, or EXPLAIN of one."""
     match [token.word for token in tokens[:2]]:
         case ["explain", "analyze"]:
-            body = tokens[2:]
+            start = 2
         case ["explain", _]:
-            body = tokens[1:]
+            start = 1
         case _:
-            body = tokens
-    tree = parser.parse(text_of(body))
+            start = 0
+    body = text_of(tokens[start:])
+    tree = parser.parse(body)
     if tree is None or any("cte_map" in node and node["type"] not in _READING_NODES for node, *_ in paths(tree)):
         has_pivot = any(token.word == "pivot" for token in tokens)
         hint = "PIVOT creates a type unless its values are listed with IN." if has_pivot else ""
         raise PostgresError(
             SqlState.READ_ONLY_SQL_TRANSACTION, "the gateway is read-only: it runs only queries", hint=hint
         )
+    _check_functions(tree)
+    return Query(prefix=text_of(tokens[:start]), body=body, tree=tree, parameter_count=_parameter_count(tokens, tree))
+
+
+def _check_functions(tree: Node) -> None:
     for table in find(tree, "TABLE_FUNCTION"):
         if (name := table["function"]["function_name"].lower()) not in _TABLE_FUNCTIONS:
             hint = f"The table functions are {', '.join(_TABLE_FUNCTIONS)}."
             raise PostgresError(SqlState.INSUFFICIENT_PRIVILEGE, f"permission denied for function {name}", hint=hint)
-    return Query(tree=tree, parameter_count=_parameter_count(tokens, tree))
+    for call in find(tree, "FUNCTION"):
+        # It binds SQL from a string, with any table function.
+        if (name := call["function_name"].lower()) == "json_serialize_plan":
+            raise PostgresError(SqlState.INSUFFICIENT_PRIVILEGE, f"permission denied for function {name}")
 
 
 def _parameter_count(tokens: list[Token], tree: Node) -> int:

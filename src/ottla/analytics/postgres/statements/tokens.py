@@ -78,7 +78,7 @@ def without_database(tokens: list[Token]) -> list[Token]:
 def substitute(text: str, arguments: Sequence[Argument], expression: Callable[[int], str]) -> str:
     """Return the text with an expression of the argument's type in place of each parameter.
 
-    SQLAlchemy sends ``$1::NUMERIC`` and ``$1::FLOAT``. They keep PostgreSQL's meaning: in DuckDB both would round.
+    ``$1::NUMERIC``, which SQLAlchemy sends, gets the scale of its argument. DuckDB would round it.
     """
     tokens = tokenize(text)
     sources = [token.source for token in tokens]
@@ -91,10 +91,7 @@ def substitute(text: str, arguments: Sequence[Argument], expression: Callable[[i
         match [following.word for following in tokens[index + 1 : index + 4]]:
             case [_, _, "("]:
                 pass
-            case ["::" | "as" as cast, name, *_] if cast == "::" or tokens[index - 1].word == "(":
-                if name == "float":
-                    sources[index + 2] = "DOUBLE "
-                elif name in ("numeric", "decimal"):
-                    sources[index] = f" {value} "
-                    sources[index + 2] = decimal_type(argument)
+            case ["::" | "as" as cast, "numeric" | "decimal", *_] if cast == "::" or tokens[index - 1].word == "(":
+                sources[index] = f" {value} "
+                sources[index + 2] = decimal_type(argument)
     return "".join(sources)
