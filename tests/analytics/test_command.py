@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import duckdb
 import pytest
 from prompt_toolkit.completion import CompleteEvent
 from prompt_toolkit.document import Document
@@ -23,6 +24,7 @@ from ottla.cli.main import run
 from ottla.cli.query.prompt import QueryCompleter
 from ottla.cli.query.scripts import is_complete, split
 from ottla.client.sync import Producer
+from ottla.formats.csv.rows import RowReader
 
 ENDLESS = "range(1000000000000000)"
 NEW_YEAR_MS = 1_767_225_600_000
@@ -164,7 +166,8 @@ def test_a_bad_record_is_named_or_counted(query: Query, ottla_bootstrap: str, ma
 def test_a_result_goes_to_a_topic(query: Query, orders: str, make_ottla_topic, registry_url: str) -> None:
     topic = make_ottla_topic(2)
     options = ["--to-topic", topic, "--value-format", "protobuf", "--key-column", "id"]
-    assert query("SELECT 1 AS a", "--to-topic", "a b", code=1).err.startswith("no record was committed\nerror: ")
+    failed = query("SELECT 'nan'::DOUBLE AS a", "--to-topic", topic, code=1)
+    assert failed.err.startswith("no record was committed\nerror: ")
     assert "needs a schema registry" in query(f"SELECT id FROM {orders}", *options, code=1).err
     assert (
         query(f"SELECT id FROM {orders}", *options, "--registry", registry_url).err == f"wrote 4 records to {topic}\n"
@@ -198,6 +201,22 @@ def test_a_doubtful_csv_file_is_refused_with_its_line(query: Query) -> None:
     assert query("SELECT 'a.csv' AS name").out == "name\na.csv\n"
     Path("a.csv").write_text("id,n\n1,5\n2,6\nTotal,11\n")
     assert "line 4, column 'id': 'Total' is not a number" in query("FROM 'a.csv'").err
+
+
+def test_an_interrupt_ends_the_reading_of_a_csv_file(ottla_bootstrap: str, tmp_path: Path, monkeypatch) -> None:
+    path = tmp_path / "a.csv"
+    path.write_text("a,b\n1,2\n")
+    pieces = []
+
+    def feed(_reader: RowReader, text: str, *, final: bool) -> list[Any]:
+        pieces.append(text)
+        connection.interrupt()
+        return []
+
+    monkeypatch.setattr(RowReader, "feed", feed)
+    with connect(ottla_bootstrap) as connection, pytest.raises(duckdb.InterruptException):
+        connection.sql(f"FROM '{path}'")
+    assert len(pieces) == 1
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from ottla.security.acls.model import AclBinding, Operation, ResourceType
 
 @pytest.fixture(scope="module")
 def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """A cluster on which Ann may read `orders` and describe `refunds`, and Bob may read `salaries`."""
+    """A cluster on which Ann may read `orders` and write `refunds`, and Bob may read `salaries`."""
     cluster = SecuredCluster("ottla", tmp_path_factory.mktemp("secured"), ["ann", "bob"], 1)
     with cluster.running():
         with Admin(cluster.bootstrap) as admin, Producer(cluster.bootstrap) as producer:
@@ -26,7 +26,7 @@ def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
                     producer.send(topic, b'{"cents": %d}' % cents, key=b"key-%d" % (cents % 3))
         cluster.grant(
             AclBinding(ResourceType.TOPIC, "orders", "User:ann", Operation.READ),
-            AclBinding(ResourceType.TOPIC, "refunds", "User:ann", Operation.DESCRIBE),
+            AclBinding(ResourceType.TOPIC, "refunds", "User:ann", Operation.WRITE),
             AclBinding(ResourceType.TOPIC, "salaries", "User:bob", Operation.READ),
         )
         yield cluster.for_users
@@ -52,6 +52,11 @@ def test_a_topic_without_read_permission_is_an_error_that_names_it(
         with pytest.raises(error, match=topic):
             ann.sql(f"SELECT count(*) FROM orders LEFT JOIN {topic} USING (_key)").fetchall()
         assert ann.sql("SELECT count(*) FROM orders").fetchall() == [(10,)]
+
+
+def test_a_write_needs_no_read_permission(address: str) -> None:
+    with log_in(address, "ann") as ann:
+        assert ann.sql("SELECT 1 AS cents").to_topic("refunds", transaction=False) == 1
 
 
 def test_a_wrong_password_is_an_authentication_error(address: str) -> None:

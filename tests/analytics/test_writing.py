@@ -9,6 +9,7 @@ from functools import partial
 from random import Random
 from typing import Any
 
+import duckdb
 import pyarrow as pa
 import pytest
 
@@ -199,6 +200,68 @@ def test_data_frames(db: Connection, make_ottla_topic) -> None:
         db.write(topic, frame, format="avro", key="name")
         read = db.sql(f"SELECT * EXCLUDE (_partition, _offset, _timestamp, _headers) FROM {topic}").arrow()
         assert read.to_pydict() == {"_key": ["a", "b"], **data}
+
+
+def test_an_unnamed_index_with_data_is_not_dropped(db: Connection, make_ottla_topic) -> None:
+    pandas = pytest.importorskip("pandas")
+    frame = pandas.DataFrame({"n": [1, 2]}, index=pandas.date_range("2026-01-01", periods=2))
+    with pytest.raises(AnalyticsError, match="the index has no name"):
+        db.write(make_ottla_topic(), frame)
+
+
+def test_records_with_and_without_schema_ids_are_not_mixed(
+    db: Connection, make_ottla_topic, ottla_bootstrap: str
+) -> None:
+    rows = pa.table({"id": [1]})
+    plain = f"{make_ottla_topic()}_new"
+    db.write(plain, rows)
+    with pytest.raises(AnalyticsError, match="values have no schema ids"):
+        db.write(plain, rows, format="avro")
+    avro = make_ottla_topic()
+    db.write(avro, rows, format="avro", key="id")
+    with connect(ottla_bootstrap, types={avro: {"_key": "BLOB", "_value": "BLOB"}}) as without_registry:
+        with pytest.raises(AnalyticsError, match="values have schema ids"):
+            without_registry.write(avro, rows)
+        with pytest.raises(AnalyticsError, match="keys have schema ids"):
+            without_registry.sql(f"SELECT 1 AS _key, _value FROM {avro}").to_topic(avro)
+        without_registry.sql(f"FROM {avro}").to_topic(avro)
+    assert db.sql(f"SELECT _key, id FROM {avro}").fetchall() == [(1, 1), (1, 1)]
+
+
+def test_tombstones_apply_to_named_keys(db: Connection, make_ottla_topic) -> None:
+    topic = make_ottla_topic()
+    db.write(topic, pa.table({"id": [1, 2, 1], "name": ["a", "b", None]}), key="id", tombstones=True)
+    assert db.sql(f"SELECT id, name FROM latest.{topic}").fetchall() == [(2, "b")]
+
+
+@pytest.mark.parametrize(
+    ("columns", "options", "message"),
+    [
+        ("1 AS id", {"key": "id", "tombstones": True}, "another column"),
+        ("NULL AS a", {"tombstones": True}, "need a key"),
+        ("'k' AS _key, NULL AS _value", {"tombstones": False}, "only be written as a tombstone"),
+        ("1 AS a, NULL::INT AS _partition", {"keep_partitions": True}, "_partition of row 1"),
+    ],
+)
+def test_no_option_is_ignored(db: Connection, make_ottla_topic, columns: str, options: Any, message: str) -> None:
+    with pytest.raises(AnalyticsError, match=message):
+        db.sql(f"SELECT {columns}").to_topic(make_ottla_topic(), **options)
+
+
+@pytest.mark.parametrize("later_batches", [0, 1])
+def test_an_interrupt_aborts_only_the_current_write(db: Connection, make_ottla_topic, later_batches: int) -> None:
+    batch = pa.record_batch({"id": [1]})
+
+    def batches() -> Iterator[pa.RecordBatch]:
+        yield batch
+        db.interrupt()
+        yield from [batch] * later_batches
+
+    topic = make_ottla_topic()
+    with pytest.raises(duckdb.InterruptException, match="no record was committed"):
+        db.write(topic, pa.RecordBatchReader.from_batches(batch.schema, batches()))
+    db.write(topic, batch)
+    assert db.sql(f"SELECT count(*) FROM {topic}").fetchone() == (1,)
 
 
 def test_a_failure_leaves_nothing_or_says_how_much(bootstrap: str, make_topic) -> None:

@@ -24,7 +24,7 @@ from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.files.csv import CsvSettings
 from ottla.analytics.files.views import CsvViews
 from ottla.analytics.result import Result
-from ottla.analytics.scans.execution import Progress
+from ottla.analytics.scans.execution import Execution, Progress
 from ottla.analytics.session import Session
 from ottla.analytics.settings import ClientSettings, TableSettings
 from ottla.analytics.statement import Statement
@@ -118,6 +118,8 @@ class Connection:
         self.sandboxed = sandboxed
         self._clients = clients
         self._session = session
+        self._writing = Execution(session.cluster)
+        """Of the current or last write, which can outlast the statement that it reads."""
         self._files = CsvViews(session.catalog, csv)
         # The garbage collector can run in one of the threads that closing waits for.
         self._finalizer = weakref.finalize(self, threading.Thread(target=session.close, daemon=True).start)
@@ -162,15 +164,17 @@ class Connection:
         All rows are committed or none. Raises ``AnalyticsError`` for a value that the format would change.
         """
         target = Target(topic=topic, **options)
+        self._writing = Execution(self._session.cluster)
         arguments = self._clients.arguments("producer")
+        write = partial(write_table, execution=self._writing, registry=self.registry, producer_arguments=arguments)
         if not isinstance(data, Result):
-            return write_table(data, {}, target, self.registry, arguments)
+            return write(data, {}, target)
         batches = data.batches()
-        sql_types = {column.name: column.type for column in data.columns}
-        return write_table(batches, sql_types, target, self.registry, arguments)
+        return write(batches, {column.name: column.type for column in data.columns}, target)
 
     def interrupt(self) -> None:
-        """Make the current statement raise ``duckdb.InterruptException``."""
+        """Make the current statement or write raise ``duckdb.InterruptException``."""
+        self._writing.is_cancelled = True
         self._session.interrupt()
 
     def progress(self) -> Progress:
@@ -180,6 +184,7 @@ class Connection:
     def close(self) -> None:
         """End the current statement, disconnect, and delete the temporary files."""
         self._finalizer.detach()
+        self._writing.is_cancelled = True
         self._session.close()
         self._files.close()
 

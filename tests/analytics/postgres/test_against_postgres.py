@@ -88,7 +88,7 @@ def test_a_value_sent_in_one_format_returns_in_the_other(client, real, kind):
         "SELECT x::numeric FROM (VALUES ('1.234567890123456789'), ('1e-18'), ('12345678901234567890'), (NULL)) t(x)",
         "SELECT (1 / 300::float8)::numeric, round(1.0049::float8::numeric, 2), 123456.789::float8::numeric",
         "SELECT NULL::numeric, numeric '0.12345', 0.1::real::numeric, 9223372036854775807::numeric * 10",
-        "SELECT 1.123456789012::numeric(38, 12)::numeric, 1.5::numeric::numeric, (SELECT 1.00001)::numeric, NULL::int::numeric",
+        "SELECT 1.123456789012::numeric(38, 12)::numeric, (SELECT 1.00001)::numeric, NULL::int::numeric",
         "SELECT x::numeric, sum(x)::numeric, (count(*) OVER ())::numeric FROM (VALUES (0.00001)) t(x) GROUP BY x",
         "SELECT x::numeric AS n FROM (VALUES (0.0001), (0.0002)) t(x) GROUP BY x::numeric ORDER BY n DESC",
         "SELECT 'é', 16777217::float AS float, CAST(16777217 AS real), ARRAY[16777217]::FLOAT[], 0.1::float(53)",

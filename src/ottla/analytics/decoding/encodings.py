@@ -90,7 +90,7 @@ def detect(sample: Serialized, subjects: Subjects | None, declared: DataType | N
     if not records:
         return None
     present = [data for data, _ in records]
-    framed = [(data, headers) for data, headers in records if _names_schema(sample.part, data, headers)]
+    framed = [(data, headers) for data, headers in records if names_schema(sample.part, data, headers)]
     if 2 * len(framed) >= len(records):
         problem = "no schema registry is configured" if subjects is None else _unreadable(framed, subjects)
         if problem is None:
@@ -132,7 +132,7 @@ def is_envelope(value: Any) -> bool:
     return value["schema"] is None or (type(value["schema"]) is dict and "type" in value["schema"])
 
 
-def _names_schema(part: Part, data: bytes, headers: Headers) -> bool:
+def names_schema(part: Part, data: bytes, headers: Headers) -> bool:
     return schema_header(part, headers) is not None or (may_have_prefix(data) and any(data[:FRAME_BYTES]))
 
 

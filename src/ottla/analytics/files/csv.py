@@ -52,13 +52,14 @@ class CsvSettings(CsvFormat, frozen=True, kw_only=True):
     caller: Caller = PROGRAM
 
 
-def read_csv(path: str, settings: CsvSettings) -> pa.Table:
+def read_csv(path: str, settings: CsvSettings, check_cancelled: Callable[[], None]) -> pa.Table:
     """Return the table in a file. Raises ``OSError``, and the caller's error with the line."""
-    return _CsvFile(path, settings).table()
+    return _CsvFile(path, settings, check_cancelled).table()
 
 
 class _CsvFile:
-    def __init__(self, path: str, settings: CsvSettings) -> None:
+    def __init__(self, path: str, settings: CsvSettings, check_cancelled: Callable[[], None]) -> None:
+        self._check_cancelled = check_cancelled
         self._path = path
         self._options = settings
         self._caller = settings.caller
@@ -72,8 +73,9 @@ class _CsvFile:
         ]
         if not self._names:
             raise self._caller.error(f"{self._path} is empty", "a CSV file needs at least a header.")
-        columns = {}
+        columns: dict[str, pa.ChunkedArray] = {}
         for index, name in enumerate(self._names):
+            self._check_cancelled()
             cells = pa.chunked_array([chunk[index] for chunk in chunks], pa.string())
             if name or cells.null_count < len(cells):
                 label = name or f"column{index}"
@@ -87,6 +89,7 @@ class _CsvFile:
         with Path(self._path).expanduser().open("rb") as file:
             final = False
             while not final:
+                self._check_cancelled()
                 piece = file.read(PIECE_BYTES)
                 final = not piece
                 yield list(self._data(self._reader.feed(decoder.decode(piece, final=final), final=final)))

@@ -57,11 +57,12 @@ class _CsvSource:
         self._table = pa.table({})
 
     def schema(self) -> pa.Schema:
-        with self._catalog.statement.execution.recording_failure():
+        execution = self._catalog.statement.execution
+        with execution.recording_failure():
             status = Path(self._path).expanduser().stat()
             version = (status.st_ino, status.st_size, status.st_ctime_ns)
             if version != self._version:
-                self._table = read_csv(self._path, self._settings)
+                self._table = read_csv(self._path, self._settings, execution.check_cancelled)
                 self._version = version
         return self._table.schema
 
@@ -72,4 +73,5 @@ class _CsvSource:
         return False
 
     def scan(self, schema: pa.Schema, predicates: Sequence[nodes.Node]) -> Iterator[pa.RecordBatch]:
-        return iter(self._table.select(schema.names).to_batches())
+        batches: list[pa.RecordBatch] = self._table.select(schema.names).to_batches()
+        return iter(batches)

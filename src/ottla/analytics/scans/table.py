@@ -52,7 +52,7 @@ class Table:
 def open_table(execution: Execution, topic: str, settings: TableSettings, previous: Table | None) -> Table:
     """Fix the offsets of a topic and find its columns, which include those of the ``previous`` statement."""
     snapshot = execution.request(execution.cluster.snapshot(topic))
-    sample = _sample(execution, snapshot)
+    sample = sample_of(execution, snapshot)
     if previous is not None and previous.snapshot.topic_id == snapshot.topic_id:
         decoder = previous.decoder.refreshed(sample)
     else:
@@ -64,7 +64,7 @@ def open_table(execution: Execution, topic: str, settings: TableSettings, previo
     return Table(snapshot, decoder, is_sampled=is_partial and not settings.infer_from_all)
 
 
-def _sample(execution: Execution, snapshot: Snapshot) -> list[RecordBatch]:
+def sample_of(execution: Execution, snapshot: Snapshot) -> list[RecordBatch]:
     """Return the first and the last records of some partitions, in an order that does not depend on the fetches."""
     partitions = [partition for partition, offsets in snapshot.ranges.items() if offsets][:SAMPLE_PARTITIONS_MAX]
     if not partitions:

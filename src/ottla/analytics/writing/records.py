@@ -15,6 +15,7 @@ import pyarrow as pa
 from msgspec import Struct
 from msgspec.structs import replace
 
+from ottla.analytics.writing.destination import Framing
 from ottla.analytics.writing.encoders import (
     FORMAT_OF_SCHEMA,
     Encoder,
@@ -24,7 +25,7 @@ from ottla.analytics.writing.encoders import (
     text_encoder,
 )
 from ottla.analytics.writing.tables import SourceColumn
-from ottla.formats.framing import without_schema_headers
+from ottla.formats.framing import Part, without_schema_headers
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError, topic_subject
 from ottla.formats.types.conversion import Convert, expect, nullable
 from ottla.formats.types.model import INTEGER_BITS, DataType, struct_of
@@ -44,7 +45,7 @@ class WriteOptions(TypedDict, total=False):
     key: str | Sequence[str] | None
     """The columns of the key, which also stay in the value. By default ``_key``, if the table has it."""
     tombstones: bool | None
-    """Whether a row whose value has only NULLs deletes its key. Such a row with a ``_key`` needs this choice."""
+    """Whether a row with only NULLs beside its key deletes that key. Such a row with a ``_key`` needs this choice."""
     keep_partitions: bool
     """Send each row to its ``_partition``, and not to the partition of its key."""
     transaction: bool
@@ -73,14 +74,19 @@ class Record(Struct, frozen=True, gc=False):
 class RecordEncoder:
     """Encodes the batches of one table in order. Raises ``ValueError`` and ``RegistryClientError``."""
 
-    def __init__(self, columns: Sequence[SourceColumn], target: Target, registry: RegistryClient | None) -> None:
+    def __init__(
+        self, columns: Sequence[SourceColumn], target: Target, registry: RegistryClient | None, framing: Framing
+    ) -> None:
         self._columns = {column.name: column for column in columns}
         _check_names(columns)
         _check_metadata(self._columns, target)
         self._key = _key_part(self._columns, target.key)
         self._value = _value_part(columns)
         self._target = target
-        self._key_encoder, self._value_encoder = _encoders(self._key.type, self._value.type, target, registry)
+        self._non_key_fields = [name for name in self._value.names if name not in self._key.names]
+        if target.tombstones and not (self._key.names and self._non_key_fields):
+            raise ValueError("tombstones need a key, and another column that is NULL in the rows to delete")
+        self._key_encoder, self._value_encoder = _encoders(self._key.type, self._value.type, target, registry, framing)
         self._rows_before = 0
 
     def encode(self, batch: pa.RecordBatch) -> list[Record]:
@@ -90,7 +96,9 @@ class RecordEncoder:
         values = self._each(self._value_payload, self._value.values(cells), "value")
         timestamps = self._each(_timestamp_ms, cells.get("_timestamp", nulls), "_timestamp")
         headers = self._each(_headers, cells.get("_headers", nulls), "_headers")
-        partitions = cells["_partition"] if self._target.keep_partitions else nulls
+        partitions = (
+            self._each(_partition, cells["_partition"], "_partition") if self._target.keep_partitions else nulls
+        )
         self._rows_before += len(batch)
         keys = _prefixed(self._key_encoder.prefix(), keys)
         values = _prefixed(self._value_encoder.prefix(), values)
@@ -103,8 +111,10 @@ class RecordEncoder:
 
     def _value_payload(self, value: Any) -> bytes | None:
         if value is None:
+            if self._target.tombstones is False:
+                raise ValueError("_value is NULL, which can only be written as a tombstone")
             return None
-        if self._value.column is None and all(cell is None for cell in value.values()):
+        if self._value.column is None and all(value[name] is None for name in self._non_key_fields):
             if self._target.tombstones:
                 return None
             # A query reads both a tombstone and a value of nulls as such a row.
@@ -140,10 +150,14 @@ class _Part(Struct, frozen=True, kw_only=True):
     def of_fields(cls, columns: Sequence[SourceColumn], name: str) -> "_Part":
         return cls(type=struct_of([(column.name, column.type) for column in columns], name=name))
 
+    @property
+    def names(self) -> list[str]:
+        return [field.name for field in self.type.fields] if self.column is None else [self.column]
+
     def values(self, cells: Mapping[str, list[Any]]) -> list[Any]:
         if self.column is not None:
             return cells[self.column]
-        names = [field.name for field in self.type.fields]
+        names = self.names
         return [dict(zip(names, row, strict=True)) for row in zip(*(cells[name] for name in names), strict=True)]
 
 
@@ -189,41 +203,52 @@ def _value_part(columns: Sequence[SourceColumn]) -> _Part:
 
 
 def _encoders(
-    key: DataType, value: DataType, target: Target, registry: RegistryClient | None
+    key: DataType, value: DataType, target: Target, registry: RegistryClient | None, framing: Framing
 ) -> tuple[Encoder, Encoder]:
     """Return the encoders of keys and values. A topic keeps the schemas that its readers know."""
     form = target.format or "json"
     if form not in get_args(Format):
         raise ValueError(f"the format {form!r} is not one of {', '.join(get_args(Format))}")
-    if registry is None:
-        if form != "json":
+    schemas = {} if registry is None else _registered_schemas(registry, target)
+    if "value" in schemas and target.format not in (None, known := FORMAT_OF_SCHEMA[schemas["value"].type]):
+        raise ValueError(f"the schema of {topic_subject(target.topic, 'value')} is {known}, not {form}")
+
+    def encoder(part: Part, data_type: DataType, *, wants_schema: bool) -> Encoder:
+        subject = topic_subject(target.topic, part)
+        if part in schemas:
+            return registered_encoder(data_type, schemas[part], subject)
+        if not wants_schema:
+            if framing.get(part) and data_type.kind != "bytes":
+                raise ValueError(
+                    f"its {part}s have schema ids, but the subject {subject} is unknown; give the URL of their "
+                    f"registry, or write the bytes themselves from a BLOB column _{part}"
+                )
+            return text_encoder(data_type)
+        if registry is None:
             raise ValueError(f"{form} needs a schema registry")
-        return text_encoder(key), text_encoder(value)
-    key_subject = topic_subject(target.topic, "key")
-    value_subject = topic_subject(target.topic, "value")
+        if framing.get(part) is False:
+            raise ValueError(f"its {part}s have no schema ids; to add {form} to them, register {subject} first")
+        try:
+            return new_schema_encoder(data_type, form, registry, subject)
+        except ValueError as error:
+            raise ValueError(f"{part}: {error}") from None
+
+    is_new = form != "json" and "value" not in schemas
+    value_encoder = encoder("value", value, wants_schema=is_new)
+    return encoder("key", key, wants_schema=is_new and key.kind not in ("string", "bytes")), value_encoder
+
+
+def _registered_schemas(registry: RegistryClient, target: Target) -> dict[Part, RegisteredSchema]:
     try:
-        key_schema = _latest(registry, key_subject)
-        value_schema = _latest(registry, value_subject)
+        found = {part: _latest(registry, topic_subject(target.topic, part)) for part in get_args(Part)}
     except RegistryClientError as error:
         # The command assumes a registry beside a local broker, which may have none.
         if target.format == "json" and not error.status:
-            return text_encoder(key), text_encoder(value)
+            return {}
         if target.format is None:
             error.add_note('to write without a schema, pass format="json" (--value-format json)')
         raise
-    key_encoder = text_encoder(key) if key_schema is None else registered_encoder(key, key_schema, key_subject)
-    if value_schema is not None:
-        if target.format not in (None, FORMAT_OF_SCHEMA[value_schema.type]):
-            raise ValueError(f"the schema of {value_subject} is {FORMAT_OF_SCHEMA[value_schema.type]}, not {form}")
-        return key_encoder, registered_encoder(value, value_schema, value_subject)
-    if form == "json":
-        return key_encoder, text_encoder(value)
-    if key_schema is None and key.kind not in ("string", "bytes"):
-        try:
-            key_encoder = new_schema_encoder(key, form, registry, key_subject)
-        except ValueError as error:
-            raise ValueError(f"key: {error}") from None
-    return key_encoder, new_schema_encoder(value, form, registry, value_subject)
+    return {part: schema for part, schema in found.items() if schema is not None}
 
 
 def _latest(registry: RegistryClient, subject: str) -> RegisteredSchema | None:
@@ -237,6 +262,12 @@ def _latest(registry: RegistryClient, subject: str) -> RegisteredSchema | None:
 
 def _prefixed(prefix: bytes, payloads: list[bytes | None]) -> list[bytes | None]:
     return [None if payload is None else prefix + payload for payload in payloads]
+
+
+def _partition(number: int | None) -> int:
+    if number is None or number < 0:
+        raise ValueError("a partition cannot be NULL or negative")
+    return number
 
 
 def _timestamp_ms(moment: datetime | None) -> int:

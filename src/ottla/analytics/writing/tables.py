@@ -17,12 +17,7 @@ def batches_of(data: Any) -> pa.RecordBatchReader:
     """Return the batches of a DataFrame, or of anything that exports an Arrow stream. Raises ``ValueError``."""
     pandas = sys.modules.get("pandas")
     if pandas is not None and isinstance(data, pandas.DataFrame):
-        # A named index, as after `groupby`, is data. An unnamed one only numbers the rows.
-        named_levels = [name for name in data.index.names if name is not None]
-        try:
-            data = pa.Table.from_pandas(data.reset_index(named_levels) if named_levels else data, preserve_index=False)
-        except pa.ArrowException as error:
-            raise ValueError("; ".join(map(str, error.args))) from None
+        data = _from_pandas(data)
     polars = sys.modules.get("polars")
     if polars is not None and isinstance(data, polars.DataFrame):
         data = data.to_arrow()  # Arrow cannot decode the categories of its stream.
@@ -31,6 +26,18 @@ def batches_of(data: Any) -> pa.RecordBatchReader:
     if not hasattr(data, "__arrow_c_stream__"):
         raise TypeError(f"expected a DataFrame, an Arrow table or a query's result, not {type(data).__name__}")
     return pa.RecordBatchReader.from_stream(data)
+
+
+def _from_pandas(frame: Any) -> pa.Table:
+    """An index is data, as after ``groupby``, unless it has no name and only numbers the rows."""
+    for level, name in enumerate(frame.index.names):
+        if name is None and len(frame) and frame.index.get_level_values(level).dtype.kind not in "iu":
+            raise ValueError("the index has no name; use rename_axis(NAME) to write it, or reset_index(drop=True)")
+    named_levels = [name for name in frame.index.names if name is not None]
+    try:
+        return pa.Table.from_pandas(frame.reset_index(named_levels) if named_levels else frame, preserve_index=False)
+    except pa.ArrowException as error:
+        raise ValueError("; ".join(map(str, error.args))) from None
 
 
 class SourceColumn:

@@ -12,6 +12,8 @@ from uuid import uuid4
 import pyarrow as pa
 
 from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.scans.execution import Execution
+from ottla.analytics.writing.destination import framing_of
 from ottla.analytics.writing.records import Record, RecordEncoder, Target
 from ottla.analytics.writing.tables import SourceColumn, batches_of
 from ottla.client import Delivery
@@ -27,6 +29,8 @@ def write_table(
     data: Any,
     sql_types: Mapping[str, Any],
     target: Target,
+    *,
+    execution: Execution,
     registry: RegistryClient | None,
     producer_arguments: Mapping[str, Any],
 ) -> int:
@@ -34,19 +38,23 @@ def write_table(
     with _refusing(target.topic):
         batches = batches_of(data)
         columns = [SourceColumn(field, sql_types.get(field.name)) for field in batches.schema]
-        encoder = RecordEncoder(columns, target, registry)
+        encoder = RecordEncoder(columns, target, registry, framing_of(execution, target.topic))
         if not target.transaction and producer_arguments.get("transactional_id"):
             raise ValueError("transactional.id is set, but the rows are to be written without a transaction")
     write = _write_transaction if target.transaction else _write_directly
-    return write(_chunks(batches, encoder, target.topic), target.topic, producer_arguments)
+    return write(_chunks(batches, encoder, target.topic, execution), target.topic, producer_arguments)
 
 
-def _chunks(batches: Iterable[pa.RecordBatch], encoder: RecordEncoder, topic: str) -> Iterator[list[Record]]:
+def _chunks(
+    batches: Iterable[pa.RecordBatch], encoder: RecordEncoder, topic: str, execution: Execution
+) -> Iterator[list[Record]]:
     for batch in batches:
         for start in range(0, len(batch), ROWS_AT_ONCE):
+            execution.check_cancelled()
             with _refusing(topic):
                 records = encoder.encode(batch.slice(start, ROWS_AT_ONCE))
             yield records
+    execution.check_cancelled()
     encoder.register()
 
 
