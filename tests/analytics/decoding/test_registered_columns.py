@@ -34,9 +34,9 @@ class Topic:
         text = json.dumps(schema)
         return frame(self.register(text, suffix=suffix), declared_avro(text, {}).encode(value))
 
-    def protobuf(self, body, value, message=None) -> bytes:
-        declared = declared_proto(f'syntax = "proto3"; {body}', {}, message)
-        return frame(self.register(declared.text, "PROTOBUF"), declared.indexes + declared.encode(value))
+    def protobuf(self, body, value, message=None, syntax="proto3", suffix="value") -> bytes:
+        declared = declared_proto(f'syntax = "{syntax}"; {body}', {}, message)
+        return frame(self.register(declared.text, "PROTOBUF", suffix), declared.indexes + declared.encode(value))
 
     def table(self, records, **options) -> Table:
         return Table(records, self.registry, topic=self.name, **options)
@@ -148,7 +148,7 @@ def test_a_refreshed_decoder_has_new_versions_and_keeps_its_widening(topic):
     topic.protobuf("message Other {} message M { uint64 a = 1; string renamed = 2; bool reused = 3; }", {})
     decoder = decoder.refreshed([])
     rows = pa.table(decoder.decode(batches([old]), decoder.schema.names, pytest.fail).columns).to_pylist()
-    assert rows == [{"_key": None, "a": 2**64 - 1, "renamed": "x", "c": "", "reused": None}]
+    assert rows == [{"_key": None, "a": 2**64 - 1, "renamed": "x", "c": "", "reused": False}]
 
 
 def test_protobuf_types(topic):
@@ -177,6 +177,41 @@ def test_protobuf_types(topic):
         "y": [None, None],
         "s": [None, "{k=true}"],
     }
+
+
+def test_protobuf_fields_that_the_schema_cannot_read_are_bad_records(topic):
+    good = topic.protobuf("message M { int32 a = 1; string b = 2; M child = 3; }", {"a": 1})
+    table = topic.table([good, good + b"\x38\1", good + b"\x10\1", good + b"\x1a\2\x38\1"])
+    assert table.bad == {
+        1: "not valid Protobuf: M does not declare field 7",
+        2: "not valid Protobuf: field b has another type",
+        3: "not valid Protobuf: M does not declare field child.7",
+    }
+
+
+def test_unset_proto2_fields_have_their_declared_defaults(topic):
+    body = """message M { required int32 id = 1; optional int32 n = 2 [default = -5]; optional E e = 3 [default = B];
+        optional string s = 4 [default = "é"]; optional int32 plain = 5; oneof o { int32 x = 6 [default = 1]; } }
+        enum E { A = 0; B = 1; }"""
+    records = [
+        topic.protobuf("message M { required int32 id = 1; }", {"id": 1}, syntax="proto2"),
+        topic.protobuf(body, {"id": 2}, syntax="proto2"),
+        topic.protobuf(body, {"id": 3, "n": 0, "e": "A", "s": ""}, syntax="proto2"),
+    ]
+    assert topic.table(records).sql("SELECT * EXCLUDE _key FROM records") == [
+        (1, -5, "B", "é", None, None),
+        (2, -5, "B", "é", None, None),
+        (3, 0, "A", "", None, None),
+    ]
+
+
+def test_equal_protobuf_bytes_are_equal_in_all_versions(topic):
+    added = "bool b = 2; E e = 3; repeated string r = 4; map<int32, string> m = 5; optional int32 o = 6; double d = 7;"
+    bodies = [f"message M {{ int32 id = 1; {fields} }} enum E {{ A = 0; }}" for fields in ("", added)]
+    records = [Sent(topic.protobuf(body, {"id": 1}), topic.protobuf(body, {"id": 1}, suffix="key")) for body in bodies]
+    table = topic.table(records, latest=True)
+    assert table.sql("SELECT * EXCLUDE _key FROM records") == [(1, False, "A", [], {}, None, 0.0)] * 2
+    assert len(table.decoded.identity.unique()) == 1
 
 
 def test_json_schema_has_exact_numbers_defaults_and_additional_properties(topic):

@@ -8,6 +8,7 @@ import math
 from base64 import b64decode
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -17,7 +18,6 @@ from msgspec.structs import replace
 from ottla.analytics.decoding.columns import INFERRED, UNKNOWN
 from ottla.analytics.decoding.evolution import ALIAS
 from ottla.analytics.decoding.semantics import NANO_INSTANT, semantic_reader
-from ottla.analytics.decoding.times import with_nanoseconds
 from ottla.formats.registry.readers import Message
 from ottla.formats.registry_client import RegisteredSchema
 from ottla.formats.types.connect_json import from_envelope_schema
@@ -106,6 +106,7 @@ def _avro_reader(part: DataType) -> Convert | None:
 
 
 def _protobuf_writer(schema: RegisteredSchema, message: Message | str) -> Writer:
+    from ottla.analytics.decoding.protobuf import Messages
     from ottla.formats.proto.codec import MessageCodec
     from ottla.formats.proto.indexes import message_at
     from ottla.formats.protobuf import proto_names
@@ -118,25 +119,14 @@ def _protobuf_writer(schema: RegisteredSchema, message: Message | str) -> Writer
     data_type = _with_aliases(from_protobuf(names, name, Expansion(DEPTH_MAX), connect=True), numbers)
     if any(field.startswith("[") for _, field in numbers):  # Extensions are in the values, but not in the type.
         data_type = _rewrite(data_type, lambda part: replace(part, open=part.kind == "struct"))
-    conversions = (_protobuf_reader(data_type), semantic_reader(data_type))
-    return Writer(type=data_type, format="Protobuf", parse=codec.decode, conversions=conversions, record=name)
-
-
-def _protobuf_reader(part: DataType) -> Convert | None:
-    from ottla.formats.types.protobuf import protobuf_value_reader
-
-    match part.kind:
-        case "enum":
-            return str  # A number that the enum does not declare is a value, too.
-        case "time":
-            read = protobuf_value_reader(part)
-            return lambda message: with_nanoseconds(read(message), message["nanos"])
-        case "map":
-            return from_entries(part, _protobuf_reader)
-        case "array" | "struct":
-            return within(part, _protobuf_reader)
-    read = protobuf_value_reader(part)
-    return None if read is unchanged else read
+    messages = Messages(codec.layouts)
+    return Writer(
+        type=_rewrite(data_type, messages.with_defaults),
+        format="Protobuf",
+        parse=partial(codec.decode, whole=True),
+        conversions=(messages.reader(data_type), semantic_reader(data_type)),
+        record=name,
+    )
 
 
 def _json_writer(data_type: DataType) -> Writer:

@@ -57,10 +57,13 @@ class MessageCodec:
             raise ProtoError(f"the value of {self._name} is nested deeper than {NESTING_MAX} levels") from None
         return data
 
-    def decode(self, data: bytes) -> Any:
-        """Return the message that bytes stand for. Raises ``ProtoError``."""
+    def decode(self, data: bytes, *, whole: bool = False) -> Any:
+        """Return the message that bytes stand for. Raises ``ProtoError``, with ``whole`` also for an unknown field."""
         try:
-            return self._read(self._class.FromString(data))
+            message = self._class.FromString(data)
+            if whole and _discard_unknown_fields(message):
+                raise ProtoError(f"{self._name} does not declare field {', '.join(self.unknown_fields(data))}")
+            return self._read(message)
         except (DecodeError, RecursionError):
             raise ProtoError(f"the bytes are not a valid {self._name}") from None
         except UnicodeDecodeError as error:
@@ -72,9 +75,7 @@ class MessageCodec:
             message = self._class.FromString(data)
         except (DecodeError, RecursionError):
             raise ProtoError("its bytes are malformed") from None
-        size = message.ByteSize()
-        message.DiscardUnknownFields()
-        if message.ByteSize() == size and not self._has_required_fields:
+        if not _discard_unknown_fields(message) and not self._has_required_fields:
             return []
         unknown = list(dict.fromkeys(unknown_fields(self.layouts[0], self._class.FromString(data))))
         if unknown and not message.ListFields():
@@ -105,6 +106,13 @@ class MessageCodec:
     def _range_checker(self) -> ValueWriter:
         """The slower writer, which names the field of a number that the library has rejected."""
         return ValueWriter(self.layouts, self._special, json=self._json, check_ranges=True)
+
+
+def _discard_unknown_fields(message: Any) -> bool:
+    """Return True if the message had any."""
+    size = message.ByteSize()
+    message.DiscardUnknownFields()
+    return bool(message.ByteSize() != size)
 
 
 def _may_nest_too_deep(root: Layout) -> bool:

@@ -5,7 +5,7 @@ edition of its file.
 """
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -33,6 +33,8 @@ class Slot(Struct, frozen=True, kw_only=True):
     is_required: bool = False
     has_presence: bool = True
     allows_invalid_utf8: bool = False
+    default: Any = None
+    """The option ``default``, as it is written."""
 
 
 class Layout(Struct, eq=False):
@@ -115,6 +117,7 @@ class _Resolver:
             is_required=not is_repeated and features.is_required(field),
             has_presence=is_message or bool(oneof) or added is not None or features.has_presence(field),
             allows_invalid_utf8=self._lenient or features.allows_invalid_utf8(field),
+            default=option(field.options, "default"),
         )
 
     def _map_entry(self, field: Field, scope: str, features: Features) -> Layout | None:
