@@ -93,6 +93,18 @@ def test_change_events_give_the_source_table(ottla_bootstrap, make_ottla_topic, 
             assert connection.sql(text).arrow().to_pylist() == [table[key] for key in sorted(table)]
 
 
+@pytest.mark.parametrize(
+    ("marker", "kept", "deleted"), [("__deleted", "false", "true"), ("__deleted", None, True), ("__op", "u", "d")]
+)
+def test_unwrapped_events_give_the_source_table(ottla_bootstrap, make_ottla_topic, marker, kept, deleted):
+    topic = make_ottla_topic()
+    changes = [("a", "long", kept), ("b", "x", kept), ("c", "y", kept), ("a", UNAVAILABLE, kept), ("b", "x", deleted)]
+    entries = [Entry({"note": note, marker: mark}, key) for key, note, mark in changes]
+    write(ottla_bootstrap, topic, [*entries, Entry(None, "c")])
+    with connect(ottla_bootstrap) as connection:
+        assert connection.sql(f"SELECT _key, note, _offset FROM latest.{topic}").fetchall() == [("a", "long", 3)]
+
+
 def test_change_events_that_do_not_tell_a_row_are_an_error(ottla_bootstrap, make_ottla_topic):
     topic = make_ottla_topic(2)
     write(ottla_bootstrap, topic, [event("u", 1, {"id": 1, "note": UNAVAILABLE}, 0, None)])

@@ -10,7 +10,13 @@ from ottla.analytics.decoding.arrays import Reject
 from ottla.analytics.decoding.columns import value_columns
 from ottla.formats.types.expansion import ANY
 from ottla.formats.types.model import DataType
-from ottla.formats.types.placeholders import DEFAULT_PLACEHOLDER, placeholder_forms
+from ottla.formats.types.placeholders import (
+    DEFAULT_PLACEHOLDER,
+    DELETED_MARKER,
+    OPERATION_MARKER,
+    is_marked_deleted,
+    placeholder_forms,
+)
 
 DELETE: Final = "d"
 TRUNCATE: Final = "t"
@@ -27,6 +33,16 @@ def row_type(value_type: DataType) -> DataType | None:
     if after is None or source is None or value_type.field("op") is None:
         return None
     return after.type if source.type.kind in ("struct", "map", "any") else None
+
+
+def is_unwrapped(value_type: DataType) -> bool:
+    """Return True if values are rows whose operation ``ExtractNewRecordState`` has marked."""
+    return row_type(value_type) is None and any(map(value_type.field, (DELETED_MARKER, OPERATION_MARKER)))
+
+
+def rewrapped(row: Any) -> dict[str, Any] | None:
+    """Return the event for an unwrapped row, or a tombstone for a deleted one."""
+    return {"op": "u", "after": row} if type(row) is dict and not is_marked_deleted(row) else None
 
 
 def operations(events: Sequence[Any], reject: Reject) -> list[str]:

@@ -64,7 +64,8 @@ class TopicDecoder:
     def __init__(self, key: PartDecoder, value: PartDecoder) -> None:
         self._key = key
         self._value = value
-        self._row = changes.row_type(value.type)
+        self._is_unwrapped = changes.is_unwrapped(value.type)
+        self._row = value.type if self._is_unwrapped else changes.row_type(value.type)
         self.is_debezium = self._row is not None
         self.schema = _schema(key.type, value.type)
         self.latest_schema = _schema(key.type, self._row or value.type)
@@ -179,9 +180,13 @@ class TopicDecoder:
         arrays = _columns(reading.array, self._value.type)
         if row is None:
             return Decoded(columns=arrays, count=records.count, deleted=_nulls(values) if latest else None)
+        if self._is_unwrapped:
+            values = list(map(changes.rewrapped, values))
+        else:
+            arrays = _columns(arrays["after"], row)
         codes = changes.operations(values, faults.setdefault)
         return Decoded(
-            columns=_columns(arrays["after"], row),
+            columns=arrays,
             count=records.count,
             deleted=pa.array([code == changes.DELETE for code in codes], pa.bool_()),
             position=pa.array(list(map(changes.log_position, values)), pa.int64()),

@@ -1,6 +1,7 @@
-"""Debezium's placeholder for a value that a change event lacks, such as an unchanged TOAST value of PostgreSQL."""
+"""What Debezium puts into rows: the placeholder for an unchanged TOAST value, and the markers of unwrapped events."""
 
 from base64 import b64encode
+from collections.abc import Mapping
 from hashlib import md5
 from typing import Any, Final
 from uuid import UUID
@@ -10,6 +11,14 @@ import msgspec
 from ottla.formats.types.model import DataType
 
 DEFAULT_PLACEHOLDER: Final = "__debezium_unavailable_value"
+DELETED_MARKER: Final = "__deleted"
+OPERATION_MARKER: Final = "__op"
+
+
+def is_marked_deleted(row: Mapping[str, Any]) -> bool:
+    """Return True if an unwrapped row stands for a delete."""
+    # A Cast transform often turns the marker into a boolean.
+    return row.get(DELETED_MARKER) in ("true", True) or row.get(OPERATION_MARKER) == "d"
 
 
 def placeholder_forms(data: bytes, data_type: DataType) -> tuple[Any, ...]:

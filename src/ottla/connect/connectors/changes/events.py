@@ -15,6 +15,7 @@ from typing import Any, Final, Literal
 from msgspec import Struct
 
 from ottla.connect.api import DataType, SinkRecord
+from ottla.formats.types.placeholders import DELETED_MARKER, OPERATION_MARKER, is_marked_deleted
 
 Operation = Literal["create", "read", "update", "upsert", "delete", "truncate"]
 """`read` is a row of a snapshot, and `upsert` a row without an operation. Records can be delivered again, so a copy of
@@ -27,8 +28,6 @@ _OPERATIONS: Final[Mapping[str, Operation]] = {
     "d": "delete",
     "t": "truncate",
 }
-_DELETED_MARKER: Final = "__deleted"
-_OPERATION_MARKER: Final = "__op"
 
 
 class ChangeEvent(Struct, frozen=True, gc=False):
@@ -65,7 +64,7 @@ def read_event(record: SinkRecord, *, envelopes: bool = True, markers: bool = Tr
             return _unwrap(value, schema)
         if schema is not None and (schema.name or "").endswith("SchemaChangeValue"):
             return None
-    if markers and (_DELETED_MARKER in value or _OPERATION_MARKER in value):
+    if markers and (DELETED_MARKER in value or OPERATION_MARKER in value):
         return ChangeEvent(_marked_operation(value), value, schema)
     return ChangeEvent("upsert", value, schema)
 
@@ -73,10 +72,7 @@ def read_event(record: SinkRecord, *, envelopes: bool = True, markers: bool = Tr
 def are_plain_rows(values: Iterable[Any]) -> bool:
     """Return True if all values are rows without a field that could make them an envelope, or mark their operation."""
     return all(
-        isinstance(value, dict)
-        and "op" not in value
-        and _DELETED_MARKER not in value
-        and _OPERATION_MARKER not in value
+        isinstance(value, dict) and "op" not in value and DELETED_MARKER not in value and OPERATION_MARKER not in value
         for value in values
     )
 
@@ -118,11 +114,10 @@ def _unwrap(envelope: Mapping[str, Any], schema: DataType | None) -> ChangeEvent
 
 
 def _marked_operation(row: Mapping[str, Any]) -> Operation:
-    # A Cast transform often turns the marker into a boolean.
-    if row.get(_DELETED_MARKER) in ("true", True):
+    if is_marked_deleted(row):
         return "delete"
-    code = row.get(_OPERATION_MARKER)
+    code = row.get(OPERATION_MARKER)
     # The unwrap transform drops truncate events, so no row stands for one.
-    if code in ("c", "r", "u", "d"):
+    if code in ("c", "r", "u"):
         return _OPERATIONS[code]
     return "upsert"
