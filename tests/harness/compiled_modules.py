@@ -23,6 +23,16 @@ def load_compiled(name: str, directory: Path) -> ModuleType:
         pytest.skip(str(reason))
 
 
+def assert_not_stale(module: ModuleType) -> None:
+    """Fail if a module's extension is older than its source. Skips if it is not compiled."""
+    path = Path(str(module.__file__))
+    if path.suffix == ".py":
+        pytest.skip("the module runs as Python here")
+    source = ROOT / "src" / module.__name__.replace(".", "/")
+    newest = max(source.with_suffix(suffix).stat().st_mtime for suffix in (".py", ".pxd"))
+    assert path.stat().st_mtime >= newest, "compile it anew: python hatch_build.py"
+
+
 def _load(name: str, path: Path) -> ModuleType:
     spec = importlib.util.spec_from_file_location(name, path)
     assert spec is not None

@@ -5,7 +5,6 @@ from __future__ import annotations
 from array import array
 from importlib import import_module
 from itertools import pairwise
-from pathlib import Path
 from types import ModuleType
 from typing import Any
 
@@ -13,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.compiled_modules import PACKAGE, load_compiled, load_pure
+from harness.compiled_modules import assert_not_stale, load_compiled, load_pure
 from ottla.records import scan as installed
 from ottla.records.batch import BATCH_OVERHEAD, LOG_APPEND_TIME_FLAG, BatchHeader, read_header
 from ottla.records.builder import BatchBuilder
@@ -174,8 +173,4 @@ def test_gathers_nothing_from_outside(
 
 @pytest.mark.parametrize("name", ["scan", "columns"])
 def test_the_extension_in_place_is_of_this_source(name: str) -> None:
-    path = Path(str(import_module(f"ottla.records.{name}").__file__))
-    if path.suffix == ".py":
-        pytest.skip("the module runs as Python here")
-    newest = max((PACKAGE / f"{name}{suffix}").stat().st_mtime for suffix in (".py", ".pxd"))
-    assert path.stat().st_mtime >= newest, "compile it anew: python hatch_build.py"
+    assert_not_stale(import_module(f"ottla.records.{name}"))
