@@ -49,14 +49,49 @@ def test_data_frames_are_exact(connection):
     assert list(result.pl().row(0)) == first
 
 
-@pytest.mark.parametrize(
-    "value", [str(2**127 - 1), "[TIMETZ '01:00:00+02']", "BIT '101'", "{'a': [to_hours(3000000)]}"]
-)
+@pytest.mark.parametrize("value", [str(2**127 - 1), "[TIMETZ '01:00:00+02']", "BIT '101'", "(1, TIMETZ '01:00:00+02')"])
 def test_values_that_arrow_would_change_are_refused(connection, value):
     result = connection.sql(f"SELECT {value} AS v")
     with pytest.raises(AnalyticsError, match="column v"):
         result.arrow()
     assert len(result.batches(lossless=True).read_all()) == 1
+
+
+@pytest.mark.parametrize("lossless", [False, True])
+def test_an_interval_never_wraps_around(connection, lossless):
+    with pytest.raises(AnalyticsError, match="column v"):
+        connection.sql("SELECT {'a': [to_hours(3000000)]} AS v").batches(lossless=lossless)
+
+
+@pytest.mark.parametrize("value", ["DATE 'infinity'", "[TIMESTAMPTZ '-infinity']", "TIME '24:00:00'"])
+def test_times_that_a_data_frame_would_change_are_refused(connection, value):
+    pytest.importorskip("pandas")
+    pytest.importorskip("polars")
+    result = connection.sql(f"SELECT {value} AS v")
+    for read in (result.df, result.pl):
+        with pytest.raises(AnalyticsError, match="column v"):
+            read()
+
+
+def test_rows_never_drop_nanoseconds(connection, ottla_bootstrap, make_ottla_topic):
+    topic = make_ottla_topic()
+    plain = [b'{"v": ["2025-01-01T10:00:00Z"]}'] * 3000
+    with Producer(ottla_bootstrap, batch_size=1024) as producer:
+        producer.send_many(topic, [*plain, b'{"v": ["2025-01-01T10:00:00.000000001Z"]}', *plain])
+    result = connection.sql(f"SELECT v FROM {topic}")
+    assert "_NS" not in repr(result)
+    for read in (result.fetchall, result.fetchone):
+        with pytest.raises(AnalyticsError, match="nanoseconds of column v"):
+            read()
+
+
+def test_a_type_with_nanoseconds_does_not_change_the_rows(connection):
+    text = f"""SET TimeZone = 'Asia/Tokyo';
+        SELECT '2025-01-01 10:00:00.000001'::{{}} AS a, to_timestamp(0) AS a, {2**127 - 1}, TIMETZ '01:00:00+02',
+            repeat('1', 32)::UUID, MAP([1], [true]), '[]'::JSON, 1.10"""
+    rows = [connection.sql(text.format(kind)).fetchall() for kind in ("TIMESTAMP", "TIMESTAMP_NS")]
+    assert repr(rows[0]) == repr(rows[1])
+    assert connection.sql("SELECT NULL::TIME_NS LIMIT 0").fetchone() is None
 
 
 def test_rows_share_a_position(connection, topic):

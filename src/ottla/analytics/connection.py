@@ -228,7 +228,8 @@ class Connection:
                     return columns_of(signature)
             return self._execute(statement)
 
-        return Result(self, self._session, statement, columns=self._session.run(statement, start), skipped=skipped)
+        columns = self._session.run(statement, start)
+        return Result(self._session, statement, columns=columns, skipped=skipped, write=self.write)
 
     def _describe(self, statement: Statement) -> list[Column]:
         self._declare_topics(statement)

@@ -6,30 +6,13 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import pyarrow as pa
-from duckdb.sqltypes import DuckDBPyType
 
 from ottla.analytics.database import Column
-from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.exactness import check_frame, check_microseconds
 
 if TYPE_CHECKING:
     import pandas
     import polars
-
-
-def check_exact(batch: pa.RecordBatch, columns: Sequence[Column]) -> None:
-    """Raise ``AnalyticsError`` where DuckDB's conversion to Arrow's standard types has changed a value."""
-    for column, values in zip(columns, batch.columns, strict=True):
-        kinds = _kinds(column.type)
-        is_exact = kinds.isdisjoint(("time with time zone", "bit", "uhugeint", "bignum", "variant"))
-        if "hugeint" in kinds:
-            try:
-                values.validate(full=True)
-            except pa.ArrowInvalid:
-                is_exact = False
-        if "interval" in kinds and _has_overflowed_interval(values):
-            is_exact = False
-        if not is_exact:
-            raise AnalyticsError(f"Arrow cannot hold the {column.type} of column {column.name}; cast it to VARCHAR")
 
 
 def to_pandas(table: pa.Table, columns: Sequence[Column]) -> "pandas.DataFrame":
@@ -37,6 +20,7 @@ def to_pandas(table: pa.Table, columns: Sequence[Column]) -> "pandas.DataFrame":
 
     series = {}
     for index, values in enumerate(_with_native_types(table, columns).columns):
+        check_microseconds(values, columns[index], timestamps=False)
         if pa.types.is_nested(values.type):
             # In NumPy's arrays, integers beside a NULL would become floats.
             series[index] = pandas.Series(values.to_pylist(maps_as_pydicts="strict"), dtype=object)
@@ -54,25 +38,10 @@ def to_polars(table: pa.Table, columns: Sequence[Column]) -> "polars.DataFrame":
     return polars.DataFrame(_with_native_types(table, columns).rename_columns(unique_names(table.column_names)))
 
 
-def _kinds(kind: DuckDBPyType) -> set[str]:
-    """Return the ids of a type and of all types in it."""
-    if kind.id not in ("list", "array", "struct", "map", "union"):
-        return {kind.id}
-    return {name for _, child in kind.children if isinstance(child, DuckDBPyType) for name in _kinds(child)}
-
-
-def _has_overflowed_interval(values: pa.Array) -> bool:
-    """Return True if more than 292 years of microseconds have wrapped around in Arrow's nanoseconds."""
-    if pa.types.is_interval(values.type):
-        return any(interval.nanoseconds % 1000 for interval in values.drop_null().to_pylist())
-    if pa.types.is_struct(values.type) or pa.types.is_union(values.type):
-        return any(_has_overflowed_interval(values.field(index)) for index in range(values.type.num_fields))
-    return pa.types.is_nested(values.type) and _has_overflowed_interval(values.values)
-
-
 def _with_native_types(table: pa.Table, columns: Sequence[Column]) -> pa.Table:
     """Convert sums of integers (HUGEINT) to 64 bits, and intervals to durations, if all values of a column fit."""
     for index, column in enumerate(columns):
+        check_frame(table.column(index), column)
         if column.type.id == "hugeint":
             with suppress(pa.ArrowInvalid):
                 table = table.set_column(index, column.name, table.column(index).cast(pa.int64()))

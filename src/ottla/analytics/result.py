@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack
 
 import pyarrow as pa
 
-from ottla.analytics import frames
-from ottla.analytics.database import Column, Output, batches_of, columns_of
+from ottla.analytics import exactness, frames
+from ottla.analytics.database import Column, Output, batches_of, bind, columns_of
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.session import BATCH_ROWS, Session
 from ottla.analytics.statement import Statement
@@ -17,8 +17,6 @@ from ottla.analytics.writing.records import WriteOptions
 if TYPE_CHECKING:
     import pandas
     import polars
-
-    from ottla.analytics.connection import Connection
 
 T = TypeVar("T")
 Row = tuple[Any, ...]
@@ -33,18 +31,19 @@ class Result:
 
     def __init__(
         self,
-        connection: "Connection",
         session: Session,
         statement: Statement,
         *,
         columns: list[Column],
         skipped: Mapping[str, int],
+        write: Callable[..., int],
     ) -> None:
-        self.connection = connection
         self.columns = columns
         """Empty for a statement without rows. Records can widen the columns until the first rows are returned."""
         self._session = session
         self._statement = statement
+        self._write = write
+        """``Connection.write``. The reference also keeps the connection open."""
         self._skipped_earlier = Counter(skipped)
         self._rows: Iterator[Row] | None = None
         self._is_closed = False
@@ -94,7 +93,7 @@ class Result:
 
     def to_topic(self, topic: str, **options: Unpack[WriteOptions]) -> int:
         """Write the rows to a topic, as ``Connection.write`` does. Return their number."""
-        return self.connection.write(topic, self, **options)
+        return self._write(topic, self, **options)
 
     def close(self) -> None:
         """Stop reading."""
@@ -114,10 +113,30 @@ class Result:
         return f"<Result ({columns}): read it with df(), pl(), arrow() or fetchall()>"
 
     def _pages(self) -> Iterator[list[Row]]:
+        if exactness.may_have_nanoseconds(self._current_columns()):
+            yield from self._checked_pages()
+            return
         output = self._submit("rows")
         while rows := output.fetchmany(BATCH_ROWS):
             yield rows
         self._statement.verify()
+
+    def _checked_pages(self) -> Iterator[list[Row]]:
+        """Yield the rows by way of Arrow, which shows the nanoseconds that DuckDB's rows would drop."""
+        database = self._session.database
+        converter = self._session.outputs.enter_context(database.cursor())
+        converter.execute("SET TimeZone = ?", database.execute("SELECT current_setting('TimeZone')").fetchall()[0])
+        for batch in filter(len, self._batches(lossless=True)):
+            for values, column in zip(batch.columns, self.columns, strict=True):
+                exactness.check_microseconds(values, column, timestamps=True)
+            yield converter.from_arrow(pa.table(batch)).fetchall()
+
+    def _current_columns(self) -> list[Column]:
+        """Return the columns of the next run. Records may have widened them since the last one."""
+        statement = self._statement
+        if statement.stored_rows is not None or not any(table.widenings for table in statement.tables.values()):
+            return self.columns
+        return columns_of(bind(self._session.database, statement.text, values=statement.parameters))
 
     def _batches(self, *, lossless: bool) -> Iterator[pa.RecordBatch]:
         """Yield at least one batch, so that an empty result has a schema."""
@@ -125,8 +144,8 @@ class Result:
         reader = self._session.outputs.enter_context(self._submit("stream").arrow_reader())
         is_empty = True
         for batch in batches_of(reader):
-            if not lossless:
-                frames.check_exact(batch, self.columns)
+            for values, column in zip(batch.columns, self.columns, strict=True):
+                exactness.check_arrow(values, column, lossless=lossless)
             is_empty = False
             yield batch
         self._statement.verify()
