@@ -192,6 +192,12 @@ def test_a_csv_file_is_joined_as_spreadsheets_save_it(query: Query, orders: str,
     assert done.out == "id,name,price,day,zip\n1,José,1234.50,2026-02-01,01234\n2,,0.10,2026-01-31,99501\n"
 
 
+def test_decimals_of_csv_files_are_combined_without_rounding(query: Query) -> None:
+    Path("a.csv").write_text("id,price\n1,1.5\n")
+    Path("b.csv").write_text("id,price\n2,0.25\n")
+    assert query("FROM 'a.csv' UNION FROM 'b.csv' ORDER BY id", "-o", "csv").out == "id,price\n1,1.50\n2,0.25\n"
+
+
 def test_a_doubtful_csv_file_is_refused_with_its_line(query: Query) -> None:
     Path("a.csv").write_text("id,day\n1,01/02/2026\n")
     assert "a.csv, line 2, column 'day': '01/02/2026' is ambiguous" in query("FROM 'a.csv'", code=1).err

@@ -91,6 +91,7 @@ def test_a_value_sent_in_one_format_returns_in_the_other(client, real, kind):
         "SELECT 1.123456789012::numeric(38, 12)::numeric, (SELECT 1.00001)::numeric, NULL::int::numeric",
         "SELECT x::numeric, sum(x)::numeric, (count(*) OVER ())::numeric FROM (VALUES (0.00001)) t(x) GROUP BY x",
         "SELECT x::numeric AS n FROM (VALUES (0.0001), (0.0002)) t(x) GROUP BY x::numeric ORDER BY n DESC",
+        "SELECT greatest(0::numeric, 0.4), least(sum(1)::numeric, 0.25) UNION ALL SELECT 0.125, '1e-18'::numeric",
         "SELECT 'é', 16777217::float AS float, CAST(16777217 AS real), ARRAY[16777217]::FLOAT[], 0.1::float(53)",
         r"SELECT 'a_b' LIKE p, 'A%B' NOT ILIKE p, 'a\b' LIKE 'a\\b' FROM (VALUES ('a\_b'), ('a\%b'), ('a_b')) t(p)",
         r"SELECT 'é' LIKE p, 'é' ILIKE p, 'é_' LIKE p FROM (VALUES ('_'), ('__'), ('é'), ('_\_'), (NULL)) t(p)",

@@ -17,6 +17,7 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from ottla.analytics.decoding.columns import BIGINT_DIGITS, decimal_of, to_arrow
 from ottla.analytics.errors import AnalyticsError
 from ottla.formats.csv.cells import NULLS
 from ottla.formats.csv.dates import DateReader, is_date
@@ -182,11 +183,14 @@ def _number_array(numbers: Sequence[Decimal]) -> pa.Array | None:
     scale = max(0, -min(int(number.as_tuple().exponent) for number in numbers))
     if not scale and all(-(2**63) <= number < 2**63 for number in numbers):
         return pa.array(map(int, numbers), pa.int64())
-    fits_decimal = max(0, *(number.adjusted() + 1 for number in numbers)) + scale <= DECIMAL128_DIGITS
+    whole_digits = max(0, *(number.adjusted() + 1 for number in numbers))
+    fits_decimal = whole_digits + scale <= DECIMAL128_DIGITS
     prefers_double = scale > _SCALE_MAX or not fits_decimal
     if prefers_double and not any(is_rounded_as_double(str(number)) for number in numbers):
         return pa.array(map(float, numbers), pa.float64())
-    return pa.array(numbers, pa.decimal128(DECIMAL128_DIGITS, scale)) if fits_decimal else None
+    # With all 38 digits, CASE and UNION would round the other operand to this scale.
+    decimal = decimal_of(max(whole_digits, BIGINT_DIGITS), scale)
+    return pa.array(numbers, to_arrow(decimal)) if fits_decimal else None
 
 
 def _date_array(moments: Sequence[datetime], texts: Sequence[str]) -> pa.Array | None:

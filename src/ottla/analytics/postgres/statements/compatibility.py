@@ -23,7 +23,8 @@ from ottla.analytics.postgres.statements.trees import (
 _LIKE: Final = {"~~": "like_escape", "!~~": "not_like_escape", "~~*": "ilike_escape", "!~~*": "not_ilike_escape"}
 _SCALE_HINT: Final = "give a precision and a scale, as in numeric(38, 6)"
 
-# A decimal keeps its type. Of a double, PostgreSQL too takes 15 digits.
+# A decimal keeps its type. Of a double, PostgreSQL too takes 15 digits. Integers leave room for a fraction,
+# because CASE and UNION round where their common type would need more than 38 digits.
 NUMERIC_MACROS: Final = rf"""
     CREATE MACRO _decimal_places(number) AS
         length(rtrim(regexp_extract(number, '\.(\d+)', 1), '0'))
@@ -35,9 +36,10 @@ NUMERIC_MACROS: Final = rf"""
         _unrounded(if(typeof(x) = 'DOUBLE', printf('%.15g', x::DOUBLE), x::VARCHAR)),
         coalesce(
             (x)
-            .replace_type(NULL::SMALLINT, NULL::DECIMAL(38, 0))
-            .replace_type(NULL::INTEGER, NULL::DECIMAL(38, 0))
-            .replace_type(NULL::BIGINT, NULL::DECIMAL(38, 0))
+            .replace_type(NULL::SMALLINT, NULL::DECIMAL(20, 0))
+            .replace_type(NULL::INTEGER, NULL::DECIMAL(20, 0))
+            .replace_type(NULL::BIGINT, NULL::DECIMAL(20, 0))
+            .replace_type(NULL::HUGEINT, NULL::DECIMAL(20, 0))
             .replace_type(NULL::FLOAT, NULL::DECIMAL(38, 18))
             .replace_type(NULL::DOUBLE, NULL::DECIMAL(38, 18))
             .replace_type(NULL::JSON, NULL::DECIMAL(38, 18))
