@@ -94,6 +94,14 @@ def test_a_type_with_nanoseconds_does_not_change_the_rows(connection):
     assert connection.sql("SELECT NULL::TIME_NS LIMIT 0").fetchone() is None
 
 
+def test_a_registered_data_frame_keeps_its_index_and_its_rare_values(connection):
+    pandas = pytest.importorskip("pandas")
+    rows = [(Decimal("1.5"), 1)] * 10_002
+    rows[5001] = (Decimal("1.256"), 1.4)
+    connection.register("frame", pandas.DataFrame(rows, columns=["a", "b"], dtype=object).rename_axis("id"))
+    assert connection.sql("SELECT a, b FROM frame WHERE id = 5001").fetchall() == [rows[5001]]
+
+
 def test_rows_share_a_position(connection, topic):
     result = connection.sql(f"SELECT n FROM {topic}")
     assert "n BIGINT" in repr(result)
@@ -167,6 +175,8 @@ def test_a_sandbox_reads_topics_and_no_files(ottla_bootstrap, topic, tmp_path, m
         {"bad_records": "ignore"},
         {"infer": "some"},
         {"as_of": moment(0).replace(tzinfo=None)},
+        {"as_of": "20250616"},
+        {"as_of": "1750000005"},
         {"partial_history": True},
         {"isolation_level": "read_uncommitted"},
         {"types": {"no such topic": {"n": "INTEGER"}}},

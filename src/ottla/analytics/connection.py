@@ -23,6 +23,7 @@ from ottla.analytics.database import (
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.files.csv import CsvSettings
 from ottla.analytics.files.views import CsvViews
+from ottla.analytics.frames import with_index_columns
 from ottla.analytics.result import Result
 from ottla.analytics.scans.execution import Execution, Progress
 from ottla.analytics.session import Session
@@ -37,6 +38,7 @@ from ottla.operations.positions import parse_time
 MEMORY_LIMIT: Final = "200MB"
 THREADS: Final = 2
 """Each of DuckDB's threads needs memory, and the scans, which take most of the time, share one interpreter."""
+_EPOCH_MS_DIGITS: Final = (12, 13)
 
 Values = Sequence[Any] | Mapping[str, Any] | None
 
@@ -156,7 +158,7 @@ class Connection:
 
     def register(self, name: str, frame: object) -> None:
         """Make a DataFrame or an Arrow table available as a table. It hides a topic of the same name."""
-        self._session.run(self._statement(""), lambda: self.database.register(name, frame))
+        self._session.run(self._statement(""), lambda: self.database.register(name, with_index_columns(frame)))
 
     def write(self, topic: str, data: object, **options: Unpack[WriteOptions]) -> int:
         """Write a DataFrame, an Arrow table or stream, or a ``Result`` to a topic. Return the number of records.
@@ -266,6 +268,8 @@ def _copied(parameters: Values) -> Parameters:
 
 def _milliseconds(as_of: datetime | str) -> int:
     if isinstance(as_of, str):
+        if as_of.isdigit() and len(as_of) not in _EPOCH_MS_DIGITS:
+            raise ValueError(f"as_of={as_of!r} is ambiguous: write a date such as 2025-06-16, or epoch milliseconds")
         time_ms = parse_time(as_of)
     elif as_of.tzinfo is None:
         raise ValueError("as_of needs a time zone")

@@ -66,6 +66,8 @@ def open_database(
             "memory_limit": memory_limit,
             "threads": threads,
             "temp_directory": spill_directory,
+            # DuckDB would round the objects of a DataFrame to the type of a sample.
+            "pandas_analyze_sample": 2**62,
             # The variables that DuckDB would find are those of this package, not the user's.
             "python_enable_replacements": False,
         }

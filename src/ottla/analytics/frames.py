@@ -1,5 +1,6 @@
 """Converts results to DataFrames without changing a value."""
 
+import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -13,6 +14,15 @@ from ottla.analytics.exactness import check_frame, check_microseconds
 if TYPE_CHECKING:
     import pandas
     import polars
+
+
+def with_index_columns(frame: object) -> object:
+    """Turn the named index of a pandas DataFrame, as ``groupby`` makes it, into columns. DuckDB ignores indexes."""
+    pandas = sys.modules.get("pandas")
+    if pandas is None or not isinstance(frame, pandas.DataFrame):
+        return frame
+    names = [name for name in frame.index.names if name is not None and name not in frame.columns]
+    return frame.reset_index(names) if names else frame
 
 
 def to_pandas(table: pa.Table, columns: Sequence[Column]) -> "pandas.DataFrame":
