@@ -105,8 +105,13 @@ def test_only_a_valid_record_widens_the_columns():
     assert table.sql("FROM records") == [(None, 1, None), (None, 2, True)]
 
 
+def test_strings_mixed_with_other_scalars_are_text():
+    table = Table(objects("1.10", '"1.10"', '"ok"', "true") * 10)
+    assert (table.types["a"], table.texts("a")) == ("VARCHAR", ["1.10", "1.10", "ok", "true"] * 10)
+
+
 def test_fields_of_mixed_types_are_json_and_objects_with_many_names_are_maps():
-    assert Table(objects("1.10", '"x"') * 10).texts("a") == ["1.10", '"x"'] * 10
+    assert Table(objects("[1.10]", '"x"') * 10).texts("a") == ["[1.10]", '"x"'] * 10
     table = Table(objects(json.dumps({f"user{number}": number for number in range(1100)}), "null", "{}"))
     assert (table.types["a"], table.texts("a['user7']")) == ("MAP(VARCHAR, BIGINT)", ["7", None, None])
 

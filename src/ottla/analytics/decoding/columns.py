@@ -24,6 +24,8 @@ DECLARED: Final = "declared"
 """The name of a type that the user has declared. It is never widened, and values are converted to it."""
 UNKNOWN: Final = DataType("null")
 STRING: Final = DataType("string")
+ANY_AS_TEXT: Final = DataType("string", name=DECLARED)
+"""Holds any value, as a declared VARCHAR does. Unlike in JSON, strings have no quotes that would defeat LIKE."""
 BIGINT_DIGITS: Final = 19
 RESERVED: Final = (KEY, "_partition", "_offset", "_timestamp", "_headers")
 

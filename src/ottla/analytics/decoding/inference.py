@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from ottla.analytics.decoding.arrays import map_entries
 from ottla.analytics.decoding.columns import (
+    ANY_AS_TEXT,
     BIGINT_DIGITS,
     DECLARED,
     INFERRED,
@@ -93,8 +94,11 @@ def widen(column: DataType, values: Sequence[Any], depth: int = 0) -> DataType:
 
 
 def _narrowest(values: Sequence[Any], depth: int) -> DataType:
-    [(column, count)] = _json_types(values).most_common(1)
+    types = _json_types(values)
+    [(column, count)] = types.most_common(1)
     is_mixed = len(values) - count >= max(_MIXED_COUNT_MIN, _MIXED_SHARE_MIN * len(values))
+    if is_mixed and STRING in types and not any(found.is_container for found in types):
+        return ANY_AS_TEXT
     if is_mixed or (column.is_container and depth >= _DEPTH_MAX):
         return ANY
     if column == STRING:
