@@ -59,9 +59,11 @@ def test_skipping_a_record_does_not_bring_back_an_older_row(ottla_bootstrap, mak
         assert result.skipped == {topic: 2}
 
 
-def event(operation: str, key: int | None, after: dict | None, partition: int, lsn: int | None) -> Entry:
+def event(
+    operation: str, key: int | None, after: dict | None, partition: int, lsn: int | None, ts_ms: int = 1
+) -> Entry:
     source = {"connector": "postgresql", "lsn": lsn}
-    value = {"before": None, "after": after, "source": source, "op": operation, "ts_ms": 1}
+    value = {"before": None, "after": after, "source": source, "op": operation, "ts_ms": ts_ms}
     return Entry(value, None if key is None else json.dumps({"id": key}), partition, START_MS)
 
 
@@ -103,6 +105,19 @@ def test_unwrapped_events_give_the_source_table(ottla_bootstrap, make_ottla_topi
     write(ottla_bootstrap, topic, [*entries, Entry(None, "c")])
     with connect(ottla_bootstrap) as connection:
         assert connection.sql(f"SELECT _key, note, _offset FROM latest.{topic}").fetchall() == [("a", "long", 3)]
+
+
+def test_a_truncate_is_ordered_with_snapshot_rows_that_have_no_position(ottla_bootstrap, make_ottla_topic):
+    topic = make_ottla_topic(2)
+    events = [
+        event("r", 1, {"id": 1}, 0, None, ts_ms=10),
+        event("t", None, None, 1, 500, ts_ms=20),
+        event("r", 2, {"id": 2}, 0, None, ts_ms=30),
+        event("c", 3, {"id": 3}, 0, 501, ts_ms=5),
+    ]
+    write(ottla_bootstrap, topic, events)
+    with connect(ottla_bootstrap) as connection:
+        assert sorted(connection.sql(f"SELECT id FROM latest.{topic}")) == [(2,), (3,)]
 
 
 def test_change_events_that_do_not_tell_a_row_are_an_error(ottla_bootstrap, make_ottla_topic):

@@ -41,6 +41,7 @@ COLUMNS = {
     "ends": (semantic("int64", "MicroTimestamp"), INFINITE_TIMESTAMP, "infinity"),
     "starts": (semantic("string", "ZonedTimestamp"), "-infinity", "-infinity"),
     "paid": (semantic("string", "ZonedTimestamp"), "2025-01-01T01:00:00.5+01:00", "2025-01-01 00:00:00.5+00"),
+    "sent": (replace(semantic("string", "ZonedTimestamp"), optional=True), None, None),
     "due": (semantic("string", "IsoDate"), "2025-01-01Z", "2025-01-01"),
     "opens": (semantic("string", "ZonedTime"), "00:30:00+01:00", "23:30:00"),
 }

@@ -68,6 +68,16 @@ def log_position(event: Any) -> int | None:
     return position if 0 < position < 2**63 else None
 
 
+def emission_time(event: Any) -> int | None:
+    """Return the microseconds at which the connector emitted an event. Unlike ``source.ts_ms``, all have one clock."""
+    match event:
+        case {"ts_us": int(microseconds)} if 0 < microseconds < 2**63:
+            return int(microseconds)
+        case {"ts_ms": int(milliseconds)} if 0 < milliseconds * 1000 < 2**63:
+            return milliseconds * 1000
+    return None
+
+
 def placeholder_fields(row: DataType) -> dict[str, str]:
     """Return the names of the fields that can hold the placeholder, by the names of their columns."""
     return {

@@ -51,6 +51,8 @@ class Decoded(Struct, frozen=True, kw_only=True):
     """Also true for a bad record with a valid key: skipping it must not bring back the key's older row."""
     position: pa.Array | None = None
     """Of Debezium's events, the order in the log of the source database. Null where that is not known."""
+    emitted: pa.Array | None = None
+    """Of Debezium's events, the connector's time. Null where that is not known."""
     truncated: pa.Array | None = None
     """None if no event truncates the table."""
     unavailable: dict[str, pa.Array] = {}
@@ -190,6 +192,7 @@ class TopicDecoder:
             count=records.count,
             deleted=pa.array([code == changes.DELETE for code in codes], pa.bool_()),
             position=pa.array(list(map(changes.log_position, values)), pa.int64()),
+            emitted=pa.array(list(map(changes.emission_time, values)), pa.int64()),
             truncated=pa.array([code == changes.TRUNCATE for code in codes]) if changes.TRUNCATE in codes else None,
             unavailable=changes.unavailable(values, row, columns),
         )
@@ -235,6 +238,7 @@ def _without(rows: Decoded, bad: Collection[int]) -> Decoded:
         identity=None if rows.identity is None else rows.identity.filter(kept),
         deleted=None if rows.deleted is None else rows.deleted.take(sources).fill_null(True),
         position=None if rows.position is None else rows.position.filter(kept),
+        emitted=None if rows.emitted is None else rows.emitted.filter(kept),
         truncated=None if rows.truncated is None else rows.truncated.take(sources).fill_null(False),
         unavailable={name: mask.take(sources).fill_null(False) for name, mask in rows.unavailable.items()},
     )

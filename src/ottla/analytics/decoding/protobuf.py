@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from ottla.analytics.decoding.semantics import column_type
 from ottla.analytics.decoding.times import with_nanoseconds
 from ottla.formats.proto.options import scalar_of
 from ottla.formats.proto.schema import Enum
@@ -34,6 +35,8 @@ class Messages:
         match part.kind:
             case "enum":
                 return str  # A number that the enum does not declare is a value, too.
+            case "string" if column_type(part).kind != "string":
+                return lambda text: text or None  # Connect writes a null ZonedTimestamp as empty text.
             case "time":
                 read = protobuf_value_reader(part)
                 return lambda message: with_nanoseconds(read(message), message["nanos"])

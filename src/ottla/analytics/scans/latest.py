@@ -21,6 +21,7 @@ _CHANGE_FIELDS: Final = (
     pa.field("__ottla_deleted", pa.bool_()),
     pa.field("__ottla_truncated", pa.bool_()),
     pa.field("__ottla_position", pa.int64()),
+    pa.field("__ottla_emitted", pa.int64()),
 )
 
 # ``recency`` is the timestamp and then the partition, as one number: aggregates of a fixed size can spill.
@@ -40,16 +41,19 @@ WITH changes AS MATERIALIZED (
 SELECT COLUMNS(lambda name: NOT starts_with(name, '__ottla_')) FROM ({rows})
 """
 
-# A truncate event is in one partition. Only positions in the source database order it with the rows of the others.
+# A truncate event is in one partition. Positions in the source database order it with the rows of the others.
+# The rows of an incremental snapshot have none, so the connector's clock decides for them.
 _WITHOUT_TRUNCATED: Final = """
 WITH truncates AS (
-    SELECT _partition, max(_offset) AS _offset, arg_max_null(__ottla_position, _offset) AS position
+    SELECT _partition, max(_offset) AS _offset, arg_max_null(__ottla_position, _offset) AS position,
+        arg_max_null(__ottla_emitted, _offset) AS emitted
     FROM changes WHERE __ottla_truncated GROUP BY _partition
 )
 FROM live, (SELECT list(truncates) AS __ottla_truncates FROM truncates)
 WHERE __ottla_truncates IS NULL OR list_bool_and(list_transform(__ottla_truncates, lambda __ottla_truncate: CASE
     WHEN _partition = __ottla_truncate._partition THEN _offset > __ottla_truncate._offset
     WHEN __ottla_position != __ottla_truncate.position THEN __ottla_position > __ottla_truncate.position
+    WHEN __ottla_emitted != __ottla_truncate.emitted THEN __ottla_emitted > __ottla_truncate.emitted
     ELSE {error}
 END))
 """
@@ -97,11 +101,13 @@ def changes_schema(decoder: TopicDecoder) -> pa.Schema:
 def change_columns(decoder: TopicDecoder, decoded: Decoded) -> dict[str, pa.Array]:
     """Return the columns of the query's input that the query does not pass on."""
     never = pa.repeat(False, decoded.count)
+    unknown = pa.nulls(decoded.count, pa.int64())
     return {
         "__ottla_identity": decoded.identity,
         "__ottla_deleted": decoded.deleted,
         "__ottla_truncated": never if decoded.truncated is None else decoded.truncated,
-        "__ottla_position": pa.nulls(decoded.count, pa.int64()) if decoded.position is None else decoded.position,
+        "__ottla_position": unknown if decoded.position is None else decoded.position,
+        "__ottla_emitted": unknown if decoded.emitted is None else decoded.emitted,
         **{flag: decoded.unavailable.get(name, never) for name, flag in _unavailable_flags(decoder).items()},
     }
 
