@@ -198,6 +198,14 @@ def test_decimals_of_csv_files_are_combined_without_rounding(query: Query) -> No
     assert query("FROM 'a.csv' UNION FROM 'b.csv' ORDER BY id", "-o", "csv").out == "id,price\n1,1.50\n2,0.25\n"
 
 
+@pytest.mark.parametrize("content", ["a\n1\n\n2\n\n", "a,b\n,\n1,2\n,\n"])
+def test_rows_of_nulls_in_a_csv_file_are_kept(query: Query, content: str) -> None:
+    Path("a.csv").write_text(content)
+    done = query("FROM 'a.csv'", "-o", "csv")
+    assert done.out == content
+    assert done.err.count("only empty cells") == 1
+
+
 def test_a_doubtful_csv_file_is_refused_with_its_line(query: Query) -> None:
     Path("a.csv").write_text("id,day\n1,01/02/2026\n")
     assert "a.csv, line 2, column 'day': '01/02/2026' is ambiguous" in query("FROM 'a.csv'", code=1).err

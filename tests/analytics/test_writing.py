@@ -117,6 +117,7 @@ def test_every_type_reads_back_equal(db: Connection, make_ottla_topic, form: str
         ("json", "1 AS a, 2 AS _timestamp", "_timestamp must be a timestamp"),
         ("json", "1 AS a, 2 AS _headers", "_headers of row 1"),
         ("json", "'k' AS _key, NULL AS a", "tombstones=True"),
+        ("json", "1::DOUBLE AS _key, 1 AS a", "1.0 is another key than 1"),
         ("xml", "1 AS a", "not one of json, avro"),
     ],
 )
@@ -226,6 +227,38 @@ def test_records_with_and_without_schema_ids_are_not_mixed(
             without_registry.sql(f"SELECT 1 AS _key, _value FROM {avro}").to_topic(avro)
         without_registry.sql(f"FROM {avro}").to_topic(avro)
     assert db.sql(f"SELECT _key, id FROM {avro}").fetchall() == [(1, 1), (1, 1)]
+
+
+@pytest.mark.parametrize(
+    ("key", "other", "same"),
+    [
+        (b'"k"', "'k'", "to_json('k')"),
+        (b'{"id": 1}', "{id: 1}", """'{"id": 1}'"""),
+        ((7).to_bytes(8), "7", "unhex('0000000000000007')"),
+        (b'{"schema":null,"payload":1}', "1", "{schema: NULL, payload: 1}"),
+    ],
+)
+def test_a_key_keeps_the_notation_of_its_topic(
+    db: Connection, make_ottla_topic, key: bytes, other: str, same: str
+) -> None:
+    topic = make_ottla_topic()
+    db.write(topic, pa.table({"_key": [key], "n": [1]}))
+    with pytest.raises(AnalyticsError, match="the topic's keys are"):
+        db.sql(f"SELECT {other} AS _key, 2 AS n").to_topic(topic)
+    db.sql(f"SELECT {same} AS _key, 2 AS n").to_topic(topic)
+    assert db.sql(f"SELECT n FROM latest.{topic}").fetchall() == [(2,)]
+
+
+def test_a_key_stays_in_its_partition(db: Connection, make_ottla_topic, ottla_bootstrap: str) -> None:
+    topic = make_ottla_topic(3)
+    update = f"SELECT * REPLACE (n + 1 AS n) FROM latest.{topic}"
+    with connect(ottla_bootstrap, config={"partitioner": "consistent_random"}) as librdkafka:
+        librdkafka.sql("SELECT range AS _key, 1 AS n FROM range(30)").to_topic(topic)
+        librdkafka.sql(update).to_topic(topic)
+    with pytest.raises(AnalyticsError, match="partitioner=consistent_random"):
+        db.sql(update).to_topic(topic)
+    db.sql(update).to_topic(topic, keep_partitions=True)
+    assert db.sql(f"SELECT n FROM latest.{topic}").fetchall() == [(3,)] * 30
 
 
 def test_tombstones_apply_to_named_keys(db: Connection, make_ottla_topic) -> None:

@@ -167,10 +167,10 @@ def _unregistered(part: Part, sample: Sequence[bytes]) -> Encoding:
         is_json = containers >= _MANY * len(sample) or len(documents) >= _MOST * len(sample)
     if is_json:
         return SCHEMALESS
-    return TEXT if sum(map(_is_text, sample)) >= _MOST * len(sample) else BINARY
+    return TEXT if sum(map(is_text, sample)) >= _MOST * len(sample) else BINARY
 
 
-def _is_text(data: bytes) -> bool:
+def is_text(data: bytes) -> bool:
     try:
         return _CONTROL_CHARACTER.search(data.decode()) is None
     except UnicodeDecodeError:

@@ -64,7 +64,8 @@ class _CsvFile:
         self._path = path
         self._options = settings
         self._caller = settings.caller
-        self._reader = RowReader(path, settings, (), settings.caller)
+        self._reader = RowReader(path, settings, (), settings.caller, keep_blank=True)
+        self._has_empty_row = False
         self._names = list(settings.columns or ())
         self._line_numbers = array("q")
 
@@ -101,6 +102,10 @@ class _CsvFile:
             if row.fault is not None:
                 raise self._caller.error(f"{self._path}, line {row.line}: {row.fault}", QUOTING)
             stripped = [cell.strip("\ufeff \t\xa0") for cell in row.cells]
+            if not any(stripped):
+                if len(stripped) != len(self._names):
+                    continue
+                self._note_empty(row)
             if not self._names:
                 self._names = stripped
                 if any(name.replace(".", "", 1).isdigit() for name in stripped):
@@ -108,6 +113,12 @@ class _CsvFile:
             elif stripped != self._names or len(stripped) == 1:
                 self._line_numbers.append(row.line)
                 yield self._cells(row)
+
+    def _note_empty(self, row: Row) -> None:
+        """A database exports a row of NULLs as a spreadsheet does an unused row."""
+        if not self._has_empty_row:
+            self._caller.note(f"{self._path}, line {row.line} has only empty cells; such lines count as rows")
+        self._has_empty_row = True
 
     def _cells(self, row: Row) -> list[str | None]:
         width = len(self._names)

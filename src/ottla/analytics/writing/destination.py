@@ -1,29 +1,87 @@
-"""What a topic already holds. Its readers expect schema ids either in all records or in none."""
+"""What a topic already holds, as far as a sample shows.
 
-from collections.abc import Mapping
+Its readers expect one notation. A record replaces another only if its key has the same bytes and the same partition.
+"""
 
-from ottla.analytics.decoding.encodings import names_schema
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from random import Random
+from typing import Final
+
+from msgspec import Struct
+
+from ottla.analytics.decoding.encodings import JSON_ERRORS, is_envelope, is_text, names_schema
 from ottla.analytics.decoding.records import Records
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.table import sample_of
-from ottla.client import AuthorizationError, UnknownTopicError
-from ottla.formats.framing import Part
+from ottla.client import AuthorizationError, RecordBatch, UnknownTopicError
+from ottla.client._internal import PartitionerName, partition_function
+from ottla.formats.framing import Headers, Part
+from ottla.formats.values.json_numbers import decode_json, encode_decimals
 
-Framing = Mapping[Part, bool]
-"""Whether most keys and most values have a schema id. A part is missing if no record shows it."""
+_PARTITIONERS: Final[tuple[PartitionerName, ...]] = ("default", "consistent_random", "fnv1a_random")
+"""The defaults of Java's client, librdkafka and Sarama."""
 
 
-def framing_of(execution: Execution, topic: str) -> Framing:
-    """Sample a topic. Nothing is known of one that is new, or that the user may only write."""
+class Notation(StrEnum):
+    """How keys or values are written. The text completes "its keys ..."."""
+
+    PLAIN = "are text or JSON"
+    SCHEMA_ID = "have schema ids"
+    ENVELOPE = "are JSON with a schema and a payload"
+    QUOTED = "are JSON strings, as from to_json()"
+    SPACED = "are JSON with optional spaces or escapes"
+    BINARY = "are binary"
+
+
+class Destination(Struct, frozen=True, kw_only=True):
+    """The defaults describe an empty topic."""
+
+    notations: Mapping[Part, Notation] = {}
+    """That of most keys and most values. A part is missing if it is always null."""
+    partitioner: PartitionerName | None = "default"
+    """The first one that explains the partitions of all keys."""
+
+
+def sample_destination(execution: Execution, topic: str) -> Destination:
+    """A topic that is new, or that the user may only write, counts as empty."""
     try:
         with execution.cleanup:
-            records = Records(sample_of(execution, execution.request(execution.cluster.snapshot(topic))))
+            snapshot = execution.request(execution.cluster.snapshot(topic))
+            batches = sample_of(execution, snapshot)
     except (UnknownTopicError, AuthorizationError):
-        return {}
-    framing = {}
+        return Destination()
+    records = Records(batches)
+    notations = {}
     for sample in (records.keys, records.values):
         pairs = zip(sample.data, sample.headers(), strict=True)
-        has_id = [names_schema(sample.part, data, headers) for data, headers in pairs if data is not None]
-        if has_id:
-            framing[sample.part] = 2 * sum(has_id) >= len(has_id)
-    return framing
+        counts = Counter(notation_of(sample.part, data, headers) for data, headers in pairs if data is not None)
+        if counts:
+            notations[sample.part] = max(counts, key=counts.__getitem__)
+    return Destination(notations=notations, partitioner=_partitioner(batches, len(snapshot.ranges)))
+
+
+def notation_of(part: Part, data: bytes, headers: Headers = ()) -> Notation:
+    if names_schema(part, data, headers):
+        return Notation.SCHEMA_ID
+    try:
+        document = decode_json(data)
+    except JSON_ERRORS:
+        return Notation.PLAIN if is_text(data) else Notation.BINARY
+    if is_envelope(document):
+        return Notation.ENVELOPE
+    if isinstance(document, str):
+        return Notation.QUOTED
+    if part == "key" and isinstance(document, dict | list) and encode_decimals(document) != data:
+        return Notation.SPACED
+    return Notation.PLAIN
+
+
+def _partitioner(batches: Sequence[RecordBatch], partitions: int) -> PartitionerName | None:
+    keys = [(batch, key) for batch in batches for key in batch.keys.to_list() if key]
+    for name in _PARTITIONERS:
+        choose = partition_function(name, Random(0))
+        if all(choose(batch.topic, key, partitions) == batch.partition for batch, key in keys):
+            return name
+    return None

@@ -17,6 +17,8 @@ from uuid import UUID
 from msgspec import Struct
 from msgspec.structs import replace
 
+from ottla.analytics.writing.destination import Notation, notation_of
+from ottla.formats.framing import Part
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 from ottla.formats.serializer import Declared, Encode, framed_writer
 from ottla.formats.types.arrow import arrow_writer
@@ -48,21 +50,26 @@ class Encoder(Struct, frozen=True, kw_only=True):
     """The first call registers a new schema, so rows that fail before it leave none behind."""
 
 
-def json_encoder(data_type: DataType) -> Encoder:
-    """Return the encoder of JSON without a schema. Times are ISO 8601, and bytes base64."""
-    convert = nullable(_to_json(data_type))
-    return Encoder(payload=lambda value: encode_decimals(convert(value)))
-
-
-def text_encoder(data_type: DataType) -> Encoder:
-    """Return the encoder of keys without a schema: bytes and text as they are, and the rest as JSON."""
+def schemaless_encoder(data_type: DataType, part: Part, notation: Notation) -> Encoder:
+    """Return the encoder without a schema, for a topic that has ``notation``. Raises ``ValueError``."""
     if data_type.kind == "bytes":
         return Encoder(payload=bytes)
-    if data_type.kind == "string":
-        return Encoder(payload=str.encode)
-    if data_type.kind in ("date", "time", "timestamp"):
-        return Encoder(payload=lambda value: encode_decimals(value).strip(b'"'))
-    return json_encoder(data_type)
+    # pandas turns integers into floats beside a missing value.
+    if part == "key" and any(inner.kind in ("float32", "float64") for inner in data_type.walk()):
+        raise ValueError("the key has a floating-point number, and 1.0 is another key than 1; cast it")
+    encode = _to_text(data_type)
+    advice = "give the URL of their registry, or " if notation is Notation.SCHEMA_ID else ""
+
+    def checked(value: Any) -> bytes:
+        payload = encode(value)
+        if notation_of(part, payload) is not notation:
+            raise ValueError(
+                f"the topic's {part}s {notation}, unlike this one; {advice}write the exact bytes from a BLOB column "
+                f"_{part}"
+            )
+        return payload
+
+    return Encoder(payload=encode if notation is Notation.PLAIN else checked)
 
 
 def new_schema_encoder(data_type: DataType, form: Format, registry: RegistryClient, subject: str) -> Encoder:
@@ -170,6 +177,16 @@ def _shown(value: Any) -> str:
     if value is None:
         return "NULL"
     return repr(abbreviated(value)) if isinstance(value, str) else abbreviated(str(value))
+
+
+def _to_text(data_type: DataType) -> Encode:
+    """Text stays as it is, and the rest becomes JSON. Times are ISO 8601, and bytes base64."""
+    if data_type.kind == "string":
+        return str.encode
+    if data_type.kind in ("date", "time", "timestamp"):
+        return lambda value: encode_decimals(value).strip(b'"')
+    convert = nullable(_to_json(data_type))
+    return lambda value: encode_decimals(convert(value))
 
 
 def _to_json(data_type: DataType) -> Convert | None:

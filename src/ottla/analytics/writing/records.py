@@ -15,14 +15,14 @@ import pyarrow as pa
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.analytics.writing.destination import Framing
+from ottla.analytics.writing.destination import Destination, Notation
 from ottla.analytics.writing.encoders import (
     FORMAT_OF_SCHEMA,
     Encoder,
     Format,
     new_schema_encoder,
     registered_encoder,
-    text_encoder,
+    schemaless_encoder,
 )
 from ottla.analytics.writing.tables import SourceColumn
 from ottla.formats.framing import Part, without_schema_headers
@@ -75,7 +75,7 @@ class RecordEncoder:
     """Encodes the batches of one table in order. Raises ``ValueError`` and ``RegistryClientError``."""
 
     def __init__(
-        self, columns: Sequence[SourceColumn], target: Target, registry: RegistryClient | None, framing: Framing
+        self, columns: Sequence[SourceColumn], target: Target, registry: RegistryClient | None, destination: Destination
     ) -> None:
         self._columns = {column.name: column for column in columns}
         _check_names(columns)
@@ -86,8 +86,14 @@ class RecordEncoder:
         self._non_key_fields = [name for name in self._value.names if name not in self._key.names]
         if target.tombstones and not (self._key.names and self._non_key_fields):
             raise ValueError("tombstones need a key, and another column that is NULL in the rows to delete")
-        self._key_encoder, self._value_encoder = _encoders(self._key.type, self._value.type, target, registry, framing)
+        self._key_encoder, self._value_encoder = _encoders(
+            self._key.type, self._value.type, target, registry, destination
+        )
         self._rows_before = 0
+
+    @property
+    def partitions_by_key(self) -> bool:
+        return bool(self._key.names) and not self._target.keep_partitions
 
     def encode(self, batch: pa.RecordBatch) -> list[Record]:
         cells = {name: column.values(batch) for name, column in self._columns.items()}
@@ -203,7 +209,7 @@ def _value_part(columns: Sequence[SourceColumn]) -> _Part:
 
 
 def _encoders(
-    key: DataType, value: DataType, target: Target, registry: RegistryClient | None, framing: Framing
+    key: DataType, value: DataType, target: Target, registry: RegistryClient | None, destination: Destination
 ) -> tuple[Encoder, Encoder]:
     """Return the encoders of keys and values. A topic keeps the schemas that its readers know."""
     form = target.format or "json"
@@ -218,15 +224,10 @@ def _encoders(
         if part in schemas:
             return registered_encoder(data_type, schemas[part], subject)
         if not wants_schema:
-            if framing.get(part) and data_type.kind != "bytes":
-                raise ValueError(
-                    f"its {part}s have schema ids, but the subject {subject} is unknown; give the URL of their "
-                    f"registry, or write the bytes themselves from a BLOB column _{part}"
-                )
-            return text_encoder(data_type)
+            return schemaless_encoder(data_type, part, destination.notations.get(part, Notation.PLAIN))
         if registry is None:
             raise ValueError(f"{form} needs a schema registry")
-        if framing.get(part) is False:
+        if destination.notations.get(part) not in (None, Notation.SCHEMA_ID):
             raise ValueError(f"its {part}s have no schema ids; to add {form} to them, register {subject} first")
         try:
             return new_schema_encoder(data_type, form, registry, subject)

@@ -23,7 +23,8 @@ def batches_of(data: Any) -> pa.RecordBatchReader:
         data = data.to_arrow()  # Arrow cannot decode the categories of its stream.
     if isinstance(data, pa.RecordBatchReader):
         return data
-    if not hasattr(data, "__arrow_c_stream__"):
+    is_series = hasattr(type(data), "to_frame")
+    if is_series or not hasattr(data, "__arrow_c_stream__"):
         raise TypeError(f"expected a DataFrame, an Arrow table or a query's result, not {type(data).__name__}")
     return pa.RecordBatchReader.from_stream(data)
 

@@ -13,7 +13,7 @@ import pyarrow as pa
 
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.scans.execution import Execution
-from ottla.analytics.writing.destination import framing_of
+from ottla.analytics.writing.destination import Destination, sample_destination
 from ottla.analytics.writing.records import Record, RecordEncoder, Target
 from ottla.analytics.writing.tables import SourceColumn, batches_of
 from ottla.client import Delivery
@@ -38,11 +38,23 @@ def write_table(
     with _refusing(target.topic):
         batches = batches_of(data)
         columns = [SourceColumn(field, sql_types.get(field.name)) for field in batches.schema]
-        encoder = RecordEncoder(columns, target, registry, framing_of(execution, target.topic))
+        destination = sample_destination(execution, target.topic)
+        encoder = RecordEncoder(columns, target, registry, destination)
+        if encoder.partitions_by_key and "partitioner" not in producer_arguments:
+            _require_default_partitioner(destination)
         if not target.transaction and producer_arguments.get("transactional_id"):
             raise ValueError("transactional.id is set, but the rows are to be written without a transaction")
     write = _write_transaction if target.transaction else _write_directly
     return write(_chunks(batches, encoder, target.topic, execution), target.topic, producer_arguments)
+
+
+def _require_default_partitioner(destination: Destination) -> None:
+    if destination.partitioner != "default":
+        raise ValueError(
+            "it has keys in other partitions than this write would choose, where they would not be replaced; use "
+            "keep_partitions=True (--keep-partitions), or choose with the client setting "
+            f"partitioner={destination.partitioner or 'default'}"
+        )
 
 
 def _chunks(

@@ -29,7 +29,7 @@ class Row(NamedTuple):
 
 
 class RowReader:
-    """Reads one file. Its first row is the header, if it has one; blank rows are dropped."""
+    """Reads one file. Its first row is the header, if it has one; blank rows are dropped by default."""
 
     def __init__(
         self,
@@ -40,12 +40,14 @@ class RowReader:
         *,
         quote: str | None = '"',
         escape: str | None = None,
+        keep_blank: bool = False,
     ) -> None:
         """``expected`` are names that the header may have."""
         self._name = name
         self._options = options
         self._expected = expected
         self._caller = caller
+        self._keep_blank = keep_blank
         self._splitter = Splitter(Dialect(quote=quote, escape=escape))
         """It is replaced when the layout is known."""
         self.layout: Layout | None = None
@@ -119,7 +121,7 @@ class RowReader:
                     rows.append(Row(self._consumed + start + 1, [], lines[start], fault=str(error)))
                     start += 1
                     continue
-            if any(map(str.strip, cells)):
+            if self._keep_blank or any(map(str.strip, cells)):
                 rows.append(Row(self._consumed + start + 1, cells, text, quoted))
             start = end
         self._consumed += start
