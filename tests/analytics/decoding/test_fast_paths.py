@@ -16,9 +16,8 @@ from harness import seeds
 from harness.compiled_modules import assert_not_stale
 from ottla.analytics.decoding import TopicDecoder, WiderColumnsError, json_scan
 from ottla.analytics.decoding.columns import UNKNOWN, declared_type, to_arrow
-from ottla.analytics.decoding.flat_json import read_flat
 from ottla.analytics.decoding.inference import widen
-from ottla.analytics.decoding.json_rows import JsonRows
+from ottla.analytics.decoding.json_rows import JsonRows, read_flat
 from ottla.analytics.decoding.scalars import scalar_converter
 from ottla.analytics.decoding.vectorized import vectorized
 from ottla.analytics.decoding.writers import parse_json

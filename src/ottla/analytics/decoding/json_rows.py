@@ -1,10 +1,13 @@
-"""The fast path for JSON objects: msgspec checks names, integers, strings and booleans while it parses.
+"""The fast paths for JSON objects: msgspec checks names, integers, strings and booleans while it parses.
 
 So no dictionary is made, and such a column costs nothing more unless it is selected. Each record is parsed by itself:
 the parsers of Arrow and DuckDB take a batch as one text or coerce values. If any record is unusual, the general path
 reads the batch; a property test holds the two equal.
+
+Flat objects need no parser: ``json_scan`` finds their values, and Arrow converts the text.
 """
 
+import sys
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
@@ -13,12 +16,14 @@ from typing import Annotated, Any, Final, NoReturn
 
 import msgspec
 import pyarrow as pa
+import pyarrow.compute as pc
 
+from ottla.analytics.decoding import json_scan
 from ottla.analytics.decoding.arrays import build_array
 from ottla.analytics.decoding.columns import to_arrow, value_columns
 from ottla.analytics.decoding.encodings import JSON_ERRORS
-from ottla.analytics.decoding.flat_json import can_scan, read_flat
 from ottla.analytics.decoding.records import Records
+from ottla.analytics.decoding.vectorized import from_text
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.model import DataType, Kind
 from ottla.records.columns import has_null
@@ -27,6 +32,15 @@ _CHECKED: Final[Mapping[Kind, Any]] = {
     "boolean": bool | None,
     "int64": Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)] | None,
     "string": str | None,
+}
+"""The columns that msgspec and ``json_scan`` check completely, with their types for msgspec."""
+_SCANNED: Final[Mapping[Kind, bytes]] = {
+    "string": b"s",
+    "int64": b"i",
+    "boolean": b"b",
+    "decimal": b"n",
+    "date": b"s",
+    "timestamp": b"s",
 }
 
 
@@ -52,7 +66,7 @@ class JsonRows:
 
     def read(self, records: Records, selected: Collection[str]) -> dict[str, pa.Array] | None:
         """Return at least the selected columns of the values, or None unless all fit."""
-        if records.count and can_scan(self._struct):
+        if records.count and _can_scan(self._struct):
             with suppress(ValueError):
                 return read_flat(records.value_array(), self._struct, selected)
         chunks = {
@@ -78,6 +92,38 @@ class JsonRows:
                 arrays.append(pa.array(values, arrays[0].type))
             else:
                 arrays.append(build_array(values, column, _give_up))
+
+
+def _can_scan(struct: DataType) -> bool:
+    """Return True if ``read_flat`` reads a struct, and is faster than a parser."""
+    is_flat = all(column.kind in _SCANNED and column.unit != "ns" for column in struct.children)
+    return is_flat and json_scan.COMPILED and sys.byteorder == "little"
+
+
+def read_flat(values: pa.Array, struct: DataType, selected: Collection[str]) -> dict[str, pa.Array]:
+    """Return at least the selected columns of a binary array that is not a slice.
+
+    Raises ``ValueError`` if any record is unusual or bad.
+    """
+    count = len(values)
+    if pc.min(pc.binary_length(values)).as_py() == 0:
+        raise ValueError("the scanner would take an empty value for a tombstone")
+    _, ends, data = values.cast(pa.string()).buffers()  # The cast checks UTF-8.
+    names = [msgspec.json.encode(field.name) for field in struct.fields]
+    kinds = b"".join(_SCANNED[column.kind] for column in struct.children)
+    scanned = json_scan.scan_objects(data.to_pybytes(), ends[: 4 * (count + 1)].to_pybytes(), names, kinds)
+    if scanned is None:
+        raise ValueError("a record needs a parser")
+    cuts, indexes = map(pa.py_buffer, scanned)
+    piece_count = len(cuts) // 4 - 1
+    first_is_null = pa.py_buffer(b"\xfe" + b"\xff" * (piece_count // 8))
+    pieces = pa.Array.from_buffers(pa.string(), piece_count, [first_is_null, cuts, data])
+    arrays = {}
+    for number, (name, column) in enumerate(value_columns(struct).items()):
+        if name in selected or column.kind not in _CHECKED:
+            texts = pieces.take(pa.Array.from_buffers(pa.int32(), count, [None, indexes], offset=number * count))
+            arrays[name] = texts.cast(to_arrow(column)) if column.kind in _CHECKED else from_text(texts, column)
+    return arrays
 
 
 @cache
