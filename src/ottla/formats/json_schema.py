@@ -84,7 +84,7 @@ def _check(root: Any) -> None:
     jsonschema_rs holds the GIL, and on a whole document it can take minutes: it reports each error again on every level
     above it. Short calls let other threads run, and locate the error exactly.
     """
-    import jsonschema_rs  # noqa: PLC0415 - 13 MB, only registering a schema needs it
+    import jsonschema_rs  # noqa: PLC0415 - 11 MB, only registering a schema needs it
 
     if not isinstance(root, dict):
         return

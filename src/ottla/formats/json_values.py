@@ -105,7 +105,7 @@ def _json_object(value: Any) -> Any:
 
 
 def _validator(text: str, references: Mapping[str, str]) -> Callable[[Any], None]:
-    import jsonschema_rs  # noqa: PLC0415 - 13 MB
+    import jsonschema_rs  # noqa: PLC0415 - 11 MB
 
     from ottla.formats.values.json_patterns import PatternLimits  # noqa: PLC0415 - imports jsonschema_rs
 
