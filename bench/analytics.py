@@ -71,7 +71,8 @@ cpu_began = time.process_time()
 rows = run(query)
 times = {"seconds": time.perf_counter() - began, "cpu_seconds": time.process_time() - cpu_began}
 peak_kib = int(re.search(r"VmHWM:(.*)kB", pathlib.Path("/proc/self/status").read_text())[1])
-print(json.dumps({"rows": rows, "peak_megabytes": peak_kib * 1024 / 1e6, **times}))
+with open(1, "w", closefd=False) as stdout:  # Under PYTHONUNBUFFERED, print does not complete a short write.
+    json.dump({"rows": rows, "peak_megabytes": peak_kib * 1024 / 1e6, **times}, stdout)
 """
 
 Contender = Callable[[], dict[str, float]]
