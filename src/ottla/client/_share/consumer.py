@@ -239,7 +239,7 @@ class ShareConsumer(Generic[KeyT, ValueT]):
         return await self._read(count, demand=count, seconds=inf if seconds is None else seconds)
 
     def acknowledge(self, record: ShareRecord[KeyT, ValueT], kind: AcknowledgeType = "accept") -> None:
-        """Accept a record, release it for another delivery, reject it for good, or renew its lock.
+        """Accept a record, release it for another delivery, reject it permanently, or renew its lock.
 
         The acknowledgement is sent in the background; ``commit`` tells its outcome. Raises ``ValueError`` unless
         ``record`` is an object that this consumer has handed out, and whose delivery has not been ended.

@@ -153,7 +153,7 @@ class ShareConsumer(Generic[KeyT, ValueT]):
         return self._portal.run(self._client.get_many(max_records, seconds), interrupted=self._client._release_unseen)
 
     def acknowledge(self, record: ShareRecord[KeyT, ValueT], kind: AcknowledgeType = "accept") -> None:
-        """Accept a record, release it for another delivery, reject it for good, or renew its lock.
+        """Accept a record, release it for another delivery, reject it permanently, or renew its lock.
 
         The acknowledgement is sent in the background; ``commit`` tells its outcome. Raises ``ValueError`` unless
         ``record`` is an object that this consumer has handed out, and whose delivery has not been ended.
