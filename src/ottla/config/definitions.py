@@ -12,6 +12,9 @@ from ottla.config.key import ConfigError, ConfigKey, Row, iterate_rows, read_key
 HOUR_MS: Final = 3_600_000
 MINUTE_MS: Final = 60_000
 
+EXTENSION_PREFIXES: Final = ("confluent.", "ottla.")
+"""Of the keys that Apache Kafka does not have."""
+
 TOPIC_SYNONYMS: Final[Mapping[str, tuple[tuple[str, int], ...]]] = {
     "segment.bytes": (("log.segment.bytes", 1),),
     "segment.ms": (("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)),

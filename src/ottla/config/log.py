@@ -5,15 +5,22 @@ from typing import Any, Final, Self
 
 from msgspec import Struct
 
-from ottla.config.definitions import TOPIC_SYNONYMS, require_broker_key, require_topic_key, topic_keys
+from ottla.config.definitions import (
+    EXTENSION_PREFIXES,
+    TOPIC_SYNONYMS,
+    require_broker_key,
+    require_topic_key,
+    topic_keys,
+)
 from ottla.config.key import ConfigError, Value
 
 SAME_AS_TOTAL: Final = -2
 """The value of a local retention limit that equals the limit of the whole log."""
+TOPIC_NAME_STRATEGY: Final = "io.confluent.kafka.serializers.subject.TopicNameStrategy"
 
 
 class LogConfig(Struct, frozen=True, kw_only=True):
-    """A field for each topic key, with ``_`` for ``.``; in milliseconds and bytes. The defaults are Kafka's."""
+    """A field for each topic key, named by ``field_name``; in milliseconds and bytes. The defaults are Kafka's."""
 
     cleanup_policy: frozenset[str] = frozenset(("delete",))
     compression_gzip_level: int = -1
@@ -27,6 +34,9 @@ class LogConfig(Struct, frozen=True, kw_only=True):
     flush_ms: int = 2**63 - 1
     follower_replication_throttled_replicas: tuple[str, ...] = ()
     index_interval_bytes: int = 4096
+    key_index: bool = False
+    key_schema_validation: bool = False
+    key_subject_name_strategy: str = TOPIC_NAME_STRATEGY
     leader_replication_throttled_replicas: tuple[str, ...] = ()
     local_retention_bytes: int = -2
     local_retention_ms: int = -2
@@ -47,11 +57,14 @@ class LogConfig(Struct, frozen=True, kw_only=True):
     remote_storage_enable: bool = False
     retention_bytes: int = -1
     retention_ms: int = 604_800_000
+    schema_validation: str = "id"
     segment_bytes: int = 1_073_741_824
     segment_index_bytes: int = 10_485_760
     segment_jitter_ms: int = 0
     segment_ms: int = 604_800_000
     unclean_leader_election_enable: bool = False
+    value_schema_validation: bool = False
+    value_subject_name_strategy: str = TOPIC_NAME_STRATEGY
 
     @property
     def compact(self) -> bool:
@@ -93,7 +106,7 @@ class LogConfig(Struct, frozen=True, kw_only=True):
         internal_segment_bytes = values.pop("internal.segment.bytes", None)
         if internal_segment_bytes is not None:
             values["segment.bytes"] = internal_segment_bytes
-        return cls(**{name.replace(".", "_"): _as_field(name, value) for name, value in values.items()})
+        return cls(**{field_name(name): _as_field(name, value) for name, value in values.items()})
 
     @classmethod
     def in_force(cls, overrides: Mapping[str, str], broker: Mapping[str, str]) -> tuple[Self, list[ConfigError]]:
@@ -125,6 +138,13 @@ class LogConfig(Struct, frozen=True, kw_only=True):
             )
 
 
+def field_name(name: str) -> str:
+    """Return the field of ``LogConfig`` for a topic key, such as ``key_index`` for ``ottla.key.index``."""
+    if name.startswith(EXTENSION_PREFIXES):
+        name = name.partition(".")[2]
+    return name.replace(".", "_")
+
+
 def topic_default(name: str, broker: Mapping[str, str]) -> Value:
     """Return the value of a topic key from the ``broker`` keys that are set; ``None`` if no synonym of it is set."""
     for synonym, factor in TOPIC_SYNONYMS.get(name, ()):
@@ -139,12 +159,16 @@ def topic_default(name: str, broker: Mapping[str, str]) -> Value:
 
 
 def effective_topic_values(overrides: Mapping[str, str], broker: Mapping[str, str]) -> Mapping[str, Value]:
-    """Return the effective value of every topic key, by name. Internal keys are included only if they are set."""
+    """Return the effective value of every topic key, by name.
+
+    Internal keys are included only if they are set. So are those that Apache Kafka lacks, because tools copy the
+    described settings of a topic to other clusters.
+    """
     values: dict[str, Value] = {}
     for key in topic_keys():
         if key.name in overrides:
             values[key.name] = key.parse(overrides[key.name])
-        elif not key.internal:
+        elif not key.internal and not key.name.startswith(EXTENSION_PREFIXES):
             inherited = topic_default(key.name, broker)
             values[key.name] = key.parse(key.default) if inherited is None else inherited
     return values

@@ -13,7 +13,7 @@ from typing import Any
 
 from harness.differential.topics import make
 from harness.twins import Answer, Case, Steps, Twin
-from ottla.config.definitions import broker_keys, group_keys, topic_keys
+from ottla.config.definitions import EXTENSION_PREFIXES, broker_keys, group_keys, topic_keys
 from ottla.config.key import ConfigKey, ConfigType, UpdateMode
 from ottla.wire.messages.alter_configs_request import AlterableConfig as WholeConfig
 from ottla.wire.messages.alter_configs_request import AlterConfigsRequest
@@ -89,7 +89,7 @@ def described(twin: Twin, kind: int, name: str, keys: Sequence[str] | None = Non
             [(synonym.name, synonym.value, synonym.source) for synonym in row.synonyms],
         )
         for row in sorted(result.configs, key=lambda row: row.name)
-        if not row.name.startswith("ottla.")
+        if not row.name.startswith(EXTENSION_PREFIXES)
     }
 
 
@@ -150,7 +150,7 @@ def sample(key: ConfigKey) -> str:
 
 
 def kafkas(keys: Sequence[ConfigKey]) -> Iterator[ConfigKey]:
-    return (key for key in keys if not key.name.startswith("ottla."))
+    return (key for key in keys if not key.name.startswith(EXTENSION_PREFIXES))
 
 
 def broker_keys_tried(twin: Twin) -> Steps:
@@ -263,7 +263,7 @@ def broker_rules(twin: Twin) -> Steps:
 def inheritance(twin: Twin) -> Steps:
     """The values that a topic gets from its broker, and removal of its own ones."""
     name = make(twin, "configs-heir")
-    topic_names = [key.name for key in topic_keys() if not key.internal]
+    topic_names = [key.name for key in kafkas(topic_keys()) if not key.internal]
     yield "fresh", described(twin, TOPIC, name, topic_names)
     for place in ("", "1"):
         for key, value in {
@@ -304,7 +304,7 @@ def inheritance(twin: Twin) -> Steps:
 
 def topic_keys_tried(twin: Twin) -> Steps:
     name = make(twin, "configs-topic")
-    for key in topic_keys():
+    for key in kafkas(topic_keys()):
         for label, operation, value in (
             ("default", SET, key.kafka_default or SAMPLES[key.type]),
             ("bad", SET, "?"),

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from ottla.config.definitions import (
+    EXTENSION_PREFIXES,
     TOPIC_SYNONYMS,
     base_of_listener_key,
     broker_key,
@@ -19,7 +20,7 @@ from ottla.config.definitions import (
     topic_keys,
 )
 from ottla.config.key import ConfigError, ConfigKey, Effect, UpdateMode
-from ottla.config.log import LogConfig
+from ottla.config.log import LogConfig, effective_topic_values, field_name
 from ottla.config.reference import markdown
 from ottla.config.tables.ottla import DIFFERENCES
 
@@ -57,11 +58,11 @@ def test_key_is_as_in_kafka(fact: list[str]) -> None:
 def test_no_keys_but_kafkas_and_our_own() -> None:
     known = {(fact[0], fact[1]) for fact in FACTS}
     extra = {key.name for key in broker_keys() if ("broker", key.name) not in known}
-    assert {name for name in extra if not name.startswith("ottla.")} == ONLY_DYNAMIC | {
+    assert {name for name in extra if not name.startswith(EXTENSION_PREFIXES)} == ONLY_DYNAMIC | {
         "super.users",
         "allow.everyone.if.no.acl.found",
     }
-    assert all(("topic", key.name) in known for key in topic_keys())
+    assert all(("topic", key.name) in known for key in topic_keys() if not key.name.startswith(EXTENSION_PREFIXES))
     assert all(("group", key.name) in known for key in group_keys())
 
 
@@ -98,10 +99,15 @@ def test_topic_synonyms_are_keys_with_the_same_default() -> None:
 
 
 def test_every_topic_key_has_a_field_in_log_config() -> None:
-    fields = {name.replace("_", ".") for name in LogConfig.__struct_fields__}
-    assert fields == {key.name for key in topic_keys()} - {"internal.segment.bytes"}
+    fields = {key.name for key in topic_keys()} - {"internal.segment.bytes"}
+    assert sorted(map(field_name, fields)) == sorted(LogConfig.__struct_fields__)
     defaults = {key.name: key.default for key in topic_keys() if key.name in fields and key.default is not None}
     assert LogConfig.resolve(defaults, {}) == LogConfig()
+
+
+def test_topic_keys_that_apache_kafka_lacks_are_described_only_if_set() -> None:
+    kafkas = {fact[1] for fact in FACTS if fact[0] == "topic"}
+    assert set(effective_topic_values({"ottla.key.index": "true"}, {})) - kafkas == {"ottla.key.index"}
 
 
 def test_group_synonyms_are_broker_keys() -> None:

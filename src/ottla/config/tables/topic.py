@@ -2,7 +2,10 @@
 
 from typing import Final
 
-ROWS: Final = r"""
+_PACKAGE: Final = "io.confluent.kafka.serializers.subject"
+_STRATEGIES: Final = f"{_PACKAGE}.TopicNameStrategy {_PACKAGE}.RecordNameStrategy {_PACKAGE}.TopicRecordNameStrategy"
+
+ROWS: Final = rf"""
 cleanup.policy | list | delete | medium | cluster-wide | any-of compact delete | active
     Cleanup policy for old segments: delete, compact, both, or nothing when empty.
 compression.gzip.level | int | -1 | medium | cluster-wide | or -1 1..9 | active
@@ -13,6 +16,16 @@ compression.type | string | producer | medium | cluster-wide | one uncompressed 
     Compression codec of stored batches; producer keeps the producer's codec.
 compression.zstd.level | int | 3 | medium | cluster-wide | -131072..22 | active
     Compression level when the broker compresses with zstd.
+confluent.key.schema.validation | boolean | false | medium | cluster-wide | any | active
+    Reject a record unless its key is null or has the id or GUID of a schema that is registered for the subject.
+confluent.key.subject.name.strategy | string | {_PACKAGE}.TopicNameStrategy | medium | cluster-wide
+| one {_STRATEGIES} | active
+    The subject in which the schema of a key must be registered.
+confluent.value.schema.validation | boolean | false | medium | cluster-wide | any | active
+    Reject a record unless its value is null or has the id or GUID of a schema that is registered for the subject.
+confluent.value.subject.name.strategy | string | {_PACKAGE}.TopicNameStrategy | medium | cluster-wide
+| one {_STRATEGIES} | active
+    The subject in which the schema of a value must be registered.
 delete.retention.ms | long | 86400000 | medium | cluster-wide | 0.. | active
     How long a tombstone stays in a compacted log. It stays longer while a replica is out of sync.
 errors.deadletterqueue.group.enable | boolean | false | medium | cluster-wide | any | active
@@ -53,6 +66,11 @@ min.compaction.lag.ms | long | 0 | medium | cluster-wide | 0.. | active
     Minimum time before a record may be compacted.
 min.insync.replicas | int | 1 | medium | cluster-wide | 1.. | active
     Minimum number of in-sync replicas for a write with acks=all to succeed.
+ottla.key.index | boolean | false | medium | cluster-wide | any | active
+    Index the records by key, for conditional appends (the header ottla.expected.offset) and the history of a key.
+ottla.schema.validation | string | id | medium | cluster-wide | one id payload | active
+    What confluent.key.schema.validation and confluent.value.schema.validation check: only the schema id, or also
+    that the payload is valid for that schema.
 preallocate | boolean | false | medium | cluster-wide | any | active
     Preallocate the file of a new segment.
 remote.copy.lag.bytes | long | -1 | medium | cluster-wide | -1.. | active
