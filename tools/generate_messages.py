@@ -1,7 +1,7 @@
 """Generates src/ottla/wire/messages/ and src/ottla/wire/api_table.py.
 
 generate_messages.py --extract JARDIR   read the schemas from Kafka's jars into tools/messages/schemas.json
-generate_messages.py                    write the Python modules from schemas.json
+generate_messages.py                    write the Python modules from schemas.json and ottla_schemas.json
 generate_messages.py --check            compare; exit 1 where a file differs from what would be written
 """
 

@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Any
 
 SCHEMAS = Path(__file__).with_name("schemas.json")
+OTTLA_SCHEMAS = Path(__file__).with_name("ottla_schemas.json")
+"""The APIs that only Ottla has, in the same format. ``extract`` does not write this file."""
 NEVER = 32767
 """The version that "N+" ends at; as a flexible version it means "never"."""
 
@@ -144,8 +146,8 @@ def snake(name: str) -> str:
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", name).lower()
 
 
-def load(path: Path = SCHEMAS) -> list[Message]:
-    return [parse_message(facts) for facts in json.loads(path.read_text())]
+def load(paths: tuple[Path, ...] = (SCHEMAS, OTTLA_SCHEMAS)) -> list[Message]:
+    return [parse_message(facts) for path in paths for facts in json.loads(path.read_text())]
 
 
 def extract(jars: Path) -> str:

@@ -99,6 +99,7 @@ class ApiKey(IntEnum):
     DELETE_SHARE_GROUP_OFFSETS = 92
     STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE = 93
     UNREGISTER_CONTROLLER = 94
+    FETCH_BY_KEY = 20300
 
 
 # key: (request module, response module, lowest, highest, latest stable, flexible from, listeners)
@@ -250,4 +251,5 @@ ROWS: dict[int, tuple[str, str, int, int, int, int, tuple[str, ...]]] = {
         ("broker",),
     ),
     94: ("unregister_controller_request", "unregister_controller_response", 0, 0, 0, 0, ("broker", "controller")),
+    20300: ("fetch_by_key_request", "fetch_by_key_response", 0, 0, 0, 0, ("broker",)),
 }

@@ -1,0 +1,54 @@
+"""Conditional appends on the wire: the record header, the Produce tag, and the text of a conflict.
+
+Kafka's protocol has no error code for a conflict. It is INVALID_RECORD, and the message of the record error tells it
+from other invalid records. Clients parse that message, so its text is a released interface.
+"""
+
+import re
+from typing import Final
+
+from msgspec import Struct
+
+EXPECTED_OFFSET_HEADER: Final = "ottla.expected.offset"
+NO_RECORD: Final = -1
+"""The latest offset of a key that has no record."""
+REQUIRES_INDEX_TAG: Final = 20_300
+"""An empty tagged field of a partition in Produce (v9 and later). If the topic has no key index, the broker refuses the
+batch with INVALID_CONFIG, instead of appending it unchecked."""
+
+_OFFSET_MAX: Final = 2**63 - 1
+_OFFSET: Final = rb"-1|[0-9]{1,19}"
+_IN_TRANSACTION: Final = " in an open transaction"
+_CONFLICT: Final = rf"Offset conflict: expected (-1|[0-9]{{1,19}}), actual (-1|[0-9]{{1,19}})({_IN_TRANSACTION})?"
+
+
+class Conflict(Struct, frozen=True, kw_only=True):
+    """A condition that does not hold. ``actual`` is the offset of the key's latest record.
+
+    ``in_transaction``: that record is in another producer's open transaction, so no expected offset is accepted.
+    """
+
+    expected: int
+    actual: int
+    in_transaction: bool = False
+
+    @property
+    def message(self) -> str:
+        suffix = _IN_TRANSACTION if self.in_transaction else ""
+        return f"Offset conflict: expected {self.expected}, actual {self.actual}{suffix}"
+
+
+def parse_conflict(message: str | None) -> Conflict | None:
+    """Return the conflict that the message of a record error describes, or None for any other error."""
+    match = re.match(_CONFLICT, message or "")
+    if match is None:
+        return None
+    return Conflict(expected=int(match[1]), actual=int(match[2]), in_transaction=match[3] is not None)
+
+
+def parse_expected_offset(value: bytes | None) -> int | None:
+    """Return the offset in a value of the header, or None unless it is -1 or an offset in decimal digits."""
+    if value is None or re.fullmatch(_OFFSET, value) is None:
+        return None
+    offset = int(value)
+    return offset if offset <= _OFFSET_MAX else None
