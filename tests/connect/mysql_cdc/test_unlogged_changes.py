@@ -172,6 +172,32 @@ def test_a_hidden_table_is_named_and_read_once_it_is_granted(database: CdcDataba
     assert [record.key for record in source.read(1)] == [{"id": 1}]
 
 
+@pytest.mark.parametrize("is_drop_logged", [True, False])
+def test_a_hidden_table_keeps_its_warnings_until_it_is_dropped(database: CdcDatabase, is_drop_logged: bool) -> None:
+    account = f"'{database.name}'@'127.0.0.1'"
+    database.sql(*TABLES, f"CREATE USER {account} IDENTIFIED BY 'secret'")
+    database.sql(f"GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {account}")
+    database.sql(*(f"GRANT SELECT ON {name} TO {account}" for name in ("t", "marks", "signals")))
+    copy = Copy(database, **{"database.user": database.name, "database.password": "secret", "skipped.operations": "t"})
+
+    def status_after(*statements: str) -> str:
+        database.sql(*statements, "FLUSH PRIVILEGES")
+        for _ in range(3):  # The stream reads that statement, then asks for an inspection, and then gets it.
+            copy.catch_up()
+        return copy.source.waiting or ""
+
+    warning = status_after("TRUNCATE t")
+    assert "it was truncated" in warning
+    assert status_after(f"REVOKE SELECT ON t FROM {account}") == warning
+    if is_drop_logged:
+        status = status_after("DROP TABLE t")
+    else:
+        assert status_after(f"GRANT SELECT ON t TO {account}") == warning
+        status = status_after("SET sql_log_bin = 0", "DROP TABLE t", "SET sql_log_bin = 1")
+    assert "dropped or renamed" in status
+    assert warning not in status
+
+
 def test_a_database_that_the_binlog_ignores_is_named_and_backfilled_afterwards() -> None:
     with binlog_server(name="mariadb") as server:
         with CdcDatabase(server) as database:

@@ -116,7 +116,7 @@ class Backfills:
         listed = ", ".join(names[:_DROPPED_SHOWN])
         if len(names) > _DROPPED_SHOWN:
             listed += f" and {len(names) - _DROPPED_SHOWN} more"
-        # MySQL's catalog also leaves out the tables that the account has no privilege on.
+        # A schema history that is rebuilt from MySQL's catalog lacks the tables that the account has no privilege on.
         fix = "delete those topics or exclude the tables, unless the account has only lost its privileges on them"
         return [f"the topics of dropped or renamed tables keep their rows ({listed}): {fix}"]
 

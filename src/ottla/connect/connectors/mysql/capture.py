@@ -70,6 +70,13 @@ class Capture:
     def captured(self) -> list[TableId]:
         return list(filter(self.is_captured, self.server.tables()))
 
+    def captured_with_hidden(self) -> list[TableId]:
+        """Also return the tables that the catalog leaves out because the account has lost its privileges on them."""
+        listed = self.captured()
+        unlisted = sorted(self.queue.known.difference(listed))
+        # The history lacks a table whose DROP was streamed. The server is asked in case that was not logged.
+        return listed + [table for table in unlisted if table in self.history and self.server.may_have(table)]
+
     def tracked(self) -> list[TableId]:
         return list(filter(self.is_tracked, self.server.tables()))
 

@@ -6,7 +6,7 @@ from typing import Final
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.mysql.binlog.gtids import Gtids, MariadbGtids, MysqlGtids, parse_gtids
 from ottla.connect.connectors.mysql.binlog.labels import restore_labels
-from ottla.connect.connectors.mysql.connection import Connection, RefusedError, identifier, literal
+from ottla.connect.connectors.mysql.connection import NO_SUCH_TABLE, Connection, RefusedError, identifier, literal
 from ottla.connect.connectors.mysql.ddl.model import TableDefinition
 from ottla.connect.connectors.mysql.ddl.statements import StatementParser, TableChange, parse_table
 from ottla.connect.connectors.mysql.ddl.tables import Dialect, TableEditor
@@ -77,6 +77,14 @@ class Server:
     def tables(self) -> list[TableId]:
         tables = (TableId(self.fold(database), self.fold(name)) for database, name in self._connection.query(_TABLES))
         return sorted(table for table in tables if table.namespace not in SYSTEM_DATABASES)
+
+    def may_have(self, table: TableId) -> bool:
+        """Return False if a table is certainly absent. Only an account with a privilege on it is told so."""
+        try:
+            self._connection.query(f"SHOW CREATE TABLE {identifier(*table)}")
+        except RefusedError as error:
+            return error.code not in NO_SUCH_TABLE
+        return True
 
     def databases(self) -> dict[str, tuple[str, str]]:
         """Return the character set and the collation of each."""

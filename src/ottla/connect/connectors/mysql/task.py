@@ -96,7 +96,7 @@ class BinlogTask(SourceTask):
         return offset | {"table_filter": capture.filter.fingerprint}
 
     def captured(self) -> list[TableId]:
-        return self._capture.captured()
+        return self._capture.captured_with_hidden()
 
     def read_blocking(self) -> Iterator[bool]:
         assert self._position is not None
