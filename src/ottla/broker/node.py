@@ -342,6 +342,7 @@ class Node:
         """Recover the logs. From here on the partitions follow the image."""
         store = self._store
         store.recovery_threads = self._dynamic.current.storage.recovery_threads
+        store.key_index_buffer_bytes = self.config.storage.key_index_buffer_bytes
         store.topic_id_of = lambda name: topic.topic_id if (topic := loader.image.topics.get(name)) else None
         await self._recover(partial(store.load, cache(self._log_config_of(loader)), now_ms=now_ms))
         upgrade_directories(

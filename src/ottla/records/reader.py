@@ -22,7 +22,16 @@ from ottla.records.errors import CorruptRecord
 from ottla.records.scan import RECORD_BYTES_MIN
 from ottla.records.varint import read_varint
 
-__all__ = ["Header", "Record", "read_all_records", "read_body", "read_header_fields", "read_records", "records_of"]
+__all__ = [
+    "Header",
+    "Record",
+    "read_all_records",
+    "read_body",
+    "read_header_fields",
+    "read_record",
+    "read_records",
+    "records_of",
+]
 
 _new_tuple: Final = tuple.__new__
 
@@ -97,6 +106,17 @@ def records_of(header: BatchHeader, body: bytes) -> Iterator[Record]:
         yield _new_tuple(Record, (base_offset + delta, timestamp, key, value, headers))
     if position != end:
         raise CorruptRecord(f"{end - position} bytes remain behind the last of {count} records")
+
+
+def read_record(header: BatchHeader, data: bytes) -> Record:
+    """Decode ``data``, one record of the batch with this header. Raises ``CorruptRecord``."""
+    try:
+        timestamp_delta, delta, key, value, headers, _ = _read_record(data, 0, len(data))
+    except IndexError:
+        raise CorruptRecord("a field exceeds its record") from None
+    has_append_time = header.attributes & LOG_APPEND_TIME_FLAG
+    timestamp = header.max_timestamp if has_append_time else header.base_timestamp + timestamp_delta
+    return _new_tuple(Record, (header.base_offset + delta, timestamp, key, value, headers))
 
 
 def _read_record(  # noqa: C901, PLR0912, PLR0915 - varints of one and two bytes are read in line: half the time

@@ -168,11 +168,15 @@ class Disk:
                 continue
 
     def entries(self, path: str) -> list[FileEntry]:
-        """List a directory, sorted by name."""
+        """List a directory, sorted by name. A file that another thread or process removes meanwhile may be left out."""
+        listed = []
         with os.scandir(path) as directory:
-            listed = [
-                FileEntry(entry.name, entry.is_dir(follow_symlinks=True), entry.stat().st_size) for entry in directory
-            ]
+            for entry in directory:
+                try:
+                    listed.append(FileEntry(entry.name, entry.is_dir(follow_symlinks=True), entry.stat().st_size))
+                except FileNotFoundError:
+                    if entry.is_symlink():
+                        raise
         listed.sort()
         return listed
 

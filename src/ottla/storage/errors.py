@@ -22,6 +22,10 @@ class CorruptLogError(KafkaError):
         self.reason = reason
 
 
+class KeyIndexNotReady(Exception):
+    """A part of the log is not indexed yet, so the lookup has to be retried. The message says why."""
+
+
 class LogDirectoryError(Exception):
     """A log directory that the node must not use: another process has locked it, or it belongs to another node."""
 

@@ -12,12 +12,16 @@ OFFSET_INDEX_SUFFIX: Final = ".index"
 TIME_INDEX_SUFFIX: Final = ".timeindex"
 TXN_INDEX_SUFFIX: Final = ".txnindex"
 SNAPSHOT_SUFFIX: Final = ".snapshot"
+KEY_INDEX_SUFFIX: Final = ".keys"
+"""Ottla's own (``keys/runs``). Apache Kafka ignores these files."""
 SEGMENT_SUFFIXES: Final = (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
 INDEX_SUFFIXES: Final = (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
 
 DELETED_SUFFIX: Final = ".deleted"
 CLEANED_SUFFIX: Final = ".cleaned"
 SWAP_SUFFIX: Final = ".swap"
+STAGED_SUFFIX: Final = ".new"
+"""A key index file of a cleaned segment. Not ``.cleaned``: recovery would conclude from it that no swap had begun."""
 METADATA_SNAPSHOT_DELETED_SUFFIX: Final = ".checkpoint.deleted"
 
 DELETE_DIRECTORY_SUFFIX: Final = "-delete"
@@ -44,6 +48,7 @@ NAME_BYTES_MAX: Final = 255
 """The longest name of a directory. A long topic name is cut to make room for the suffix."""
 
 _MARKED_DIRECTORY = re.compile(r"^(?P<partition>.+)\.(?P<unique>[0-9a-f]{32})(?P<mark>-delete|-future|-stray)$")
+_KEY_INDEX_FILE = r"\d{20}\.\d+\.keys(\.new)?(\.tmp)?"
 _SEGMENT_FILE = re.compile(r"^(?P<offset>\d{20})(?P<suffix>\..+)$")
 
 
@@ -55,6 +60,11 @@ def parse_segment_file(name: str) -> tuple[int, str] | None:
     """Return ``(base offset, suffix)`` of a segment's file, or None. The suffix begins at the first dot."""
     match = _SEGMENT_FILE.match(name)
     return (int(match["offset"]), match["suffix"]) if match else None
+
+
+def is_key_index_file(name: str) -> bool:
+    """Return True for a file of the key index, also if it is staged or unfinished."""
+    return KEY_INDEX_SUFFIX in name and re.fullmatch(_KEY_INDEX_FILE, name) is not None
 
 
 def offset_in(name: str) -> int:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from threading import Lock
-from typing import Protocol, Self
+from typing import TYPE_CHECKING, Protocol, Self
 
 from msgspec import Struct
 
@@ -43,6 +43,10 @@ from ottla.storage.segments.txn_index import AbortedTransaction
 from ottla.transactions.producer_state import CompletedTransaction, ProducerStateTable
 from ottla.wire.errors import ErrorCode, KafkaError
 
+if TYPE_CHECKING:
+    from ottla.storage.compaction.cleanable_range import Cleaning
+    from ottla.storage.keys.index import KeyIndex
+
 _log = get_logger("ottla.storage.log")
 
 
@@ -66,19 +70,6 @@ class PendingFlush(Struct, frozen=True):
     end_offset: int
     truncations: int
     """The log's count of truncations at the beginning: if it has changed at the end, the sync proves nothing."""
-
-
-class Cleaning:
-    """A cleaning (compaction) of a log that has begun. It is aborted if the log is truncated, moved or closed."""
-
-    def __init__(self, on_aborted: Callable[[], None]) -> None:
-        self.aborted = False
-        self._on_aborted = on_aborted
-
-    def abort(self) -> None:
-        if not self.aborted:
-            self.aborted = True
-            self._on_aborted()
 
 
 class Log:
@@ -111,6 +102,8 @@ class Log:
         """Set when the log has failed. Then no record is appended, read or acknowledged any more."""
         self.cleaning: Cleaning | None = None
         """Set while the log is being cleaned. Retention deletes no segments during that time."""
+        self.key_index: KeyIndex | None = None
+        """Set by ``LogStore.update_key_index`` while a log with ``ottla.key.index`` serves its partition."""
         self.segments: list[Segment] = loaded.segments
         self.producers.recall = partial(earlier_batches, self.segments)
         self._bases = [segment.base_offset for segment in loaded.segments]
@@ -197,6 +190,8 @@ class Log:
                 self._assign_epoch(header)
             if header.producer_id >= 0:
                 self._record_producer(batches, position, header, now_ms)
+        if self.key_index is not None:
+            self.key_index.record_append(batches, headers)
         self.log_end_offset = last_offset + 1
 
     def _assign_epoch(self, header: BatchHeader) -> None:
@@ -392,8 +387,7 @@ class Log:
             # A tiered log keeps its start. The follower then finds the local tail of the leader again.
             self.truncate_fully_and_start_at(min(offset, self.log_start_offset), now_ms)
             return
-        self.abort_cleaning()
-        self.truncations += 1
+        self._begin_truncation(offset)
         with self._flush_lock:
             self._lower_recovery_point(offset)
             kept = bisect_right(self._bases, offset)
@@ -412,8 +406,7 @@ class Log:
     def truncate_fully_and_start_at(self, offset: int, now_ms: int = 0, history: RemoteHistory | None = None) -> None:
         """Delete all records, and let the log end at ``offset``. It begins there too, unless it has a ``history`` in
         remote storage. Raises ``OSError``."""
-        self.abort_cleaning()
-        self.truncations += 1
+        self._begin_truncation(0)
         with self._flush_lock:
             # Not only to ``offset``: after a crash in the next steps, the log may have no segment at all.
             self._lower_recovery_point(0)
@@ -444,6 +437,12 @@ class Log:
             self.log_end_offset = offset
             self._note_unsynced(self.directory)
 
+    def _begin_truncation(self, offset: int) -> None:
+        self.abort_cleaning()
+        self.truncations += 1
+        if self.key_index is not None:
+            self.key_index.drop(offset, self.log_end_offset)
+
     def _lower_recovery_point(self, offset: int) -> None:
         if self.recovery_point > offset:
             self.recovery_point = offset
@@ -468,6 +467,8 @@ class Log:
             )
         if offset > self.log_start_offset:
             self.log_start_offset = offset
+            if self.key_index is not None:
+                self.key_index.record_start_advanced()
             if self.on_start_advanced is not None:
                 self.on_start_advanced()
             try:
@@ -520,6 +521,8 @@ class Log:
         cleaned.rename("")
         self.segments[slot:end] = [cleaned]
         self._bases[slot:end] = [cleaned.base_offset]
+        if self.key_index is not None:
+            self.key_index.record_swap(cleaned)
 
     def abort_cleaning(self) -> None:
         """Abort the present cleaning, if there is one: its result will not replace any segment."""
@@ -672,6 +675,8 @@ class Log:
                 if self.disk.exists(path):
                     self._note_unsynced(path)
             self.flush()
+            if self.key_index is not None:
+                self.key_index.save()
         self.release()
 
     def release(self) -> None:
@@ -679,6 +684,8 @@ class Log:
         self._released = True
         # This ends a reference cycle: the memory of a deleted log comes back at once.
         self.epochs.on_written = None
+        if self.key_index is not None:
+            self.key_index.close()
         self.abort_cleaning()
         for segment in self.segments:
             segment.close()

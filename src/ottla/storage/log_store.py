@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random, SystemRandom
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
 from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
@@ -41,9 +41,13 @@ from ottla.storage.file_names import (
 from ottla.storage.log import Log
 from ottla.wire.errors import KafkaError
 
+if TYPE_CHECKING:
+    from ottla.storage.keys.scheduler import KeyIndexes
+
 _log = get_logger("ottla.storage.store")
 
 FILE_DELETE_DELAY_MS_DEFAULT: Final = 60_000
+KEY_INDEX_BUFFER_BYTES_DEFAULT: Final = 32 << 20
 SERIAL_CLOSES_MAX: Final = 256
 """A clean close syncs several files of each log. More logs than this are closed in threads, so that the file system can
 commit their syncs together."""
@@ -100,6 +104,10 @@ class LogStore:
         """Called when a segment was sealed, to flush the log soon (``GroupCommit.flush_soon``)."""
         self.on_created: Callable[[Log], None] | None = None
         """Called when a partition was created, because its file names are not durable yet."""
+        self.key_index_buffer_bytes = KEY_INDEX_BUFFER_BYTES_DEFAULT
+        self.key_indexes: KeyIndexes | None = None
+        """Exists from the moment when the first log has a key index."""
+        self.on_first_key_index: Callable[[KeyIndexes], None] | None = None
 
     @classmethod
     def open(
@@ -160,6 +168,8 @@ class LogStore:
                 self.fail_directory(directory.path, error)
         for path, failure in self.future_logs.cut_back(now_ms).items():
             self.fail_directory(path, failure)
+        for log in self.logs.values():
+            self.update_key_index(log)
 
     def _load_directory(self, directory: LogDirectory, config_of: Callable[[str], LogConfig], now_ms: int) -> None:
         partition_paths: list[tuple[str, TopicPartition]] = []
@@ -339,6 +349,7 @@ class LogStore:
         log.note_created(os.path.join(path, PARTITION_METADATA))
         log.events = self
         self.logs[topic_partition] = log
+        self.update_key_index(log)
         if self.on_created is not None:
             self.on_created(log)
         return log
@@ -367,6 +378,26 @@ class LogStore:
             return candidates[0]
         counts = Counter(log.log_directory for log in self.logs.values())
         return min(candidates, key=lambda directory: counts[directory.path])
+
+    def update_key_index(self, log: Log) -> None:
+        """Open the key index of a serving log, or delete it, as the log's configuration says."""
+        if log.failure is not None:
+            return
+        if log.config.key_index and log.key_index is None:
+            log.key_index = self._require_key_indexes().open(log)
+        elif not log.config.key_index and log.key_index is not None:
+            log.key_index.drop(0, log.log_end_offset)
+            log.key_index.close()
+            log.key_index = None
+
+    def _require_key_indexes(self) -> "KeyIndexes":
+        if self.key_indexes is None:
+            from ottla.storage.keys.scheduler import KeyIndexes  # noqa: PLC0415 - only for topics with a key index
+
+            self.key_indexes = KeyIndexes(self.disk, self.key_index_buffer_bytes)
+            if self.on_first_key_index is not None:
+                self.on_first_key_index(self.key_indexes)
+        return self.key_indexes
 
     def delete(self, topic_partition: TopicPartition, *, now_ms: int) -> bool:
         """Delete one log as ``delete_all`` does; return False if there is none."""
@@ -509,6 +540,8 @@ class LogStore:
         for log in self._held.logs_in(directory):
             log.failure = log.failure or error
             log.abort_cleaning()
+            if log.key_index is not None:
+                log.key_index.close()
             self.offline_logs[log.topic_partition] = reason
         for future in self._held.future_logs_in(directory):
             future.failure = future.failure or error

@@ -5,7 +5,8 @@ from types import SimpleNamespace
 from msgspec.structs import replace
 
 from ottla.model import TopicPartition
-from ottla.storage.log import Cleaning, Log
+from ottla.storage.compaction.cleanable_range import Cleaning
+from ottla.storage.log import Log
 from ottla.storage.retention import expired_segments
 
 

@@ -7,6 +7,8 @@ end retention, which makes room. Blocking work is done in threads.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -19,6 +21,9 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.storage.log import Log
 from ottla.storage.log_store import LogStore
 from ottla.wire.errors import KafkaError
+
+if TYPE_CHECKING:
+    from ottla.storage.keys.scheduler import KeyIndexes
 
 log = get_logger(__name__)
 
@@ -60,6 +65,10 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
             duties.append(("flushes", config.flush_scheduler_interval_ms, self.flush))
         for name, interval_ms, duty in duties:
             supervisor.spawn(repeat(name, interval_ms, duty), name=f"housekeeping: {name}")
+        if self.store.key_indexes is None:
+            self.store.on_first_key_index = partial(_start_key_indexer, supervisor)
+        else:
+            _start_key_indexer(supervisor, self.store.key_indexes)
 
     async def checkpoint_recovery_points(self) -> None:
         self._give_up(await asyncio.to_thread(self.store.checkpoint_recovery_points))
@@ -120,6 +129,12 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
 
     async def drop_overdue(self) -> None:
         self.close_overdue()
+
+
+def _start_key_indexer(supervisor: Supervisor, indexes: "KeyIndexes") -> None:
+    from ottla.broker.logs.key_indexer import start_key_indexer  # noqa: PLC0415 - only for topics with a key index
+
+    start_key_indexer(indexes, supervisor)
 
 
 async def repeat(name: str, interval_ms: int, duty: Callable[[], Awaitable[None]]) -> None:

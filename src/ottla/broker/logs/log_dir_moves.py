@@ -36,6 +36,7 @@ PACE_SECONDS: Final = 0.2
 UNTHROTTLED: Final = 2**63 - 1
 LAST_CHUNK_BYTES: Final = 64 * 1024
 """The last step on the event loop copies at most this much."""
+INDEX_ROUNDS: Final = 3
 CATCH_UP_ROUNDS_MAX: Final = 1000
 """If appends are faster than the copy, the thread tries this many rounds before the event loop copies the rest."""
 
@@ -172,6 +173,8 @@ class ReplicaMoves:
 
     async def _move(self, move: "_Move") -> None:
         await self._copy_to(move, CHUNK_BYTES)
+        if move.source.config.key_index:
+            await self._index_keys(move)
         await asyncio.to_thread(move.future.flush)
         self._check(move)
         await asyncio.to_thread(self._store.future_logs.move_in, move.future)
@@ -182,6 +185,14 @@ class ReplicaMoves:
             if not move.must_start_over and move.lag <= LAST_CHUNK_BYTES:
                 break
         self._finish(move)
+
+    async def _index_keys(self, move: "_Move") -> None:
+        """Index the copy, then the records that arrived meanwhile. The few after them are indexed when it serves."""
+        from ottla.broker.logs.key_indexer import index_future_log  # noqa: PLC0415 - only for topics with a key index
+
+        for _ in range(INDEX_ROUNDS):
+            await index_future_log(move.future, lambda: self._check(move))
+            await self._copy_to(move, CHUNK_BYTES)
 
     async def _copy_to(self, move: "_Move", bytes_max: int) -> None:
         """Copy until the end of the log is reached."""
@@ -234,6 +245,7 @@ class ReplicaMoves:
         if future.recovery_point < future.log_end_offset:
             future.flush()
         self._store.future_logs.replace(future, now_ms=now_ms)
+        self._store.update_key_index(future)
         partition.replace_log(future)
         self._report(partition.topic_id, partition.topic_partition.partition, self._store.directory_id(future))
 

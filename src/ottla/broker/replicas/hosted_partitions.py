@@ -302,6 +302,7 @@ class Partitions:
         config = self._log_config(key.topic)
         found = self._store.create(key, topic_id, config, now_ms=self._clock.now_ms(), directory_id=assigned)
         found.config = config  # It may have changed since the log was loaded.
+        self._store.update_key_index(found)
         return Partition(
             topic_partition=key,
             topic_id=topic_id,
@@ -363,6 +364,7 @@ class Partitions:
             topic = partition.topic_partition.topic
             if brokers_changed or topic in topics:
                 partition.set_config(self._log_config(topic))
+                self._store.update_key_index(partition.log)
                 if partition.awaits_remote_log and not partition.log.config.remote_storage_enable:
                     partition.begin_leading(self._clock.now_ms())
 

@@ -27,6 +27,9 @@ ottla.flush | string | auto | high | read-only | one auto always never | active
 ottla.growing.topics | list | _schemas,connect-configs,connect-offsets,connect-status,_confluent-ksql-*,*-changelog,*-repartition | medium | read-only | any | active
     Topics whose replication factor grows when brokers join, up to 3 or a lower default.replication.factor; * is a
     wildcard. Topics created with an explicit replication factor, or with their own min.insync.replicas, are excluded.
+ottla.key.index.buffer.bytes | long | 33554432 | medium | read-only | 0.. | active
+    Memory for the newest entries of all key indexes (ottla.key.index) together, at 88 bytes per record. At the limit,
+    the partition with the most entries writes them to disk.
 ottla.max.queued.bytes | int | 8388608 | medium | read-only | 65536.. | active
     Maximum bytes of queued requests and responses per connection before reading pauses.
 ottla.max.unauthenticated.connections | int | 400 | medium | read-only | 1.. | active

@@ -33,8 +33,10 @@ from ottla.storage.disk import Disk
 from ottla.storage.errors import CorruptLogError
 from ottla.storage.file_names import (
     CLEANED_SUFFIX,
+    KEY_INDEX_SUFFIX,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
+    STAGED_SUFFIX,
     TIME_INDEX_SUFFIX,
     segment_file,
 )
@@ -109,7 +111,7 @@ class CleaningPass:
     def drop_leftovers(self) -> None:
         """Remove the files of an earlier cleaning that was aborted. Recovery would conclude that no swap had begun."""
         for entry in self._disk.entries(self.job.directory):
-            if entry.name.endswith(CLEANED_SUFFIX):
+            if entry.name.endswith(CLEANED_SUFFIX) or KEY_INDEX_SUFFIX + STAGED_SUFFIX in entry.name:
                 self._disk.unlink_if_exists(os.path.join(self.job.directory, entry.name))
 
     def _map_segment(self, base: int, size: int, transactions: CleanedTransactions) -> bool:
@@ -186,6 +188,8 @@ class CleaningPass:
             cleaned.txn_index.append(aborted)
         self._transactions.retained.clear()
         cleaned.seal()
+        if self.job.key_index:
+            self._index_keys(cleaned, group[-1].base_offset)
         for path in cleaned.paths:
             self._disk.sync_path(path)
         source = os.path.join(self.job.directory, segment_file(group[-1].base_offset, LOG_SUFFIX))
@@ -200,6 +204,12 @@ class CleaningPass:
             records_read=cleaner.records_read - read,
             records_kept=cleaner.records_kept - kept,
         )
+
+    def _index_keys(self, cleaned: Segment, last_replaced: int) -> None:
+        from ottla.storage.keys.staging import stage_runs  # noqa: PLC0415 - only for topics with a key index
+
+        end_offset = next((base for base, _ in self.job.segments if base > last_replaced), self.job.upper_offset)
+        stage_runs(self._disk, cleaned, end_offset, on_step=lambda: self._moved(0))
 
     def _batches(self, base: int, size: int) -> Iterator[tuple[BatchHeader, memoryview]]:
         """Yield each batch of a segment, after checking its header and checksum."""

@@ -36,6 +36,7 @@ class CleaningJob(Struct, frozen=True, kw_only=True):
     io_bytes: int
     decompressed_bytes_max: int
     under_replicated: bool = False
+    key_index: bool = False
 
 
 class CleanedSegment(Struct, frozen=True, kw_only=True):

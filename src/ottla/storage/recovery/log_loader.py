@@ -46,6 +46,7 @@ from ottla.storage.file_names import (
     LOG_SUFFIX,
     PARTITION_METADATA,
     SNAPSHOT_SUFFIX,
+    is_key_index_file,
     offset_in,
     parse_segment_file,
     segment_file,
@@ -341,6 +342,8 @@ class _Loader:
                 snapshots.append(base)
             elif suffix in INDEX_SUFFIXES and segment_file(base, LOG_SUFFIX) not in self.sizes:
                 orphans.append(name)
+            elif not self.config.key_index and is_key_index_file(name):
+                self._unlink(name)
         self.snapshots.offsets = sorted(snapshots)
         self._refuse_missing_log(orphans)
         for name in orphans:

@@ -1,0 +1,83 @@
+"""Read the records that entries point to. No record is returned unless it has the checksum in its entry."""
+
+from typing import NamedTuple
+
+from ottla.records.batch import BATCH_OVERHEAD, CODEC_MASK, MAGIC, BatchHeader, read_header, verify_crc
+from ottla.records.crc import crc32c
+from ottla.records.errors import CorruptRecord
+from ottla.records.reader import Record, read_body, read_record
+from ottla.storage.errors import CorruptLogError
+from ottla.storage.keys.entries import ENTRY
+from ottla.storage.keys.source import Source, open_segment, segment_at
+from ottla.storage.segments.file_region import FileHandle
+from ottla.storage.segments.segment import Segment
+from ottla.wire.errors import KafkaError
+
+
+class KeyedRecord(NamedTuple):
+    """A record that was found by its key."""
+
+    record: Record
+    batch: BatchHeader
+    bytes_read: int
+    """The bytes that were read or decompressed to get it."""
+
+
+class WrongEntry(Exception):
+    """The log is intact, and does not have the record that an entry describes."""
+
+
+class HitReader:
+    """Reads the records of one lookup. Consecutive records of a compressed batch share one decompression."""
+
+    def __init__(self, log: Source) -> None:
+        self._log = log
+        self._segment: Segment | None = None
+        self._file: FileHandle
+        self._decompressed: BatchHeader | None = None
+        self._body = b""
+
+    def read(self, entry: bytes) -> KeyedRecord:
+        """Return the record of an entry. Raises ``WrongEntry``, ``OSError``, and ``KafkaError`` for a damaged log."""
+        _, offset, position, start, size, checksum = ENTRY.unpack(entry)
+        disk = self._log.disk
+        segment = segment_at(self._log, offset)
+        if segment is not self._segment:
+            self._file = open_segment(disk, segment)
+            self._segment = segment
+        header_bytes = disk.read(self._file.fd, BATCH_OVERHEAD, position)
+        bytes_read = size
+        try:
+            header = read_header(header_bytes)
+            if header.attributes & CODEC_MASK:
+                bytes_read += self._decompress(segment, position, header)
+                data = self._body[start : start + size]
+            else:
+                data = disk.read(self._file.fd, size, position + BATCH_OVERHEAD + start)
+        except KafkaError as error:
+            raise _diagnose(segment, offset) from error
+        if crc32c(data, crc32c(header_bytes)) != checksum:
+            raise _diagnose(segment, offset)
+        return KeyedRecord(read_record(header, data), header, bytes_read)
+
+    def _decompress(self, segment: Segment, position: int, header: BatchHeader) -> int:
+        """Decompress a batch, unless it is the previous one. Return the number of bytes that this produced."""
+        if header == self._decompressed:
+            return 0
+        if header.magic != MAGIC or not BATCH_OVERHEAD <= header.size <= segment.size - position:
+            raise CorruptRecord(f"no batch begins at position {position}")
+        self._body = read_body(self._log.disk.read(self._file.fd, header.size, position), header)
+        self._decompressed = header
+        return len(self._body)
+
+
+def _diagnose(segment: Segment, offset: int) -> Exception:
+    """Return the error for a record that differs from its entry. A damaged record fails only its own key."""
+    location = segment.locate(offset)
+    if location is not None:
+        batch = segment.read(location.position, location.size)
+        try:
+            verify_crc(batch, 0, read_header(batch))
+        except CorruptRecord as error:
+            return CorruptLogError(segment.log_path, location.position, error.message or "checksum")
+    return WrongEntry(f"the entry of offset {offset} does not match {segment.log_path}")

@@ -1,0 +1,213 @@
+"""A run: an immutable file with the sorted entries of a range of offsets, named ``<start>.<end>.keys``.
+
+The file has the size and checksum of its header, the header (MessagePack), and blocks of entries. Each block ends with
+a checksum that also depends on the header and on the block's number. Runs are never synced: every read verifies its
+block, and a run that a power cut has damaged is rebuilt. A run keeps neither entries in memory nor its file open.
+"""
+
+import os
+import struct
+from collections.abc import Iterator
+from typing import Final, Literal, Self
+
+from msgspec import DecodeError, Struct, msgpack
+
+from ottla.records.crc import crc32c
+from ottla.storage.disk import Disk
+from ottla.storage.errors import SHORTAGES
+from ottla.storage.file_names import KEY_INDEX_SUFFIX, segment_file
+from ottla.storage.keys.entries import ENTRY_BYTES, HASH_BYTES, position_of, split
+from ottla.storage.keys.source import Anchor
+
+BLOCK_ENTRIES: Final = 128
+CHECKSUM_BYTES: Final = 4
+INTERPOLATIONS_MAX: Final = 4
+"""A search then continues by bisection, because keys with many records make the hashes uneven."""
+_PREFIX: Final = struct.Struct(">II")
+
+
+class RunHeader(Struct, frozen=True, kw_only=True):
+    """A run has ``count`` entries, for the batches whose last offset is in ``[start, end)``."""
+
+    version: Literal[1] = 1
+    start: int
+    end: int
+    count: int
+    anchors: tuple[Anchor, ...]
+
+    def file_name(self) -> str:
+        return segment_file(self.start, f".{self.end}{KEY_INDEX_SUFFIX}")
+
+
+class DamagedRun(Exception):
+    """A run's file is missing, unreadable or not as it was written."""
+
+    def __init__(self, path: str, reason: str) -> None:
+        super().__init__(f"{path}: {reason}")
+        self.path = path
+
+
+class Run:
+    """Reads one file. Methods raise ``DamagedRun``, and ``OSError`` if descriptors or memory are short."""
+
+    __slots__ = ("_disk", "_first_block_position", "_header_checksum", "count", "end", "header", "path", "start")
+
+    def __init__(self, disk: Disk, path: str, header: RunHeader) -> None:
+        self.path = path
+        self.header = header
+        self.start = header.start
+        self.end = header.end
+        self.count = header.count
+        self._disk = disk
+        encoded = msgpack.encode(header)
+        self._header_checksum = crc32c(encoded)
+        self._first_block_position = _PREFIX.size + len(encoded)
+
+    @classmethod
+    def open(cls, disk: Disk, path: str, size: int) -> Self:
+        """Read the header of a file of ``size`` bytes."""
+        header_size, checksum = _PREFIX.unpack(_read(disk, path, _PREFIX.size, 0))
+        encoded = _read(disk, path, min(header_size, size), _PREFIX.size)
+        if crc32c(encoded) != checksum:
+            raise DamagedRun(path, "the header has a wrong checksum")
+        try:
+            run = cls(disk, path, msgpack.decode(encoded, type=RunHeader))
+        except DecodeError as error:
+            raise DamagedRun(path, f"unknown header: {error}") from error
+        if size != run.size or not os.path.basename(path).startswith(run.header.file_name()):
+            raise DamagedRun(path, "the header does not match the size or the name")
+        return run
+
+    @property
+    def block_count(self) -> int:
+        return (self.count + BLOCK_ENTRIES - 1) // BLOCK_ENTRIES
+
+    @property
+    def size(self) -> int:
+        return self._first_block_position + self.count * ENTRY_BYTES + self.block_count * CHECKSUM_BYTES
+
+    def between(self, low: bytes, high: bytes, *, reverse: bool) -> Iterator[bytes]:
+        """Yield the entries between two bounds of one key. Blocks are read as they are needed."""
+        if not self.count:
+            return
+        number, block = self._search(high if reverse else low)
+        while True:
+            if low[:HASH_BYTES] in block:
+                entries = split(block[position_of(block, low) : position_of(block, high)])
+                yield from reversed(entries) if reverse else entries
+            if reverse and number > 0 and block[:ENTRY_BYTES] > low:
+                number -= 1
+            elif not reverse and number + 1 < self.block_count and block[-ENTRY_BYTES:] < high:
+                number += 1
+            else:
+                return
+            block = self.read_block(number)
+
+    def _search(self, target: bytes) -> tuple[int, bytes]:
+        """Return the number and entries of the block in which ``target`` would be, or at whose edge."""
+        first = 0
+        last = self.block_count - 1
+        lowest_hash = 0
+        highest_hash = 1 << 8 * HASH_BYTES
+        target_hash = _hash_of(target)
+        reads = 0
+        while True:
+            if reads < INTERPOLATIONS_MAX:
+                number = first + (last - first + 1) * (target_hash - lowest_hash) // (highest_hash - lowest_hash + 1)
+            else:
+                number = (first + last) // 2
+            block = self.read_block(number)
+            reads += 1
+            if number > first and target < block[:ENTRY_BYTES]:
+                last = number - 1
+                highest_hash = _hash_of(block)
+            elif number < last and target > block[-ENTRY_BYTES:]:
+                first = number + 1
+                lowest_hash = _hash_of(block[-ENTRY_BYTES:])
+            else:
+                return number, block
+
+    def read(self, first: int, count: int) -> bytes:
+        """Return joined entries from number ``first`` on: at least ``count``, unless the run ends before."""
+        last = min(first + count, self.count) - 1
+        blocks = map(self.read_block, range(first // BLOCK_ENTRIES, last // BLOCK_ENTRIES + 1))
+        return b"".join(blocks)[first % BLOCK_ENTRIES * ENTRY_BYTES :]
+
+    def read_block(self, number: int) -> bytes:
+        size = min(BLOCK_ENTRIES, self.count - number * BLOCK_ENTRIES) * ENTRY_BYTES
+        data = _read(self._disk, self.path, size + CHECKSUM_BYTES, self.block_position(number))
+        block = data[:size]
+        if data[size:] != self.block_checksum(number, block):
+            raise DamagedRun(self.path, f"block {number} has a wrong checksum")
+        return block
+
+    def block_position(self, number: int) -> int:
+        return self._first_block_position + number * (BLOCK_ENTRIES * ENTRY_BYTES + CHECKSUM_BYTES)
+
+    def block_checksum(self, number: int, block: bytes) -> bytes:
+        return crc32c(block, self._header_checksum ^ number).to_bytes(CHECKSUM_BYTES)
+
+
+class RunWriter:
+    """Writes a run under a temporary name. Methods raise ``OSError``; then remove ``temporary_path``."""
+
+    def __init__(self, disk: Disk, path: str, header: RunHeader) -> None:
+        self.run = Run(disk, path, header)
+        self.temporary_path = path + ".tmp"
+        self._disk = disk
+        self._blocks_written = 0
+        self._unwritten = b""
+
+    def write(self, entries: list[bytes]) -> None:
+        """Append sorted entries."""
+        data = self._unwritten + b"".join(entries)
+        whole = len(data) - len(data) % (BLOCK_ENTRIES * ENTRY_BYTES)
+        self._write_blocks(data[:whole])
+        self._unwritten = data[whole:]
+
+    def finish(self) -> Run:
+        """Write the last block and the header, and give the file its name."""
+        assert self._blocks_written * BLOCK_ENTRIES + len(self._unwritten) // ENTRY_BYTES == self.run.count
+        self._write_blocks(self._unwritten)
+        header = msgpack.encode(self.run.header)
+        self._write(_PREFIX.pack(len(header), crc32c(header)) + header, 0)
+        self._disk.rename(self.temporary_path, self.run.path)
+        return self.run
+
+    def _write_blocks(self, data: bytes) -> None:
+        position = self.run.block_position(self._blocks_written)
+        block_bytes = BLOCK_ENTRIES * ENTRY_BYTES
+        pieces: list[bytes] = []
+        for start in range(0, len(data), block_bytes):
+            block = data[start : start + block_bytes]
+            pieces += (block, self.run.block_checksum(self._blocks_written, block))
+            self._blocks_written += 1
+        if pieces:
+            self._write(b"".join(pieces), position)
+
+    def _write(self, data: bytes, position: int) -> None:
+        fd = self._disk.open(self.temporary_path, create=True)
+        try:
+            self._disk.write(fd, data, position)
+        finally:
+            self._disk.close(fd)
+
+
+def _hash_of(entry: bytes) -> int:
+    return int.from_bytes(entry[:HASH_BYTES])
+
+
+def _read(disk: Disk, path: str, size: int, position: int) -> bytes:
+    try:
+        fd = disk.open(path, writable=False)
+        try:
+            data = disk.read(fd, size, position)
+        finally:
+            disk.close(fd)
+    except OSError as error:
+        if error.errno in SHORTAGES:
+            raise
+        raise DamagedRun(path, error.strerror or str(error)) from error
+    if len(data) < size:
+        raise DamagedRun(path, "the file is too short")
+    return data
