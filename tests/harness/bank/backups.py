@@ -13,6 +13,7 @@ from harness.bank.diary import now_ms
 from harness.clusters import ottla, ottla_command
 from harness.processes import end, spawn
 from harness.s3_server import ACCESS_KEY, BUCKET, SECRET_KEY
+from ottla.cli.errors.messages import UNREACHABLE
 
 HANG_SECONDS: Final = 180.0
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
@@ -34,9 +35,15 @@ class Backups:
         self._rng = Random(seed)
         self._process: subprocess.Popen[bytes] | None = None
         self._started_ms = 0
+        self._log_bytes_at_start = 0
+        self._has_met_outage = False
+
+    def note_outage(self) -> None:
+        """Note that a broker was killed during the present `create`."""
+        self._has_met_outage = True
 
     def keep_running(self) -> None:
-        """Start a `create` if none is running. None may fail: the brokers and the bucket always come back."""
+        """Start a `create` if none is running. None may fail once connected: brokers and bucket always come back."""
         if self._process is not None and self._process.poll() is None:
             return
         self._finish_single_run()
@@ -49,6 +56,8 @@ class Backups:
             command += ["--follow", "--interval", self._rng.choice(("1s", "3s"))]
         self.counts["runs with --follow" if follows else "single runs"] += 1
         self._started_ms = now_ms()
+        self._log_bytes_at_start = self._log.stat().st_size if self._log.exists() else 0
+        self._has_met_outage = False
         # Its output is not read, so a pipe would fill up.
         self._process = spawn(["sh", "-c", 'exec "$@" >&2', "sh", *command], stderr=self._log)
 
@@ -63,7 +72,7 @@ class Backups:
         if self._process is not None:
             status = end(self._process, signal.SIGKILL)
             self._process = None
-            assert status in (0, -signal.SIGKILL), self._log.read_text()[-3000:]
+            assert status in (0, -signal.SIGKILL) or self._began_in_outage(status), self._log.read_text()[-3000:]
 
     def moments(self) -> list[int]:
         """Return the moments of the restore points, oldest first."""
@@ -87,8 +96,16 @@ class Backups:
         if self._process is not None:
             status = end(self._process)
             self._process = None
+            if self._began_in_outage(status):
+                self.counts["runs that found no broker"] += 1
+                return
             assert status == 0, self._log.read_text()[-3000:]
             self.covered_ms = self._started_ms
+
+    def _began_in_outage(self, status: int) -> bool:
+        """Return True if the last `create` failed as every command does that finds no broker at its start."""
+        output = self._log.read_bytes()[self._log_bytes_at_start :]
+        return self._has_met_outage and status == UNREACHABLE and output.startswith(b"error: the cluster is not")
 
     def _run(self, command: str, *options: str) -> bytes:
         done = ottla("backup", command, *self._location, *options, seconds=HANG_SECONDS)

@@ -158,6 +158,7 @@ class _Run:
                 node = self._rng.choice(self._source.nodes)
                 self._say(f"kill {number}: {node.data.name}")
                 node.kill()
+                self._backups.note_outage()
                 time.sleep(self._rng.uniform(0.0, 2.0))
                 node.start()
 
