@@ -21,12 +21,19 @@ from blocking_producer import PRODUCER
 ROOT = Path(__file__).resolve().parent.parent
 CLIENT = ROOT / "src" / "ottla" / "client"
 TARGET = CLIENT / "sync"
-CLASSES = {"Producer": "_producer", "Consumer": "_consumer", "ShareConsumer": "_share", "Admin": "_admin"}
+CLASSES = {
+    "Producer": "_producer",
+    "Consumer": "_consumer",
+    "ShareConsumer": "_share",
+    "Admin": "_admin",
+    "EventStore": "_history",
+}
 SOURCES = {
     "_producer": "_producer.producer",
     "_consumer": "_consumer.consumer",
     "_share": "_share.consumer",
     "_admin": "_admin.admin",
+    "_history": "_history.event_store",
 }
 """For each generated module, its asynchronous original below ``ottla.client``."""
 RENAMED = {"__aenter__": "__enter__", "__aexit__": "__exit__"}
@@ -36,6 +43,7 @@ OVERRIDES: dict[str, dict[str, str]] = {
     "Consumer": CONSUMER,
     "ShareConsumer": SHARE_CONSUMER,
     "Admin": {},
+    "EventStore": {},
 }
 
 
@@ -86,6 +94,8 @@ _COMPANIONS = {
     "Consumer": ["SELF._records = RecordCalls(SELF._portal, SELF._client)"],
 }
 """The attributes of a blocking client besides its portal and the asynchronous client."""
+_ANNOTATIONS = {"EventStore": ": AsynchronousEventStore[EventT]"}
+"""The type of the asynchronous client, where it cannot be inferred."""
 _SPECIAL = ("__init__", "__aenter__", "__aexit__", "__aiter__")
 
 
@@ -102,7 +112,7 @@ def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
         made = f"{node.name}({_parameters(node)}) -> None"
         lines = [
             f'self._portal = Portal("ottla {owner.lower()}")',
-            f"self._client = Asynchronous{owner}(**given(locals()))",
+            f"self._client{_ANNOTATIONS.get(owner, '')} = Asynchronous{owner}(**given(locals()))",
         ]
         lines += [line.replace("SELF", "self") for line in _COMPANIONS.get(owner, ())]
         return f"def {made}:\n" + _indent("\n".join(lines))

@@ -217,7 +217,7 @@ def test_errors_that_are_known_at_once(bootstrap: str, make_topic: MakeTopic, ru
             assert [(await producer.send(topic, b"y")).offset for _ in range(3)] == [0, 1, 2]
         with pytest.raises(RuntimeError, match="closed"):
             await producer.send(topic, b"x")
-        with pytest.raises(RuntimeError, match="async with"):
+        with pytest.raises(RuntimeError, match="enter its `with` block"):
             await Producer(bootstrap).send(topic, b"x")
 
     run(main())

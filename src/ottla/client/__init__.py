@@ -41,16 +41,22 @@ if TYPE_CHECKING:
     from ottla.client._errors import (
         AuthenticationError,
         AuthorizationError,
+        BatchRejectedError,
         BufferExhaustedError,
         ClientClosedError,
         ConfigError,
+        ConflictError,
         ErrorCode,
         FencedError,
+        IncompleteHistoryError,
         InvalidRecordError,
         KafkaError,
         KafkaTimeoutError,
+        OutcomeUnknownError,
         RecordTooLargeError,
+        RejectedRecord,
         RetriableError,
+        TopicRecreatedError,
         TransactionAbortedError,
         UnknownTopicError,
         UnsupportedError,
@@ -58,7 +64,10 @@ if TYPE_CHECKING:
     from ottla.client._group.assignment import RebalanceListener
     from ottla.client._group.assignors import Assignor, GroupMember, UserData
     from ottla.client._group.commits import ConsumerGroupMetadata
+    from ottla.client._history.event_store import EventStore, History
+    from ottla.client._history.reader import KeyPage
     from ottla.client._producer.accumulator import Delivery, Receipt, RecordMetadata
+    from ottla.client._producer.conditions import EXPECTED_OFFSET
     from ottla.client._producer.partitioner import Partitioner, PartitionFunction
     from ottla.client._producer.producer import Producer
     from ottla.client._producer.record import ProducerInterceptor, ProducerRecord
@@ -71,6 +80,7 @@ if TYPE_CHECKING:
     from ottla.net.peer import PeerLost, PeerTimeout
 
 __all__ = [
+    "EXPECTED_OFFSET",
     "AcknowledgementError",
     "Acl",
     "AclFilter",
@@ -78,6 +88,7 @@ __all__ = [
     "Assignor",
     "AuthenticationError",
     "AuthorizationError",
+    "BatchRejectedError",
     "BrokerAddress",
     "BrokerDescription",
     "BufferExhaustedError",
@@ -89,6 +100,7 @@ __all__ = [
     "ConfigError",
     "ConfigResource",
     "ConfigValue",
+    "ConflictError",
     "Consumer",
     "ConsumerGroupMetadata",
     "ConsumerInterceptor",
@@ -97,21 +109,26 @@ __all__ = [
     "Delivery",
     "DeserializationError",
     "ErrorCode",
+    "EventStore",
     "FeatureDescription",
     "FencedError",
     "GroupDescription",
     "GroupListing",
     "GroupMember",
     "GroupMetadata",
+    "History",
+    "IncompleteHistoryError",
     "InvalidRecordError",
     "KafkaError",
     "KafkaTimeoutError",
+    "KeyPage",
     "ListedOffset",
     "LogDirDescription",
     "MemberDescription",
     "NewTopic",
     "OAuthBearer",
     "OffsetAndMetadata",
+    "OutcomeUnknownError",
     "PartitionFunction",
     "PartitionMetadata",
     "Partitioner",
@@ -130,6 +147,7 @@ __all__ = [
     "RecordMetadata",
     "RecordTooLargeError",
     "RejectRecord",
+    "RejectedRecord",
     "RetriableError",
     "SchemaUnavailableError",
     "ScramCredential",
@@ -141,6 +159,7 @@ __all__ = [
     "Tls",
     "TopicMetadata",
     "TopicPartition",
+    "TopicRecreatedError",
     "TransactionAbortedError",
     "TransactionDescription",
     "TransactionListing",
@@ -206,7 +225,16 @@ _MODULES: Final = {
     "ottla.client._group.assignors": ("Assignor", "GroupMember", "UserData"),
     "ottla.client._group.commits": ("ConsumerGroupMetadata",),
     "ottla.client._group.assignment": ("RebalanceListener",),
+    "ottla.client._history.event_store": ("EventStore", "History"),
+    "ottla.client._history.reader": ("KeyPage",),
+    "ottla.client._producer.conditions": ("EXPECTED_OFFSET",),
     "ottla.client._errors": (
+        "BatchRejectedError",
+        "ConflictError",
+        "IncompleteHistoryError",
+        "OutcomeUnknownError",
+        "RejectedRecord",
+        "TopicRecreatedError",
         "AuthenticationError",
         "AuthorizationError",
         "BufferExhaustedError",

@@ -7,23 +7,31 @@ as a full buffer or a deadline, have no code in Kafka and use the most similar o
 
 from typing import Final
 
+from msgspec import Struct
+
 from ottla.settings.errors import ConfigError
 from ottla.wire.errors import ErrorCode, KafkaError
 
 __all__ = [
     "AuthenticationError",
     "AuthorizationError",
+    "BatchRejectedError",
     "BufferExhaustedError",
     "ClientClosedError",
     "ClusterUnreachable",
     "ConfigError",
+    "ConflictError",
     "ErrorCode",
     "FencedError",
+    "IncompleteHistoryError",
     "InvalidRecordError",
     "KafkaError",
     "KafkaTimeoutError",
+    "OutcomeUnknownError",
     "RecordTooLargeError",
+    "RejectedRecord",
     "RetriableError",
+    "TopicRecreatedError",
     "TransactionAbortedError",
     "UnknownTopicError",
     "UnsupportedError",
@@ -85,8 +93,58 @@ class RecordTooLargeError(KafkaError):
     """A record, or a batch of records, is larger than the client or the topic allows."""
 
 
+class RejectedRecord(Struct, frozen=True, kw_only=True):
+    """A serialized record because of which the broker rejected a batch."""
+
+    key: bytes | None
+    value: bytes | None
+    reason: str
+
+
 class InvalidRecordError(KafkaError):
-    """The broker rejects the record: it has no key on a compacted topic, or its timestamp is out of bounds."""
+    """The broker rejects the record: it fails schema validation, has no key on a compacted topic, or its timestamp is
+    out of bounds.
+    """
+
+    rejected: tuple[RejectedRecord, ...] = ()
+    """The records of the batch that the broker has named."""
+
+
+class BatchRejectedError(InvalidRecordError):
+    """The broker rejects the record's batch because of other records. This record may be sent again."""
+
+
+class ConflictError(InvalidRecordError):
+    """A conditional append was not written: the key's latest record is at offset ``actual`` (-1: there is none), and
+    that is not ``expected``, or is in another producer's open transaction. ``key`` is serialized.
+    """
+
+    def __init__(
+        self, code: ErrorCode, message: str | None = None, *, key: bytes = b"", expected: int = -1, actual: int = -1
+    ) -> None:
+        super().__init__(code, message)
+        self.key = key
+        self.expected = expected
+        self.actual = actual
+
+
+class OutcomeUnknownError(KafkaError):
+    """A conditional append may have been written, or may still be. ``__cause__`` is the error that ended the retries.
+
+    It is not retriable: a repetition would get a conflict with the first attempt, if that was written.
+    """
+
+    retriable = False
+
+
+class IncompleteHistoryError(KafkaError):
+    """The records that can be read may not be the whole history of the key, or have no single order."""
+
+
+class TopicRecreatedError(KafkaError):
+    """The topic was deleted and created again, so offsets from before refer to other records."""
+
+    retriable = False
 
 
 class UnsupportedError(KafkaError):

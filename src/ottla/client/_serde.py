@@ -9,12 +9,14 @@ if TYPE_CHECKING:
 
     KeyT = TypeVar("KeyT", default=bytes)
     ValueT = TypeVar("ValueT", default=bytes)
+    EventT = TypeVar("EventT", default=Any)
     MadeT = TypeVar("MadeT", default=Any)
     MadeT_co = TypeVar("MadeT_co", default=Any, covariant=True)
 else:
     from typing import TypeVar
 
     KeyT, ValueT, MadeT = TypeVar("KeyT"), TypeVar("ValueT"), TypeVar("MadeT")
+    EventT = TypeVar("EventT")
     MadeT_co = TypeVar("MadeT_co", covariant=True)
 
 

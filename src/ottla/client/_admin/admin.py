@@ -6,7 +6,7 @@ transactional id, the leader of a partition), the client finds it, and follows i
 return a result for each, which may be an error (``T | KafkaError``); methods for one item raise the error.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self
 
@@ -30,7 +30,9 @@ if TYPE_CHECKING:
     from ottla.client._admin.share_groups import ShareGroupOffset
     from ottla.client._admin.topics import CreatedTopic, ListedOffset, NewTopic, Reassignment
     from ottla.client._admin.transactions import ProducerState, TransactionDescription, TransactionListing
+    from ottla.client._consumer.decode import ConsumerRecord
     from ottla.client._consumer.offset_lookup import OffsetAndMetadata
+    from ottla.client._history.reader import KeyPage
     from ottla.client._security.sasl import Sasl, Tls
     from ottla.wire.tiering_status import TieringStatus
 
@@ -220,6 +222,47 @@ class Admin:
         from ottla.client._admin.topics import list_reassignments
 
         return await list_reassignments(self._cluster, places)
+
+    # ---- history by key ----------------------------------------------------------------------------------------------
+
+    async def key_history(
+        self,
+        topic: str,
+        key: bytes,
+        *,
+        partition: int | None = None,
+        from_offset: int = 0,
+        latest_only: bool = False,
+        page_bytes: int = 1_048_576,
+    ) -> "AsyncIterator[KeyPage]":
+        """Yield the committed records of a key in pages, from all partitions or from one. Tombstones are included.
+
+        Each partition gives at least one page, which also tells whether records may have been removed. Raises
+        ``UnsupportedError`` unless the topic has ``ottla.key.index=true``, and ``IncompleteHistoryError`` if records
+        are deleted between two pages.
+        """
+        from ottla.client._admin.key_history import key_reader
+
+        reader = await key_reader(
+            self._cluster,
+            topic,
+            key,
+            partition=partition,
+            from_offset=from_offset,
+            latest_only=latest_only,
+            page_bytes=page_bytes,
+        )
+        async for page in reader.pages():
+            yield page
+
+    async def latest_record(self, topic: str, key: bytes, *, partition: int | None = None) -> "ConsumerRecord | None":
+        """Return the latest committed record of a key, which may be a tombstone; None if the key has no record.
+
+        Raises as ``key_history`` does, and ``IncompleteHistoryError`` if the key is in several partitions.
+        """
+        from ottla.client._admin.key_history import only_record
+
+        return await only_record(self.key_history(topic, key, partition=partition, latest_only=True))
 
     # ---- configurations ----------------------------------------------------------------------------------------------
 

@@ -16,6 +16,8 @@ Rule = Callable[[Any], str | None]
 
 INT_MAX: Final = 2**31 - 1
 """The largest size or time that a request can contain."""
+OFFSET_MAX: Final = 2**63 - 2
+"""The largest offset of a record: the log's end after it must fit into 64 bits."""
 
 
 def check_producer_options(arguments: Mapping[str, Any]) -> None:
@@ -52,6 +54,11 @@ def check_worker_options(arguments: Mapping[str, Any]) -> None:
 
 def check_admin_options(arguments: Mapping[str, Any]) -> None:
     """Check the arguments of an ``Admin`` by name; other names are ignored. Raises ``ConfigError``."""
+    _check(arguments)
+
+
+def check_event_store_options(arguments: Mapping[str, Any]) -> None:
+    """Check the arguments of an ``EventStore`` by name; other names are ignored. Raises ``ConfigError``."""
     _check(arguments)
 
 
@@ -277,6 +284,16 @@ _RULES: Final[Mapping[str, Rule]] = {
     "key_deserializer": _or_none(_serializer),
     "value_deserializer": _or_none(_serializer),
     "client_rack": _text,
+    # History by key and event store
+    "topic": _name,
+    "from_offset": _number(0, OFFSET_MAX, whole=True),
+    "latest_only": _flag,
+    "page_bytes": _COUNT,
+    "serializer": _or_none(_serializer),
+    "deserializer": _or_none(_serializer),
+    "allow_incomplete": _flag,
+    "after": _number(-1, OFFSET_MAX, whole=True),
+    "expected": _number(-1, OFFSET_MAX, whole=True),
     # Share consumer
     "acknowledgement_mode": _one_of("implicit", "explicit"),
     "acquire_mode": _one_of("batch_optimized", "record_limit"),

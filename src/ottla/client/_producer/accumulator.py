@@ -10,6 +10,7 @@ Invariants, for each partition:
 - A batch that was given up after it was sent leaves a gap in the sequence numbers. No new batch is sent until every
   batch that was sent with the old epoch is acknowledged or has failed. A batch that the broker refuses because of the
   gap is not in the log; it gets new numbers in the next epoch.
+- A conditional batch is never split, and no other batch is in flight beside it (``conditions``).
 
 Times are seconds of the event loop's clock; the caller passes them in.
 """
@@ -103,6 +104,8 @@ class PartitionQueue:
         if not self.in_flight:
             return not self.gap or head.attempts > 0
         if len(self.in_flight) >= in_flight_max or head.attempts > 0:
+            return False
+        if head.conditional_on is not None or self.in_flight[0].conditional_on is not None:
             return False
         if self.gap or (self.unproven and self.producer[0] >= 0):
             return False
@@ -206,12 +209,13 @@ class Accumulator:
         ``producer`` is for queues without a producer id.
         """
         batch = queue.waiting.popleft()
-        if batch.size > queue.batch_bytes and batch.attempts == 0 and len(batch.values) > 1:
+        if batch.size > queue.batch_bytes and batch.attempts == 0 and batch.divisible:
             self._replace(batch, min(len(batch.values), math.ceil(batch.size / queue.batch_bytes)))
             batch = queue.waiting.popleft()
         batch.full = True
         if batch.attempts == 0 and producer[0] >= 0:
-            if queue.producer[0] != producer[0]:
+            # Another partition may have caused a new producer id. Batches with different ids could change order.
+            if queue.producer[0] != producer[0] and not queue.in_flight:
                 queue.producer, queue.next_sequence, queue.unproven = producer, 0, True
             batch.number_as(queue.producer, queue.next_sequence, transactional=transactional)
             queue.next_sequence = (queue.next_sequence + len(batch.values)) % SEQUENCE_MODULUS

@@ -5,17 +5,18 @@ batch is refused as too large, it is split, and its receipts follow their record
 """
 
 import asyncio
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from itertools import pairwise, repeat
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
-from ottla.model import TopicPartition
+from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import BATCH_OVERHEAD
 from ottla.records.builder import BatchBuilder, batch_of_one, record_size_max
 from ottla.records.compression import Codec
 from ottla.records.reader import Header
+from ottla.wire.errors import KafkaError
 
 if TYPE_CHECKING:
     from ottla.client._producer.accumulator import PartitionQueue
@@ -49,7 +50,7 @@ class Receipt(Struct, gc=False, eq=False):
         if batch.parts:
             batch = self._follow()
         if batch.error is not None:
-            raise batch.error
+            raise batch.error_of(self._index)
         return batch.metadata(self._index)
 
     def done(self) -> bool:
@@ -66,7 +67,7 @@ class Receipt(Struct, gc=False, eq=False):
         if batch.parts:
             batch = self._follow()
         if batch.error is not None:
-            raise batch.error
+            raise batch.error_of(self._index)
         return batch.metadata(self._index)
 
     def exception(self) -> Exception | None:
@@ -78,14 +79,14 @@ class Receipt(Struct, gc=False, eq=False):
             raise asyncio.InvalidStateError("the record is still in flight")
         if batch.parts:
             batch = self._follow()
-        return batch.error
+        return None if batch.error is None else batch.error_of(self._index)
 
     def count_in(self, delivery: "Delivery") -> None:
         """Count the record's result in ``delivery``."""
         batch = self._follow()
         if batch.settled:
             delivery.expect(1)
-            delivery.settle(1, batch.error)
+            delivery.settle(1, self.exception())
         else:
             batch.count_in(delivery, self._index, self._index + 1)
 
@@ -155,6 +156,22 @@ class Delivery:
             _wake_all(self._waiting)
 
 
+class Rejection(Struct, frozen=True, kw_only=True):
+    """The errors of a batch that was rejected because of some of its records."""
+
+    invalid: Mapping[int, KafkaError]
+    """By the index of each record that the broker has named."""
+    others: KafkaError
+
+    def error_among(self, runs: Sequence[int]) -> KafkaError:
+        """Return the error of the first invalid record in the runs (start, stop, ...), or else that of the others."""
+        for start, stop in zip(runs[::2], runs[1::2], strict=True):
+            for index in range(start, stop):
+                if index in self.invalid:
+                    return self.invalid[index]
+        return self.others
+
+
 class Batch:
     """Records of one partition that are sent together."""
 
@@ -167,16 +184,19 @@ class Batch:
         "_transactional",
         "_waiting",
         "attempts",
+        "conditional_on",
         "created_at",
         "error",
         "first",
         "full",
         "headers",
+        "in_doubt",
         "keys",
         "number",
         "parts",
         "producer",
         "queue",
+        "rejection",
         "retries",
         "sequence",
         "settled",
@@ -201,6 +221,11 @@ class Batch:
         self.full = False
         self.settled = False
         self.error: Exception | None = None
+        self.rejection: Rejection | None = None
+        self.conditional_on: Uuid | None = None
+        """For a conditional append: the id of the topic to which its expected offset refers."""
+        self.in_doubt = False
+        """True if an attempt that has ended may be in the log, or may still get there."""
         self.size = BATCH_OVERHEAD
         """An upper bound of the size without compression."""
         self.timestamps: list[int] = []
@@ -234,6 +259,11 @@ class Batch:
     def count(self) -> int:
         return len(self.values)
 
+    @property
+    def divisible(self) -> bool:
+        """True if the batch may be split."""
+        return len(self.values) > 1 and self.conditional_on is None
+
     def with_keys(self) -> list[bytes | None]:
         """Return the column of keys; make it if there is none."""
         if self.keys is None:
@@ -265,6 +295,11 @@ class Batch:
         offset = self._base_offset + index if self._base_offset >= 0 else -1
         stamped = self._log_append_time if self._log_append_time >= 0 else self.timestamps[index]
         return RecordMetadata(topic, partition, offset, stamped)
+
+    def error_of(self, index: int) -> Exception:
+        """Return the error of a record in a failed batch."""
+        assert self.error is not None
+        return self.error if self.rejection is None else self.rejection.error_among((index, index + 1))
 
     def number_as(self, producer: tuple[int, int], sequence: int, *, transactional: bool) -> None:
         """Set producer id, epoch and first sequence number. The batch is encoded with them."""
@@ -318,7 +353,8 @@ class Batch:
         if self._waiting:
             _wake_all(self._waiting)
         for delivery, runs in self._deliveries.items():
-            delivery.settle(sum(runs[1::2]) - sum(runs[::2]), error)
+            own_error = error if self.rejection is None else self.rejection.error_among(runs)
+            delivery.settle(sum(runs[1::2]) - sum(runs[::2]), own_error)
         assert self.timestamps or not self._deliveries
         callbacks, self._callbacks = self._callbacks, []
         for callback in callbacks:

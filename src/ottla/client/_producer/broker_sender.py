@@ -82,7 +82,7 @@ class BrokerSender:
             sender.spawn(self._wait_ready(), f"producer lane {self.node_id}")
             return
         while self.in_flight < sender.settings.in_flight_max:
-            batches = self._take()
+            batches = self._take(peer)
             if not batches:
                 return
             if (meter := sender.cluster.meter) is not None:
@@ -120,7 +120,7 @@ class BrokerSender:
         finally:
             self._end_waiting()
 
-    def _take(self) -> list[Batch]:
+    def _take(self, peer: Peer) -> list[Batch]:
         """Take at most one batch of each partition, together at most the size of one request.
 
         Queues that another broker leads are not in the list: ``release`` removed them when the metadata changed.
@@ -146,7 +146,7 @@ class BrokerSender:
             if batches and size > room:
                 again.append(queue)
                 continue
-            batch = sender.take(queue)
+            batch = sender.take(queue, peer)
             if batch is None:
                 continue
             batches.append(batch)

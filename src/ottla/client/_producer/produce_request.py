@@ -15,6 +15,7 @@ from ottla.client._producer.settings import SenderSettings
 from ottla.model import Uuid
 from ottla.net.peer import Peer
 from ottla.wire.apis import ApiKey
+from ottla.wire.conditions import REQUIRES_INDEX_TAG
 from ottla.wire.frame import RequestHeader
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
 from ottla.wire.messages.produce_response import PartitionProduceResponse, ProduceResponse, TopicProduceResponse
@@ -64,7 +65,10 @@ class ProduceRequests:
                 topic = topics[name] = TopicProduceData(topic_id=self.topic_id(name), partition_data=[])
                 if topic.topic_id == Uuid.ZERO:
                     version = min(version, TOPIC_ID_VERSION - 1)
-            topic.partition_data.append(PartitionProduceData(index=partition, records=batch.encoded()))
+            data = PartitionProduceData(index=partition, records=batch.encoded())
+            if batch.conditional_on is not None:
+                data.unknown_tagged_fields = ((REQUIRES_INDEX_TAG, b""),)
+            topic.partition_data.append(data)
         if version < TOPIC_ID_VERSION:
             for name, topic in topics.items():
                 topic.name, topic.topic_id = name, Uuid.ZERO

@@ -3,21 +3,22 @@
 import asyncio
 import os
 import warnings
-from bisect import bisect_right
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from itertools import islice, repeat
 from time import time_ns
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, Literal, Self, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, Self
 from weakref import WeakSet
 
 from ottla.client._cluster.cluster import Cluster, RecoveryStrategy, TopicMetadata
 from ottla.client._config.validation import check_producer_options
-from ottla.client._errors import BufferExhaustedError, RecordTooLargeError
-from ottla.client._producer.accumulator import Accumulator, PartitionQueue
-from ottla.client._producer.batch import Batch, Delivery, Receipt, RecordMetadata
+from ottla.client._errors import BufferExhaustedError
+from ottla.client._producer.accumulator import Accumulator
+from ottla.client._producer.batch import Delivery, Receipt, RecordMetadata
+from ottla.client._producer.batcher import Batcher
 from ottla.client._producer.columns import columns_of, serialized
+from ottla.client._producer.conditions import first_with_condition, has_condition
 from ottla.client._producer.partitioner import Partitioner as PartitionerObject
 from ottla.client._producer.partitioner import (
     PartitionerName,
@@ -29,22 +30,17 @@ from ottla.client._producer.record import (
     Headers,
     ProducerInterceptor,
     ProducerRecord,
-    as_bytes,
     as_record,
-    ends_of,
     header_pairs,
-    with_header_sizes,
 )
-from ottla.client._producer.record_fields import header_fault, timestamp_of
+from ottla.client._producer.record_fields import timestamp_of
 from ottla.client._producer.routing import Route, Router
 from ottla.client._producer.sender import Sender
 from ottla.client._producer.settings import SenderSettings, check_settings, codec_of
 from ottla.client._serde import Serializer
 from ottla.client._serializers import Serializers
 from ottla.model import TopicPartition
-from ottla.records.builder import RECORD_OVERHEAD_MAX, record_size_max
-from ottla.records.columns import has_null, indexes_by_value, take
-from ottla.records.reader import Header
+from ottla.records.builder import RECORD_OVERHEAD_MAX
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -70,8 +66,12 @@ class Producer:
     exactly once. With ``retries=0`` each record is sent once, and after an error it may still be in the log. Records
     with a key go to the same partition as with Kafka's Java client. Times are milliseconds, sizes are bytes. With a
     ``transactional_id`` records are sent inside ``async with producer.transaction()``.
+
+    A record with the header ``EXPECTED_OFFSET`` is written only if that is the offset of its key's latest record, and
+    otherwise fails with ``ConflictError``. It fails with ``UnsupportedError`` where the header would not be checked.
     """
 
+    _batcher: Batcher
     _sender: Sender | None = None
     _supervisor: Supervisor | None = None
     _loop: asyncio.AbstractEventLoop | None = None
@@ -187,6 +187,7 @@ class Producer:
             if self._transactions is not None:
                 await self._transactions.init()
             self._sender = Sender(self._cluster, self._accumulator, self._settings, self._transactions)
+            self._batcher = Batcher(self._sender, self._router, self._ready)
             self._router.mark = self._sender.mark
             self._cluster.listeners.append(self._routes.clear)
             self._sender.on_stop += self._routes.clear, self._cluster.close
@@ -255,7 +256,7 @@ class Producer:
         accumulator = self._accumulator
         route = self._routes.get(topic)
         if route is None or accumulator.buffered_bytes >= accumulator.buffer_bytes or self._transactions is not None:
-            route = await self._ready(topic)
+            route = await self._ready(topic, headers)
         timestamp_ms = time_ns() // 1_000_000 if timestamp_ms is None else timestamp_of(timestamp_ms)
         batch = route.stuck
         if key is None and partition is None and not headers and value.__class__ is bytes and batch is not None:
@@ -271,7 +272,7 @@ class Producer:
                     batch.keys.append(None)
                 return Receipt(batch, len(values) - 1)
         opened = accumulator.opened
-        batch = self._enqueue(route, key, value, headers, partition, timestamp_ms)
+        batch = self._batcher.add(route, key, value, headers, partition, timestamp_ms)
         receipt = Receipt(batch, len(batch.values) - 1)
         if accumulator.opened != opened:
             assert self._sender is not None
@@ -311,7 +312,7 @@ class Producer:
         together. A ``ProducerRecord`` among the records is sent on its own, to the topic that it names.
         """
         delivery = delivery or Delivery()
-        await self._bind_serializers(topic)
+        self._running()
         rest = iter(records)
         while turn := list(islice(rest, RECORDS_A_TURN)):
             kinds = set(map(type, turn))
@@ -320,9 +321,10 @@ class Producer:
                     one = record if isinstance(record, ProducerRecord) else as_record(topic, record, partition)
                     (await self._send_prepared(one)).count_in(delivery)
                 continue
+            await self._bind_serializers(topic, ())
             keys, values = columns_of(turn, kinds, *self._serializers.of(topic))
             timestamp = time_ns() // 1_000_000 if timestamp_ms is None else timestamp_of(timestamp_ms)
-            await self._add_columns(
+            await self._batcher.add_columns(
                 topic, keys, values, partition, ColumnMetadata([timestamp] * len(turn), (), None, delivery)
             )
             await asyncio.sleep(0)
@@ -355,13 +357,17 @@ class Producer:
             records = (ProducerRecord(topic, value, key, partition, own, time) for value, key, own, time in rows)
             return await self.send_many(topic, records, delivery=delivery)
         delivery = delivery or Delivery()
-        await self._bind_serializers(topic)
+        self._running()
+        headers = header_pairs(headers)
         for start in range(0, len(values), RECORDS_A_TURN):
             turn = slice(start, start + RECORDS_A_TURN)
-            columns = serialized(None if keys is None else keys[turn], values[turn], *self._serializers.of(topic))
             own = None if record_headers is None else list(map(header_pairs, record_headers[turn]))
-            metadata = ColumnMetadata(timestamps_ms[turn], header_pairs(headers), own, delivery)
-            await self._add_columns(topic, *columns, partition, metadata)
+            conditional = first_with_condition(own or [headers])
+            await self._bind_serializers(topic, conditional)
+            columns = serialized(None if keys is None else keys[turn], values[turn], *self._serializers.of(topic))
+            metadata = ColumnMetadata(timestamps_ms[turn], headers, own, delivery)
+            add = self._batcher.add_rows if conditional else self._batcher.add_columns
+            await add(topic, *columns, partition, metadata)
             await asyncio.sleep(0)
         return delivery
 
@@ -462,21 +468,21 @@ class Producer:
                 if last.fatal and isinstance(error, KafkaError) and not error.fatal:
                     raise last from error
 
-    async def _bind_serializers(self, topic: str) -> None:
+    async def _bind_serializers(self, topic: str, headers: Headers) -> None:
         """Make the serializers of a topic, if they depend on it and the topic exists."""
         if not self._serializers.know(topic):
-            await self._ready(topic)
+            await self._ready(topic, headers)
             await self._serializers.bind(topic)
 
     async def _send_prepared(self, record: ProducerRecord) -> Receipt:
         for interceptor in self._interceptors:
             record = interceptor.on_send(record)
-        await self._bind_serializers(record.topic)
-        route = await self._ready(record.topic)
+        await self._bind_serializers(record.topic, record.headers)
+        route = await self._ready(record.topic, record.headers)
         key, value, headers = self._serializers.content(record)
         timestamp = time_ns() // 1_000_000 if record.timestamp_ms is None else timestamp_of(record.timestamp_ms)
         opened = self._accumulator.opened
-        batch = self._enqueue(route, key, value, headers, record.partition, timestamp)
+        batch = self._batcher.add(route, key, value, headers, record.partition, timestamp)
         receipt = Receipt(batch, len(batch.values) - 1)
         if self._interceptors:
             receipt.add_done_callback(lambda done: self._tell(record, done))
@@ -492,143 +498,8 @@ class Producer:
         for interceptor in self._interceptors:
             interceptor.on_acknowledgement(record, metadata, error)
 
-    def _enqueue(
-        self,
-        route: Route,
-        key: bytes | None,
-        value: bytes | None,
-        headers: Headers,
-        partition: int | None,
-        timestamp: int,
-    ) -> Batch:
-        """Append a single record to the open batch of its partition. This is the hot path."""
-        if value.__class__ is not bytes and value is not None:
-            value = as_bytes(value, "value")
-        if key.__class__ is not bytes and key is not None:
-            key = as_bytes(key, "key")
-        size = RECORD_OVERHEAD_MAX + (0 if value is None else len(value)) + (0 if key is None else len(key))
-        if headers:
-            try:
-                headers = header_pairs(headers)
-                size = record_size_max(key, value, headers)
-            except (AttributeError, TypeError, ValueError):
-                raise header_fault(headers) from None
-        accumulator = self._accumulator
-        queue = self._router.choose(route, key, partition)
-        sticks = queue is None
-        if queue is None:
-            queue = self._router.stick(route, size)
-        batch = queue.waiting[-1] if queue.waiting else None
-        if batch is None or batch.full or batch.size + size > accumulator.batch_bytes:
-            batch = self._open_batch(route, queue, size, send_now=True)
-        if sticks:
-            self._router.stay(route, batch)
-        values = batch.values
-        if headers:
-            batch.headers[len(values)] = cast(Sequence[Header], headers)
-        batch.timestamps.append(timestamp)
-        if key is not None or batch.keys is not None:
-            batch.with_keys().append(key)
-        values.append(value)
-        batch.size += size
-        accumulator.buffered_bytes += size
-        return batch
-
-    def _open_batch(self, route: Route, queue: PartitionQueue, size: int, *, send_now: bool = False) -> Batch:
-        """Return a batch with room for ``size`` bytes. The batch before it may be full and is sent while this one
-        fills. With ``send_now`` the caller promises to call that method, which sends the new batch if it may go.
-        """
-        assert self._sender is not None
-        assert self._loop is not None
-        if size > self._settings.request_bytes_max:
-            raise RecordTooLargeError(
-                ErrorCode.MESSAGE_TOO_LARGE,
-                f"a record of about {size} bytes for {route.known.name!r} exceeds "
-                f"max_request_size={self._settings.request_bytes_max} of this producer: raise that setting "
-                f"(max.request.size in Kafka's names), or send smaller records",
-            )
-        batch, opened = self._accumulator.room_for(queue, size, self._loop.time())
-        if opened:
-            self._sender.opened(batch, send_now=send_now)
-        if len(queue.waiting) > 1:
-            self._sender.mark(queue)
-        return batch
-
-    async def _add_columns(
-        self,
-        topic: str,
-        keys: Sequence[bytes | None] | None,
-        values: Sequence[bytes | None],
-        partition: int | None,
-        metadata: ColumnMetadata,
-    ) -> None:
-        """Add records with keys to the partitions of their keys, and records without a key in runs."""
-        route = await self._ready(topic)
-        if partition is not None:
-            self._router.choose(route, None, partition)
-        elif keys is not None and self._router.plain and len(route.queues) == 1:
-            partition = 0
-        elif keys is not None or not self._router.plain:
-            chosen = self._router.choose_many(route, keys, len(values))
-            if has_null(chosen):
-                chosen = self._router.stick_among(route, chosen, values)
-            for number, indexes in indexes_by_value(chosen).items():
-                part_keys = None if keys is None else take(keys, indexes)
-                await self._add_run(topic, part_keys, take(values, indexes), number, metadata.chosen(indexes))
-            return
-        await self._add_run(topic, keys, values, partition, metadata)
-
-    async def _add_run(
-        self,
-        topic: str,
-        keys: Sequence[bytes | None] | None,
-        values: Sequence[bytes | None],
-        partition: int | None,
-        metadata: ColumnMetadata,
-    ) -> None:
-        """Add records that go to one partition, or to the sticky partition. Bulk loading spends its time in this
-        loop.
-        """
-        timestamps, headers, own_headers, delivery = metadata
-        accumulator = self._accumulator
-        ends = ends_of(keys, values, headers)
-        if own_headers is not None:
-            ends = with_header_sizes(ends, own_headers)
-        position, count = 0, len(values)
-        while position < count:
-            route = await self._ready(topic)
-            before = ends[position - 1] if position else 0
-            size = ends[position] - before
-            chosen = None if partition is None else self._router.choose(route, None, partition)
-            queue = self._router.stick(route, size) if chosen is None else chosen
-            batch = queue.waiting[-1] if queue.waiting else None
-            if batch is None or batch.full or batch.size + size > accumulator.batch_bytes:
-                batch = self._open_batch(route, queue, size)
-            if chosen is None:
-                self._router.stay(route, batch)
-            stop = max(position + 1, bisect_right(ends, before + accumulator.batch_bytes - batch.size, position))
-            taken = stop - position
-            if keys is not None or batch.keys is not None:
-                batch.with_keys().extend(repeat(None, taken) if keys is None else keys[position:stop])
-            batch.values += values[position:stop]
-            batch.timestamps += timestamps[position:stop]
-            added = ends[stop - 1] - before
-            batch.size += added
-            accumulator.buffered_bytes += added
-            records = len(batch.values)
-            batch.count_in(delivery, records - taken, records)
-            if headers:
-                batch.headers |= dict.fromkeys(range(records - taken, records), headers)
-            elif own_headers is not None:
-                batch.headers.update(zip(range(records - taken, records), own_headers[position:stop], strict=True))
-            if stop < count:
-                batch.full = True
-                assert self._sender is not None
-                self._sender.mark(queue)
-            position = stop
-
-    async def _ready(self, topic: str) -> Route:
-        """Return the route to a topic, once there is room in the buffer."""
+    async def _ready(self, topic: str, headers: Headers) -> Route:
+        """Return the route to a topic for a record with these headers, once there is room in the buffer."""
         sender = self._running()
         if self._transactions is not None:
             self._transactions.check_open()
@@ -646,7 +517,10 @@ class Producer:
                 raise TypeError(f"a topic name must be str, not {type(topic).__name__}")
             known = self._cluster.known_topic(topic)
             if known is None or not known.partitions:
-                known = await self._cluster.topic(topic, create=self._create_topics, seconds=self._block_seconds)
+                # A topic that is created automatically has no key index.
+                conditional = isinstance(headers, Collection) and has_condition(header_pairs(headers))
+                create = self._create_topics and not conditional
+                known = await self._cluster.topic(topic, create=create, seconds=self._block_seconds)
             # If several records waited for the same topic, only the first makes the route.
             route = self._routes.get(topic)
             if route is None:
@@ -661,7 +535,7 @@ class Producer:
     def _running(self) -> Sender:
         sender, supervisor = self._sender, self._supervisor
         if sender is None or supervisor is None:
-            raise RuntimeError("the producer is not running: use it with `async with`")
+            raise RuntimeError("the producer is not running: enter its `with` block, or call start()")
         if self._forked:
             raise RuntimeError("this producer belongs to another process: create one after the fork")
         if sender.stopping:
@@ -669,6 +543,12 @@ class Producer:
                 raise RuntimeError("the producer has failed") from supervisor.failure.result()
             raise RuntimeError("the producer is closed")
         return sender
+
+
+def batcher_of(producer: Producer) -> Batcher:
+    """Return the batcher of a producer, for the event store. Raises ``RuntimeError`` unless the producer is running."""
+    producer._running()  # noqa: SLF001 - of this module's class
+    return producer._batcher  # noqa: SLF001 - of this module's class
 
 
 _STARTED: Final[WeakSet[Producer]] = WeakSet()

@@ -28,6 +28,14 @@ class ProducerRecord(Struct, frozen=True):
     timestamp_ms: int | None = None
 
 
+class SerializedRecord(Struct, frozen=True, kw_only=True):
+    """A record of a conditional append."""
+
+    key: bytes
+    value: bytes | None
+    headers: tuple[Header, ...]
+
+
 class ProducerInterceptor(Protocol):
     """Sees each record before it is sent, and its result afterwards. The methods must not raise."""
 

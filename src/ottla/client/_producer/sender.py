@@ -25,7 +25,9 @@ from ottla.client._errors import ClientClosedError, KafkaTimeoutError, error_of
 from ottla.client._producer.accumulator import Accumulator, PartitionQueue
 from ottla.client._producer.batch import NO_PRODUCER, Batch
 from ottla.client._producer.broker_sender import BrokerSender
+from ottla.client._producer.conditions import leaves_doubt, no_index_error, refusal_to_send, unknown_outcome
 from ottla.client._producer.produce_request import ProduceRequests
+from ottla.client._producer.rejections import rejection_of
 from ottla.client._producer.settings import SenderSettings
 from ottla.model import TopicPartition, Uuid
 from ottla.net.peer import Peer
@@ -207,12 +209,16 @@ class Sender:
             self.spawn(self._fetch_producer(), "producer id")
         return False
 
-    def take(self, queue: PartitionQueue) -> Batch | None:
+    def take(self, queue: PartitionQueue, peer: Peer) -> Batch | None:
         """Take the first batch of a queue; return ``None`` if the coordinator must learn of the partition first, or if
         the batch failed.
         """
+        if queue.waiting[0].conditional_on is not None and self._refuse_conditional(queue.waiting[0], peer):
+            return None
         transaction = self._transaction
         if transaction is None:
+            if self._producer is NO_PRODUCER and not self.have_producer():
+                return None  # A batch that was just given up has used the last epoch.
             batch = self.accumulator.take(queue, self._producer, transactional=False)
         elif transaction.may_send(queue.partition):
             batch = self.accumulator.take(queue, transaction.producer, transactional=True)
@@ -227,11 +233,27 @@ class Sender:
             return None
         return batch
 
+    def _refuse_conditional(self, batch: Batch, peer: Peer) -> bool:
+        """Fail a conditional batch if it must not be sent to this broker. Return True if it has failed."""
+        error = refusal_to_send(batch, peer, self.cluster.known_topic(batch.partition.topic))
+        if error is not None:
+            self._give_up(batch, error)
+            self.mark(batch.queue)
+        return error is not None
+
+    def withdraw(self, batch: Batch) -> None:
+        """Make no further attempt to send an unfinished batch, whose caller was cancelled."""
+        if batch in batch.queue.in_flight:
+            batch.retries = self.settings.retries
+        else:
+            self._give_up(batch, error_of(ErrorCode.REQUEST_TIMED_OUT, "the append was cancelled"))
+            self.mark(batch.queue)
+
     def submit(self, lane: BrokerSender, peer: Peer, batches: list[Batch]) -> None:
         """Send a request with these batches."""
         settings = self.settings
         try:
-            if len(batches) == 1 and settings.acks and self._transaction is None:
+            if len(batches) == 1 and settings.acks and self._transaction is None and batches[0].conditional_on is None:
                 batch = batches[0]
                 form = lane.forms.get(batch.queue)
                 if form is None or form.peer is not peer or form.generation != self.cluster.generation:
@@ -314,16 +336,27 @@ class Sender:
             lane.schedule()
         for batch in batches:
             queue = batch.queue
-            if queue.gap and queue.close_gap() and queue.producer == NO_PRODUCER:
-                self._producer = NO_PRODUCER
+            if queue.gap:
+                self._close_gap(queue)
             if queue.waiting:
                 self.mark(queue)
+
+    def _close_gap(self, queue: PartitionQueue) -> None:
+        """Continue a partition in its next epoch if it is ready for that; after the last, with a new producer id."""
+        if queue.close_gap():
+            if queue.producer == NO_PRODUCER:
+                self._producer = NO_PRODUCER
+            self.mark(queue)
 
     def _resolve(self, batch: Batch, result: PartitionProduceResponse | None) -> None:
         if result is None:
             self._failed(batch, ErrorCode.UNKNOWN_SERVER_ERROR, "the broker's response omits the partition")
         elif not result.error_code or result.error_code == ErrorCode.DUPLICATE_SEQUENCE_NUMBER:
             self._acknowledged(batch, result.base_offset, result.log_append_time_ms)
+        elif (rejection := rejection_of(batch, result)) is not None:
+            if batch.conditional_on is None:  # The records of an append share one result.
+                batch.rejection = rejection
+            self._give_up(batch, rejection.error_among((0, batch.count)))
         else:
             hint = result.current_leader
             self.cluster.note_leader(batch.partition, hint.leader_id, hint.leader_epoch)
@@ -336,7 +369,7 @@ class Sender:
     def _failed(self, batch: Batch, code: ErrorCode, message: str | None) -> None:
         """Decide what happens to a batch after an error, while there is time:
 
-        - It is too large and has several records: split it.
+        - It is too large and is divisible: split it.
         - Its sequence numbers are refused, and an earlier batch is unfinished: send it again after a pause.
         - Its sequence numbers are refused, no earlier batch is unfinished, and there is a gap or this was the first
           attempt: send it with new numbers in the next epoch. A transaction gives it up.
@@ -346,9 +379,10 @@ class Sender:
         queue = batch.queue
         if batch not in queue.in_flight:
             return
+        batch.in_doubt = batch.in_doubt or leaves_doubt(code)
         now = self.loop.time()
         in_time = now < batch.created_at + self.settings.delivery_seconds and not self.stopping
-        if code in TOO_LARGE and batch.count > 1 and in_time:
+        if code in TOO_LARGE and batch.divisible and in_time:
             self.accumulator.split(batch)
             return
         retry = code.retriable and batch.retries < self.settings.retries
@@ -373,6 +407,8 @@ class Sender:
     def _reason(self, batch: Batch, code: ErrorCode, message: str | None, *, in_time: bool) -> KafkaError:
         if code in TOO_LARGE:
             return self._too_large(batch, code, message)
+        if code is ErrorCode.INVALID_CONFIG and batch.conditional_on is not None:
+            return no_index_error(batch.partition.topic)
         if in_time:
             text = message or f"not written to {batch.partition}: {code.description}"
             if message and code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
@@ -390,8 +426,10 @@ class Sender:
 
     def _too_large(self, batch: Batch, code: ErrorCode, message: str | None) -> KafkaError:
         limit = "max.message.bytes" if code is ErrorCode.MESSAGE_TOO_LARGE else "segment.bytes"
+        is_append = batch.conditional_on is not None and batch.count > 1
+        subject = f"an indivisible append of {batch.count} events and" if is_append else "a record"
         text = (
-            f"a record of about {batch.size} bytes exceeds {limit} of topic {batch.partition.topic!r}: "
+            f"{subject} of about {batch.size} bytes exceeds {limit} of topic {batch.partition.topic!r}: "
             f"raise that setting of the topic, or send smaller records"
         )
         return error_of(code, f"{text} (the broker says: {message})" if message else text)
@@ -415,9 +453,14 @@ class Sender:
             batch.queue.gap = True
         if self._transaction is not None:
             error = self._transaction.fail(error)
+        self._fail(batch, error)
+        self._close_gap(batch.queue)
+
+    def _fail(self, batch: Batch, error: KafkaError) -> None:
+        # A transaction leaves no doubt: with a failed batch, it cannot commit.
+        if batch.in_doubt and batch.conditional_on is not None and self._transaction is None:
+            error = unknown_outcome(batch, error)
         self._finish(batch, error=error)
-        if batch.queue.gap and batch.queue.close_gap():
-            self.mark(batch.queue)
 
     def _finish(
         self, batch: Batch, *, base_offset: int = -1, log_append_time: int = -1, error: Exception | None = None
@@ -432,7 +475,8 @@ class Sender:
 
     def _give_up_all(self, error: KafkaError) -> None:
         for batch in list(self.accumulator.open):
-            self._finish(batch, error=error)
+            batch.in_doubt = batch.in_doubt or batch in batch.queue.in_flight
+            self._fail(batch, error)
         for future in self._room:
             if not future.done():
                 future.set_result(None)

@@ -240,7 +240,7 @@ class Transactions:
             case "open":
                 raise RuntimeError("the previous transaction is still open: commit or abort it")
             case "ready":
-                raise RuntimeError("no transaction is open: use `async with producer.transaction():`")
+                raise RuntimeError("no transaction is open: enter a `with` block of producer.transaction()")
             case "ending":
                 raise RuntimeError("the transaction is being committed or aborted")
             case _ as never:

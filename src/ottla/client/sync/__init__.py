@@ -15,12 +15,19 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from ottla.client.sync._admin import Admin
     from ottla.client.sync._consumer import Consumer
+    from ottla.client.sync._history import EventStore
     from ottla.client.sync._producer import Producer
     from ottla.client.sync._share import ShareConsumer
 
-__all__ = ["Admin", "Consumer", "Producer", "ShareConsumer"]
+__all__ = ["Admin", "Consumer", "EventStore", "Producer", "ShareConsumer"]
 
-_MODULES: Final = {"Admin": "_admin", "Consumer": "_consumer", "Producer": "_producer", "ShareConsumer": "_share"}
+_MODULES: Final = {
+    "Admin": "_admin",
+    "Consumer": "_consumer",
+    "EventStore": "_history",
+    "Producer": "_producer",
+    "ShareConsumer": "_share",
+}
 
 
 def __getattr__(name: str) -> Any:

@@ -8,7 +8,7 @@ from ottla.client._admin.admin import Admin as AsynchronousAdmin
 from ottla.client.sync._portal import Portal, given
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
     from ssl import SSLContext
     from types import TracebackType
     from typing import Any, Literal, Self
@@ -22,7 +22,9 @@ if TYPE_CHECKING:
     from ottla.client._admin.topics import CreatedTopic, ListedOffset, NewTopic, Reassignment
     from ottla.client._admin.transactions import ProducerState, TransactionDescription, TransactionListing
     from ottla.client._cluster.cluster import RecoveryStrategy, TopicMetadata
+    from ottla.client._consumer.decode import ConsumerRecord
     from ottla.client._consumer.offset_lookup import OffsetAndMetadata
+    from ottla.client._history.reader import KeyPage
     from ottla.client._security.sasl import Sasl, Tls
     from ottla.model import TopicPartition, Uuid
     from ottla.wire.errors import KafkaError
@@ -178,6 +180,35 @@ class Admin:
     def list_reassignments(self, places: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, Reassignment]:
         """Return the partition reassignments in progress."""
         return self._portal.run(self._client.list_reassignments(places))
+
+    def key_history(
+        self,
+        topic: str,
+        key: bytes,
+        *,
+        partition: int | None = None,
+        from_offset: int = 0,
+        latest_only: bool = False,
+        page_bytes: int = 1048576,
+    ) -> Iterator[KeyPage]:
+        """Yield the committed records of a key in pages, from all partitions or from one. Tombstones are included.
+
+        Each partition gives at least one page, which also tells whether records may have been removed. Raises
+        ``UnsupportedError`` unless the topic has ``ottla.key.index=true``, and ``IncompleteHistoryError`` if records
+        are deleted between two pages.
+        """
+        return self._portal.iterate(
+            self._client.key_history(
+                topic, key, partition=partition, from_offset=from_offset, latest_only=latest_only, page_bytes=page_bytes
+            )
+        )
+
+    def latest_record(self, topic: str, key: bytes, *, partition: int | None = None) -> ConsumerRecord | None:
+        """Return the latest committed record of a key, which may be a tombstone; None if the key has no record.
+
+        Raises as ``key_history`` does, and ``IncompleteHistoryError`` if the key is in several partitions.
+        """
+        return self._portal.run(self._client.latest_record(topic, key, partition=partition))
 
     def describe_config(self, topic: str) -> list[ConfigValue]:
         """Return the configuration of a topic."""

@@ -92,7 +92,8 @@ class Portal:
                     return
                 yield item
         finally:
-            if isinstance(items, AsyncGenerator):
+            # The end of the loop has closed all its generators.
+            if isinstance(items, AsyncGenerator) and not self._closed:
                 self.run(_close(items))
 
     @contextmanager

@@ -37,6 +37,9 @@ class Producer:
     exactly once. With ``retries=0`` each record is sent once, and after an error it may still be in the log. Records
     with a key go to the same partition as with Kafka's Java client. Times are milliseconds, sizes are bytes. With a
     ``transactional_id`` records are sent inside ``with producer.transaction()``.
+
+    A record with the header ``EXPECTED_OFFSET`` is written only if that is the offset of its key's latest record, and
+    otherwise fails with ``ConflictError``. It fails with ``UnsupportedError`` where the header would not be checked.
     """
 
     def __init__(

@@ -1,0 +1,1 @@
+"""History by key, and the event store that is built on it."""

@@ -1,0 +1,90 @@
+"""The keys and events of one topic as bytes, through the serializers that producers and consumers take."""
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from ottla.client._consumer.decode import ConsumerRecord, DeserializationError, SchemaUnavailableError, record_maker
+from ottla.client._errors import ConfigError
+from ottla.client._history.event_classes import EventClasses
+from ottla.client._producer.record import ProducerRecord, SerializedRecord, header_pairs
+from ottla.client._serde import Deserializer, Serializer, deserialize_function
+from ottla.client._serializers import Serializers
+
+
+class EventCodec:
+    """Serializes and deserializes for an ``EventStore``, whose arguments it takes."""
+
+    def __init__(
+        self,
+        topic: str,
+        events: Any,
+        *,
+        serializer: Serializer | None,
+        deserializer: Deserializer[Any] | None,
+        key_serializer: Serializer | None,
+    ) -> None:
+        if events is not None:
+            if serializer is not None or deserializer is not None:
+                raise ConfigError("pass either the classes of the events, or serializer= and deserializer=")
+            serializer = EventClasses(events)
+            deserializer = serializer
+        if (serializer is None) != (deserializer is None):
+            raise ConfigError("serializer= and deserializer= must be passed together")
+        self._topic = topic
+        # Separate, so that a load registers no schema of values.
+        self._keys = Serializers(key_serializer or _text_as_bytes, None)
+        self._values = Serializers(None, serializer)
+        self._make = record_maker(None, deserialize_function(deserializer), can_seek=False)
+
+    async def key(self, key: Any) -> SerializedRecord:
+        """Return a record without a value: the key's bytes, and the headers that its serializer adds."""
+        if not self._keys.know(self._topic):
+            await self._keys.bind(self._topic)
+        data, _, headers = self._keys.content(ProducerRecord(self._topic, key=key))
+        if not isinstance(data, bytes):
+            raise TypeError(f"a key must be str or bytes, not {type(data).__name__}: pass key_serializer= for others")
+        return SerializedRecord(key=data, value=None, headers=header_pairs(headers))
+
+    async def encode(self, key: SerializedRecord, events: Iterable[Any]) -> list[SerializedRecord]:
+        """Return the records of events. Raises ``TypeError``, ``ValueError`` and the serializer's errors."""
+        if not self._values.know(self._topic):
+            await self._values.bind(self._topic)
+        records = []
+        for event in events:
+            if event is None:
+                raise TypeError("an event cannot be None: a record without a value deletes its key")
+            _, value, headers = self._values.content(ProducerRecord(self._topic, event, headers=key.headers))
+            if not isinstance(value, bytes):
+                raise TypeError(f"an event must be bytes, not {type(value).__name__}: pass events= or serializer=")
+            record = SerializedRecord(key=key.key, value=value, headers=header_pairs(headers))
+            await self._check_readable(record, len(records))
+            records.append(record)
+        return records
+
+    async def decode(self, records: Sequence[ConsumerRecord]) -> list[Any]:
+        """Return the events in records. Raises ``DeserializationError`` and ``SchemaUnavailableError``."""
+        events: list[Any] = []
+        while len(events) < len(records):
+            raw = records[len(events)]
+            try:
+                made = self._make(raw.topic, raw.partition, raw.offset, raw.timestamp, raw.key, raw.value, raw.headers)
+            except SchemaUnavailableError as error:
+                if error.fetch is None:
+                    raise
+                await asyncio.to_thread(error.fetch)
+            else:
+                events.append(made.value)
+        return events
+
+    async def _check_readable(self, record: SerializedRecord, index: int) -> None:
+        """Refuse an event that would make every later load of its key fail, such as one with a str in an int field."""
+        try:
+            await self.decode([ConsumerRecord(self._topic, -1, -1, -1, record.key, record.value, record.headers)])
+        except DeserializationError as error:
+            message = f"the event at index {index} could not be loaded again: {error.__cause__}"
+            raise ValueError(message) from error.__cause__
+
+
+def _text_as_bytes(key: Any) -> Any:
+    return key.encode() if isinstance(key, str) else key
