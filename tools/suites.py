@@ -24,7 +24,7 @@ SERVICES = ("registry", "connect", "sql", "console")
 PLATFORM = ("cli", "backup", *SERVICES, "streams", "monitoring", "analytics", "services", "formats", "operations")
 """The packages above the client. A change to one of them needs only some suites."""
 CORE = (
-    "broker", "client", "config", "groups", "masking", "metadata", "model", "net", "quorum", "re2", "records",
+    "broker", "client", "config", "groups", "keys", "masking", "metadata", "model", "net", "quorum", "re2", "records",
     "replication", "runtime", "security", "settings", "shares", "storage", "testing", "tiering", "transactions",
     "wire",
 )  # fmt: skip

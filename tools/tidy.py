@@ -31,6 +31,7 @@ PURE_PACKAGES = frozenset(
         "replication",
         "shares",
         "tiering",
+        "keys",
         "metadata",
         "quorum",
         "config",

@@ -6,9 +6,14 @@ from ottla.broker.handlers.controller_table import ControllerParts, controller_r
 from ottla.broker.handlers.table import routes_of
 from ottla.broker.kraft.quorum_handlers import quorum_handlers
 from ottla.broker.parts import Parts
+from ottla.wire.apis import ApiKey
+
+OTTLA_APIS = {ApiKey.FETCH_BY_KEY}
 
 # Only the construction of a handler, at its first request, reads the parts.
-BROKER_ROUTES = routes_of(cast(Parts, None))
+ALL_BROKER_ROUTES = routes_of(cast(Parts, None))
+BROKER_ROUTES = {key: route for key, route in ALL_BROKER_ROUTES.items() if key not in OTTLA_APIS}
+"""The routes that can be compared with Apache Kafka's."""
 CONTROLLER_ROUTES = controller_routes(
     ControllerParts(
         config=cast(Any, None),

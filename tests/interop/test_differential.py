@@ -16,6 +16,7 @@ from harness.clusters import SERVER_FLAGS, ApacheNode, OttlaNode
 from harness.differential.fresh_node import prepare
 from harness.features import raise_features
 from harness.recordings import Recording, fingerprint
+from harness.routes import OTTLA_APIS
 from harness.twins import Case, Twin, differences, run
 from ottla.wire.apis import API_SPECS
 
@@ -132,7 +133,7 @@ def ottla_twin(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Twin]:
     try:
         node.start()
         with node.connect() as link:
-            served = set(link.api_versions())
+            served = set(link.api_versions()) - OTTLA_APIS
         raise_features(node.bootstrap)
         twin = Twin(node, served)
         prepare(twin)
@@ -181,7 +182,7 @@ def test_each_api_of_apache_kafka_is_served_or_listed_with_a_reason(
 
     assert recording.answer(program(), "APIs", advertised) == sorted(ottla_twin.served)
     # Apache Kafka advertises further APIs if it has a plugin for them.
-    possible = {key for key, spec in API_SPECS.items() if "broker" in spec.listeners}
+    possible = {key for key, spec in API_SPECS.items() if "broker" in spec.listeners} - OTTLA_APIS
     page = (HARNESS.parents[1] / "docs" / "differences.md").read_text()
     _, _, section = page.partition("## APIs that are not served")
     listed = re.findall(r"^\| \w+ \((\d+)\) \| \w.+ \|$", section, re.MULTILINE)

@@ -40,6 +40,10 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = {
     )
 }
 
+KEY_INDEX: Final = FeatureRange("ottla.key.index", 0, 1)
+"""Marks the registration of a broker that checks conditional appends. It is never finalized, because Apache Kafka and
+earlier releases could then no longer open the cluster's directories."""
+
 FRESH_LEVELS: Final[tuple[tuple[str, int], ...]] = (
     (METADATA_VERSION, FRESH_METADATA_VERSION),
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 1),
@@ -66,7 +70,7 @@ def controller_features() -> tuple[FeatureRange, ...]:
 
 
 def broker_features() -> tuple[FeatureRange, ...]:
-    """Return the features of a broker, in the order in which a Java broker registers them."""
+    """Return the features of a broker, in the order in which a Java broker registers them, and Ottla's own."""
     names = (
         "group.version",
         "streams.version",
@@ -76,7 +80,7 @@ def broker_features() -> tuple[FeatureRange, ...]:
         "share.version",
         KRAFT_VERSION,
     )
-    return tuple(SUPPORTED[name] for name in names)
+    return (*(SUPPORTED[name] for name in names), KEY_INDEX)
 
 
 class RecordVersions:

@@ -154,7 +154,7 @@ class BatchBuilder:
         else:
             # Neighbouring records often share one tuple, which is encoded once.
             if headers is not self._headers or type(headers) is not tuple:
-                self._packed_headers = _pack_headers(headers)
+                self._packed_headers = pack_headers(headers)
                 self._headers = headers
             record += self._packed_headers
         body = self._body
@@ -177,7 +177,7 @@ class BatchBuilder:
         if self._base_timestamp is None:
             self._base_timestamp = timestamp
         self._max_timestamp = max(self._max_timestamp, timestamp)
-        run = encode_run(keys, values, self._delta + 1, timestamp - self._base_timestamp, _pack_headers(headers))
+        run = encode_run(keys, values, self._delta + 1, timestamp - self._base_timestamp, pack_headers(headers))
         if self.count:
             self._body += run
         else:
@@ -298,7 +298,7 @@ def batch_of_one(
     begin = b"\0\0\0\x01" if key is None else b"\0\0\0" + _varint[len(key)] + key
     begin += b"\x01" if value is None else _varint[len(value)]
     value = value or b""
-    end = _pack_headers(headers) if headers else b"\0"
+    end = pack_headers(headers) if headers else b"\0"
     size = _varint[len(begin) + len(value) + len(end)]
     attributes = TRANSACTIONAL_FLAG if transactional else 0
     latest = max(timestamp, NO_TIMESTAMP)
@@ -311,7 +311,7 @@ def batch_of_one(
 def record_size_max(key: bytes | None, value: bytes | None, headers: Iterable[Header] = ()) -> int:
     """Return an upper limit for the size of a record in a batch."""
     size = RECORD_OVERHEAD_MAX + len(key or b"") + len(value or b"")
-    return size + (len(_pack_headers(headers)) if headers else 0)
+    return size + (len(pack_headers(headers)) if headers else 0)
 
 
 def _header_column(headers: Mapping[int, Sequence[Header]], count: int) -> list[bytes] | None:
@@ -319,18 +319,19 @@ def _header_column(headers: Mapping[int, Sequence[Header]], count: int) -> list[
     if not headers:
         return None
     previous: Sequence[Header] = ()
-    packed = _pack_headers(previous)
+    packed = pack_headers(previous)
     column = [packed] * count
     for index, own in headers.items():
         # Neighbouring records often have the same headers, which are encoded once.
         if own != previous:
             previous = own
-            packed = _pack_headers(own)
+            packed = pack_headers(own)
         column[index] = packed
     return column
 
 
-def _pack_headers(headers: Iterable[Header]) -> bytes:
+def pack_headers(headers: Iterable[Header]) -> bytes:
+    """Return the end of a record: the number of its headers, and the headers."""
     parts: list[bytes] = []
     for key, value in headers:
         raw = key.encode("utf-8", "surrogateescape")

@@ -126,13 +126,14 @@ class Validated(NamedTuple):
     """Batches that can be stamped with offsets and appended.
 
     ``batches`` is writable. It is the caller's buffer if no batch was changed. ``log_append_time`` is -1 if the topic
-    keeps the producer's timestamps.
+    keeps the producer's timestamps. ``body`` has the decompressed records of a client's batch, if a check read them.
     """
 
     batches: memoryview
     headers: Sequence[tuple[int, BatchHeader]]
     log_append_time: int
     max_timestamp: int
+    body: bytes | None = None
 
 
 def read_produce_batch(records: bytes | bytearray | memoryview | None, api_version: int) -> BatchHeader:
@@ -189,7 +190,7 @@ def validate(
     if rules.header_suffices and len(headers) == 1 and _is_ordinary(view, headers[0], rules, now_ms):
         header = headers[0][1]
         verify_crc(view, 0, header)
-        return tuple.__new__(Validated, (view, headers, NO_LOG_APPEND_TIME, header.max_timestamp))
+        return tuple.__new__(Validated, (view, headers, NO_LOG_APPEND_TIME, header.max_timestamp, None))
     return _validate_each(view, headers, rules, now_ms)
 
 
@@ -205,6 +206,7 @@ def _validate_each(
     max_timestamp = NO_TIMESTAMP
     total = 0
     changed = False
+    body = None
     for position, as_read in headers:
         header = as_read
         size = header.batch_length + LENGTH_OVERHEAD
@@ -219,7 +221,7 @@ def _validate_each(
                 header = header._replace(max_timestamp=latest)
                 headers = ((position, header),)
                 changed = True
-            _check_records(view, position, header, rules, now_ms)
+            body = _check_records(view, position, header, rules, now_ms)
         if _changes(header, rules):
             changed = True
         if header.max_timestamp > max_timestamp:  # noqa: PLR1730 - a third of the time of max()
@@ -230,8 +232,8 @@ def _validate_each(
             f"Message batch size is {total} bytes, which exceeds the segment size of {rules.segment_bytes}",
         )
     if changed:
-        return _changed(view, headers, rules, now_ms)
-    return _unchanged(view, headers, total, max_timestamp)
+        return _changed(view, headers, rules, now_ms, body)
+    return _unchanged(view, headers, total, max_timestamp, body)
 
 
 def _next_batch_size(records: bytes | bytearray | memoryview, position: int) -> int | None:
@@ -316,7 +318,10 @@ def _latest_timestamp(view: memoryview, position: int, header: BatchHeader, rule
     return max(NO_TIMESTAMP, latest)
 
 
-def _check_records(view: memoryview, position: int, header: BatchHeader, rules: ProduceRules, now_ms: int) -> None:
+def _check_records(
+    view: memoryview, position: int, header: BatchHeader, rules: ProduceRules, now_ms: int
+) -> bytes | None:
+    """Return the decompressed records, if a check had to read them."""
     codec = header.codec
     late = False
     if rules.timestamp_type is TimestampType.CREATE_TIME:
@@ -331,33 +336,31 @@ def _check_records(view: memoryview, position: int, header: BatchHeader, rules: 
     recompressed = rules.codec is not None and rules.codec is not codec
     sized = rules.limits_record_size and codec is not Codec.NONE
     if not (late or recompressed or sized or rules.decodes_records):
-        return
-    errors, timestamps_failed = _record_errors(view, position, header, rules, now_ms)
+        return None
+    try:
+        body = read_body(view, header, position=position, limit=rules.decompressed_bytes_max)
+        errors, timestamps_failed = _record_errors(header, body, rules, now_ms)
+    except CorruptRecord as error:
+        raise _invalid(error.message or "record cannot be decoded") from error
     if errors:
         raise _rejected(ErrorCode.INVALID_TIMESTAMP if timestamps_failed else ErrorCode.INVALID_RECORD, errors)
     if late:
         raise _rejected(ErrorCode.INVALID_TIMESTAMP, [])
+    return body
 
 
 def _record_errors(
-    view: memoryview, position: int, header: BatchHeader, rules: ProduceRules, now_ms: int
+    header: BatchHeader, body: bytes, rules: ProduceRules, now_ms: int
 ) -> tuple[list[RecordError], bool]:
-    """Return the wrong records, and True if the timestamp of one was wrong.
-
-    Raises ``KafkaError(INVALID_RECORD)`` if the records cannot be decoded.
-    """
+    """Return the wrong records, and True if the timestamp of one was wrong. Raises ``CorruptRecord``."""
     errors: list[RecordError] = []
     timestamps_failed = False
-    try:
-        body = read_body(view, header, position=position, limit=rules.decompressed_bytes_max)
-        for index, record in enumerate(records_of(header, body)):
-            if rules.compacted and record.key is None:
-                errors.append(RecordError(index, "Compacted topic cannot accept message without key"))
-            elif rules.timestamp_type is TimestampType.CREATE_TIME and _out_of_range(record, rules, now_ms):
-                timestamps_failed = True
-                errors.append(RecordError(index, _range_message(record, rules, now_ms)))
-    except CorruptRecord as error:
-        raise _invalid(error.message or "record cannot be decoded") from error
+    for index, record in enumerate(records_of(header, body)):
+        if rules.compacted and record.key is None:
+            errors.append(RecordError(index, "Compacted topic cannot accept message without key"))
+        elif rules.timestamp_type is TimestampType.CREATE_TIME and _out_of_range(record, rules, now_ms):
+            timestamps_failed = True
+            errors.append(RecordError(index, _range_message(record, rules, now_ms)))
     if header.codec is not Codec.NONE:
         _check_record_sizes(body, rules.decompressed_record_bytes_max)
     return errors, timestamps_failed
@@ -404,7 +407,7 @@ def _recompresses(header: BatchHeader, rules: ProduceRules) -> bool:
 
 
 def _unchanged(
-    view: memoryview, headers: Sequence[tuple[int, BatchHeader]], total: int, max_timestamp: int
+    view: memoryview, headers: Sequence[tuple[int, BatchHeader]], total: int, max_timestamp: int, body: bytes | None
 ) -> Validated:
     """Return the batches unchanged, without other bytes around them. They are copied only if they are read-only."""
     if len(view) != total:
@@ -413,11 +416,11 @@ def _unchanged(
         headers = [(position - first, header) for position, header in headers]
     if view.readonly:
         view = memoryview(bytearray(view))
-    return Validated(view, headers, NO_LOG_APPEND_TIME, max_timestamp)
+    return Validated(view, headers, NO_LOG_APPEND_TIME, max_timestamp, body)
 
 
 def _changed(
-    view: memoryview, headers: Sequence[tuple[int, BatchHeader]], rules: ProduceRules, now_ms: int
+    view: memoryview, headers: Sequence[tuple[int, BatchHeader]], rules: ProduceRules, now_ms: int, body: bytes | None
 ) -> Validated:
     """Write the batches again, with the topic's codec and timestamps."""
     out = bytearray()
@@ -428,8 +431,8 @@ def _changed(
         start = len(out)
         new_header = header
         if _recompresses(header, rules) and rules.codec is not None:
-            body = read_body(view, header, position=position, limit=rules.decompressed_bytes_max)
-            packed = compress(rules.codec, body, rules.levels.of(rules.codec))
+            records = body or read_body(view, header, position=position, limit=rules.decompressed_bytes_max)
+            packed = compress(rules.codec, records, rules.levels.of(rules.codec))
             out += rewrite_batch(header, packed, rules.codec)
             new_header = read_header(out, start)
             if new_header.size > rules.max_message_bytes:
@@ -440,7 +443,7 @@ def _changed(
         new_header = stamp_timestamp(out, start, new_header, rules.timestamp_type, timestamp)
         new_headers.append((start, new_header))
         max_timestamp = max(max_timestamp, timestamp)
-    return Validated(memoryview(out), new_headers, now_ms if append_time else NO_LOG_APPEND_TIME, max_timestamp)
+    return Validated(memoryview(out), new_headers, now_ms if append_time else NO_LOG_APPEND_TIME, max_timestamp, body)
 
 
 def _invalid(message: str) -> KafkaError:

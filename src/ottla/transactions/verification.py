@@ -12,7 +12,8 @@ start its next transaction before the marker of the last one has arrived; that m
 from typing import NamedTuple
 
 from ottla.records.batch import NO_SEQUENCE, BatchHeader
-from ottla.transactions.producer_state import ProducerStateTable
+from ottla.records.origin import Origin
+from ottla.transactions.producer_state import Duplicate, ProducerStateTable
 from ottla.wire.errors import ErrorCode, KafkaError
 
 
@@ -68,6 +69,20 @@ class Verifications:
             guard = self._guards[producer_id] = Guard(epoch, sequence, now_ms, adds_partition=adds_partition)
         guard.see(epoch, sequence)
         return guard
+
+    def check_batch(
+        self, producers: ProducerStateTable, header: BatchHeader, origin: Origin, guard: Guard | None, *, required: bool
+    ) -> Duplicate | None:
+        """Check a transactional batch. As in Apache Kafka, a duplicate is found before the transaction is verified."""
+        from_client = origin is Origin.CLIENT
+        if from_client:
+            duplicate = producers.duplicate_of(header)
+            if duplicate is not None:
+                return duplicate
+        self.check(producers, header, guard, required=required)
+        if from_client:
+            self.check_sequence(producers, header)
+        return producers.check(header, origin)
 
     def check(self, producers: ProducerStateTable, header: BatchHeader, guard: Guard | None, *, required: bool) -> None:
         """Raise unless the coordinator has verified this transactional batch, or no verification is needed.

@@ -10,6 +10,10 @@ from typing import Final
 from msgspec import Struct
 
 EXPECTED_OFFSET_HEADER: Final = "ottla.expected.offset"
+UNCHECKED_HEADER: Final = "ottla.unchecked.expected.offset"
+"""The name under which a header is forwarded that was stored because its topic had no key index."""
+CONDITIONS_MAX: Final = 1000
+"""The conditions of a batch are checked in one step of the broker's event loop, so their number is limited."""
 NO_RECORD: Final = -1
 """The latest offset of a key that has no record."""
 REQUIRES_INDEX_TAG: Final = 20_300

@@ -22,12 +22,13 @@ sys.path.insert(0, str(ROOT / "tools"))
 from messages import schema  # noqa: E402
 
 MESSAGES = {message.name: message for message in schema.load() if message.valid}
+KAFKA_MESSAGES = MESSAGES.keys() - {message.name for message in schema.load((schema.OTTLA_SCHEMAS,))}
 LIMITS = {"int8": 7, "int16": 15, "int32": 31, "int64": 63, "uint16": 16, "uint32": 32}
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "message_name" in metafunc.fixturenames:
-        metafunc.parametrize("message_name", sorted(MESSAGES))
+        metafunc.parametrize("message_name", sorted(KAFKA_MESSAGES if "golden" in metafunc.fixturenames else MESSAGES))
 
 
 class Golden(NamedTuple):

@@ -18,7 +18,7 @@ from kio.serial import entity_reader, entity_writer
 NEWER_THAN_KIO = {ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, ApiKey.UNREGISTER_CONTROLLER}
 
 
-@pytest.mark.parametrize("api_key", sorted(API_SPECS.keys() - NEWER_THAN_KIO))
+@pytest.mark.parametrize("api_key", sorted(API_SPECS.keys() - NEWER_THAN_KIO - {ApiKey.FETCH_BY_KEY}))
 def test_kio_reads_our_frames_and_writes_them_alike(api_key: int, sample: Callable[..., Any]) -> None:
     spec = API_SPECS[api_key]
     compared = 0

@@ -8,9 +8,13 @@ Behaviour:
 - Records of a transaction need a transactional id, or the answer is TRANSACTIONAL_ID_AUTHORIZATION_FAILED. Before the
   first records of a transaction are appended to a partition, the coordinator must confirm that the partition takes part
   (``broker.produce_verification``). NOT_ENOUGH_REPLICAS then means that the client should try again.
+- On a topic with a key index, a batch with conditions is answered as with acks=all, also with acks=1: an offset that
+  can still be truncated and reused must not become the next expected offset. A conflict is answered only when the
+  records before it are committed. Until then, another leader may have accepted an earlier attempt of the same batch.
 
 Versions:
 - v0-2 are advertised, because old librdkafka clients need that, but not served.
+- v9: a partition with ``REQUIRES_INDEX_TAG`` gets INVALID_CONFIG if its topic has no key index.
 - v10: if this broker is not the leader, the answer names the current leader.
 - v11: TRANSACTION_ABORTABLE replaces INVALID_TXN_STATE.
 - v12: for clients of transaction version 2. The coordinator adds the partition instead of only confirming it.
@@ -30,6 +34,7 @@ from ottla.broker.coordinators.transaction.produce_verification import (
     Verdicts,
 )
 from ottla.broker.metrics.counters import BrokerCounters
+from ottla.broker.replicas.append_rules import OffsetConflict, require_key_index
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
 from ottla.broker.replicas.partition import Partition
@@ -39,8 +44,11 @@ from ottla.broker.server.results import NO_RESPONSE, NoResponse
 from ottla.model import TopicPartition
 from ottla.net.connection import CloseConnection
 from ottla.net.deferred import Deferred
+from ottla.records.batch import BatchHeader
 from ottla.records.validate import Origin, RecordsRejected, read_produce_batch
+from ottla.replication.durability import ACKS_ALL
 from ottla.transactions.verification import Guard
+from ottla.wire.conditions import REQUIRES_INDEX_TAG
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
 from ottla.wire.messages.produce_response import (
@@ -158,6 +166,8 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
         if request.acks not in VALID_ACKS:
             raise KafkaError(ErrorCode.INVALID_REQUIRED_ACKS, f"acks is -1, 0 or 1, not {request.acks}")
         assert records is not None
+        if part.unknown_tagged_fields:
+            check_index_tag(partition, part, header)
         try:
             appended = partition.append(
                 records,
@@ -167,6 +177,9 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
                 headers=((0, header),),
                 guard=guard,
             )
+        except OffsetConflict as conflict:
+            self._report_conflict(run, partition, conflict, result)
+            return
         except KafkaError as error:
             if error.code not in WITHOUT_LOG_START:
                 result.log_start_offset = partition.log.log_start_offset
@@ -176,9 +189,22 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
         result.base_offset = appended.base_offset
         result.log_append_time_ms = appended.log_append_time
         result.log_start_offset = appended.log_start_offset
-        if not partition.is_acknowledged(appended.last_offset, request.acks):
+        acks = ACKS_ALL if appended.is_conditional else request.acks
+        if not partition.is_acknowledged(appended.last_offset, acks):
             run.waiting.append(
-                Unacknowledged(partition=partition, last_offset=appended.last_offset, acks=request.acks, result=result)
+                Unacknowledged(partition=partition, last_offset=appended.last_offset, acks=acks, result=result)
+            )
+
+    def _report_conflict(
+        self, run: AppendRun, partition: Partition, conflict: OffsetConflict, result: PartitionProduceResponse
+    ) -> None:
+        self.counters.record_conflict(partition.topic_partition.topic)
+        record_error(result, conflict)
+        result.log_start_offset = partition.log.log_start_offset
+        last_offset = partition.log.log_end_offset - 1
+        if not partition.is_acknowledged(last_offset, ACKS_ALL):
+            run.waiting.append(
+                Unacknowledged(partition=partition, last_offset=last_offset, acks=ACKS_ALL, result=result)
             )
 
     def _add_leader_hints(self, context: RequestContext, response: ProduceResponse) -> None:
@@ -248,9 +274,18 @@ def record_error(result: PartitionProduceResponse, error: KafkaError) -> None:
 def record_late_error(result: PartitionProduceResponse, error: KafkaError) -> None:
     """Record an error that came after the append. The records may or may not stay, so no offset is returned."""
     record_error(result, error)
+    result.record_errors = []
     result.base_offset = -1
     result.log_append_time_ms = -1
     result.log_start_offset = -1
+
+
+def check_index_tag(partition: Partition, part: PartitionProduceData, header: BatchHeader) -> None:
+    """Refuse a batch that requires a key index if the topic has none, unless it was appended while there was one."""
+    if any(tag == REQUIRES_INDEX_TAG for tag, _ in part.unknown_tagged_fields):
+        partition.require_serving()
+        if partition.log.producers.duplicate_of(header) is None:
+            require_key_index(partition.log)
 
 
 def guard_for(run: AppendRun, key: TopicPartition) -> Guard | None:

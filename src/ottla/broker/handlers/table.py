@@ -77,6 +77,14 @@ def _fetch(parts: Parts) -> Handler:
     )
 
 
+def _fetch_by_key(parts: Parts) -> Handler:
+    from ottla.broker.handlers.fetch_by_key import FetchByKeyHandler
+
+    return FetchByKeyHandler(
+        partitions=parts.partitions, bytes_max=parts.config.fetch.bytes_max, counters=parts.counters
+    )
+
+
 def _list_offsets(parts: Parts) -> Handler:
     from ottla.broker.handlers.list_offsets import ListOffsetsHandler
 
@@ -365,6 +373,7 @@ ROWS: Mapping[ApiKey, tuple[Build, str]] = {
     **streams_group_table.ROWS,
     ApiKey.PRODUCE: (_produce, "records.produce"),
     ApiKey.FETCH: (_fetch, "records.fetch"),
+    ApiKey.FETCH_BY_KEY: (_fetch_by_key, "records.fetch_by_key"),
     ApiKey.LIST_OFFSETS: (_list_offsets, "records.list_offsets"),
     ApiKey.METADATA: (_metadata, "topics.metadata"),
     ApiKey.OFFSET_COMMIT: (_offset_commit, "offsets.commit"),

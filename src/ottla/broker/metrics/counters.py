@@ -24,6 +24,8 @@ class BrokerCounters:
 
     def __init__(self, node_id: int = -1) -> None:
         self.topics: dict[str, TopicTraffic] = {}
+        self.conflicts: dict[str, int] = {}
+        """The batches of each topic that were rejected because a condition did not hold."""
         self.isr_shrinks = 0
         self.isr_expands = 0
         self.unclean_elections = 0
@@ -41,6 +43,11 @@ class BrokerCounters:
         traffic.produces += 1
         traffic.failed_produces += 1
 
+    def record_conflict(self, topic: str) -> None:
+        """Count a conflict. It is a normal answer, so it raises no alert for failed produce requests."""
+        self.record_produce(topic, 0, 0)
+        self.conflicts[topic] = self.conflicts.get(topic, 0) + 1
+
     def record_fetch(self, topic: str, size: int, *, failed: bool, from_follower: bool) -> None:
         traffic = self.topics.get(topic) or self._first_traffic(topic)
         traffic.fetches += 1
@@ -56,6 +63,7 @@ class BrokerCounters:
         self._image = image
         for topic in delta.deleted_topics.values():
             self.topics.pop(topic.name, None)
+            self.conflicts.pop(topic.name, None)
         for _, _, before, now in delta.changed_partitions():
             if before is not None and now.leader == self._node_id:
                 self._record_change(before, now)

@@ -67,6 +67,9 @@ async def add_traffic_metrics(exposition: Exposition, counters: BrokerCounters, 
     counter("kafka_server_replicamanager_isrexpands_total", "Times that an ISR has grown.").add(counters.isr_expands)
     elections = counter("kafka_controller_controllerstats_uncleanleaderelections_total", "Unclean elections won.")
     elections.add(counters.unclean_elections)
+    conflicts = counter("ottla_append_conflicts_total", "Batches rejected because an expected offset did not match.")
+    for topic, count in counters.conflicts.items():
+        conflicts.add(count, labels(topic=topic))
     described = (TRAFFIC[field] for field in TopicTraffic.__struct_fields__)
     families = [counter(f"kafka_server_brokertopicmetrics_{name}_total", text) for name, text in described]
     async for topic, traffic in time_sliced((dict.fromkeys(topics, TopicTraffic()) | counters.topics).items()):

@@ -29,7 +29,7 @@ from ottla.wire.messages.fetch_response import FetchResponse
 
 log = get_logger(__name__)
 
-FETCHES: Final = frozenset((ApiKey.FETCH, ApiKey.SHARE_FETCH))
+FETCHES: Final = frozenset((ApiKey.FETCH, ApiKey.SHARE_FETCH, ApiKey.FETCH_BY_KEY))
 BETWEEN_BROKERS: Final = frozenset(
     (
         ApiKey.WRITE_TXN_MARKERS,

@@ -6,8 +6,10 @@ from ottla.config.log import LogConfig
 from ottla.records.batch import Codec, TimestampType
 from ottla.records.compression import CompressionLevels
 from ottla.records.origin import Origin
-from ottla.records.validate import ProduceRules
+from ottla.records.validate import ProduceRules, RecordsRejected
+from ottla.storage.log import Log
 from ottla.transactions.producer_state import Duplicate
+from ottla.wire.errors import ErrorCode, KafkaError
 
 
 class AppendResult(Struct, frozen=True):
@@ -17,7 +19,33 @@ class AppendResult(Struct, frozen=True):
     last_offset: int
     log_append_time: int
     log_start_offset: int
-    duplicate: bool
+    is_conditional: bool = False
+    duplicate: bool = False
+
+
+class OffsetConflict(RecordsRejected):
+    """A condition of a batch does not hold at the end of the log. That is final once the end is committed."""
+
+
+class AppendRules:
+    """The rules of one log for each origin. They are made again only after its configuration has changed."""
+
+    __slots__ = ("_by_origin", "_config", "_decompressed_bytes_max")
+
+    def __init__(self, decompressed_bytes_max: int) -> None:
+        self._decompressed_bytes_max = decompressed_bytes_max
+        self._by_origin: dict[Origin, ProduceRules] = {}
+        self._config: LogConfig | None = None
+
+    def of(self, config: LogConfig, origin: Origin) -> ProduceRules:
+        if self._config is not config:
+            self._by_origin.clear()
+            self._config = config
+        rules = self._by_origin.get(origin)
+        if rules is None:
+            rules = produce_rules(config, origin, self._decompressed_bytes_max)
+            self._by_origin[origin] = rules
+        return rules
 
 
 def produce_rules(config: LogConfig, origin: Origin, decompressed_bytes_max: int) -> ProduceRules:
@@ -42,6 +70,13 @@ def produce_rules(config: LogConfig, origin: Origin, decompressed_bytes_max: int
         ),
         decompressed_bytes_max=decompressed_bytes_max,
     )
+
+
+def require_key_index(log: Log) -> None:
+    """Raise ``KafkaError(INVALID_CONFIG)`` unless the log has a key index."""
+    if log.key_index is None:
+        topic = log.topic_partition.topic
+        raise KafkaError(ErrorCode.INVALID_CONFIG, f"The topic {topic} has no key index: set ottla.key.index=true")
 
 
 def duplicate_result(duplicate: Duplicate, log_start_offset: int) -> AppendResult:

@@ -312,6 +312,7 @@ class Partitions:
             settings=self._settings,
             eligible=self._may_join_isr,
             local_brokers=lambda: self._local_brokers,
+            partition_count=lambda: len(self.image.topics_by_id[topic_id].partitions),
         )
 
     def _may_join_isr(self, node_id: int, broker_epoch: int) -> bool:

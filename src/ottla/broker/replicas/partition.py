@@ -1,7 +1,7 @@
 """One partition on this broker: its log, the leader's ledger, and the requests that wait for either.
 
 Invariants:
-- ``append`` is one synchronous block: check the producer, stamp, write, update the ledger. There is no await in it.
+- ``append`` is one synchronous block: check the producer and the conditions, stamp, write, update the ledger.
 - Consumers read only below the high watermark, and the leader counts towards it only as ``ottla.flush`` demands
   (``replication.durability`` has the rules). So with a policy that waits for the disk, a power cut takes back no record
   that a consumer has read or that an acks=all producer was told is stored.
@@ -15,23 +15,23 @@ waiting fetches and producers, and starts the next flush for the records appende
 """
 
 import asyncio
-from collections import deque
 from collections.abc import Callable, Sequence
 from enum import Enum
 from functools import partial
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from ottla.broker.replicas.append_rules import AppendResult, duplicate_result, produce_rules
+from ottla.broker.replicas.append_rules import AppendResult, AppendRules, duplicate_result
 from ottla.broker.replicas.partition_protocols import Flushes, FollowerFetch, Marker
 from ottla.broker.replicas.partition_state import state_of
-from ottla.broker.replicas.purgatory import DataWaiters, IdleWatchers, OffsetWaiters, Resolve
+from ottla.broker.replicas.purgatory import DataWaiters, IdleWatchers, InvisibleAppends, OffsetWaiters, Resolve
 from ottla.config.log import LogConfig
 from ottla.metadata.image import PartitionImage
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import BatchHeader, iter_headers, read_header, stamp
 from ottla.records.control import end_transaction_batch
-from ottla.records.validate import Origin, ProduceRules, validate
+from ottla.records.validate import Origin, validate
 from ottla.replication import durability
 from ottla.replication.durability import ACKS_ALL, FlushPolicy
 from ottla.replication.leader import Eligibility, IsrChange, LeaderLedger, PartitionState
@@ -43,12 +43,13 @@ from ottla.transactions.producer_state import Duplicate
 from ottla.transactions.verification import Asker, Guard, Verifications
 from ottla.wire.errors import ErrorCode, KafkaError
 
+if TYPE_CHECKING:
+    from ottla.broker.replicas.conditional_appends import ConditionalAppends
+
 log = get_logger(__name__)
 
 NO_EPOCH = -1
 CUT_OFF = "this broker is cut off from the controller and the in-sync followers"
-INVISIBLE_APPENDS_MAX = 1000
-"""So many appends are counted one by one until they are visible. The bytes of further ones are added to the last."""
 
 
 class Isolation(Enum):
@@ -92,6 +93,7 @@ class Partition:
         settings: PartitionSettings,
         eligible: Eligibility = lambda node_id, broker_epoch: True,
         local_brokers: Callable[[], frozenset[int]] = frozenset,
+        partition_count: Callable[[], int] = lambda: 1,
     ) -> None:
         """``eligible``: see ``LeaderLedger``. ``local_brokers`` returns the brokers on this one's host."""
         self.topic_partition = topic_partition
@@ -104,8 +106,9 @@ class Partition:
         self._settings = settings
         self._eligible = eligible
         self._local_brokers = local_brokers
-        self._rules: dict[Origin, ProduceRules] = {}
-        self._rules_made_for: LogConfig | None = None
+        self._partition_count = partition_count
+        self._rules = AppendRules(settings.decompressed_bytes_max)
+        self._conditions: ConditionalAppends | None = None
         self._known_high_watermark = min(high_watermark, log.log_end_offset)
         """The high watermark while this broker is not the leader: the checkpoint's, its own as leader, or the present
         leader's."""
@@ -128,9 +131,7 @@ class Partition:
         self.idle_watchers = IdleWatchers()
         log.on_start_advanced = self.idle_watchers.wake
         self._verifications = Verifications()
-        self._invisible: deque[tuple[int, int]] = deque()
-        """End offset and bytes of each append above the high watermark. A waiting fetch is told how many bytes became
-        visible, because it waits for ``min_bytes``."""
+        self._invisible = InvisibleAppends()
 
     # -- state -------------------------------------------------------------------------------------------------------
 
@@ -235,14 +236,14 @@ class Partition:
 
     def set_deleted(self) -> None:
         """Fail all requests: the topic was deleted, or this broker no longer has a replica."""
-        self._hurry()
+        self.hurry_flush()
         self._ledger = None
         self._end_service(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{self.topic_partition} was deleted")
 
     def replace_log(self, log: Log) -> None:
         """Continue with ``log``, a copy in another log directory that has the same records, flushed at least as far."""
         # End the delay of a pending flush of the old log.
-        self._hurry()
+        self.hurry_flush()
         assert log.log_end_offset == self.log.log_end_offset
         assert log.recovery_point >= min(self.log.recovery_point, log.log_end_offset)
         self.idle_watchers.wake()
@@ -291,34 +292,50 @@ class Partition:
             ledger.check_acks_all()
         if headers is None:
             headers = list(iter_headers(records))
-        batches, headers, log_append_time, _ = validate(records, headers, self._rules_for(origin), now_ms)
         log = self.log
-        offset = base_offset = log.log_end_offset
-        stamped: list[tuple[int, BatchHeader]] = []
-        for position, header in headers:
+        rules = self._rules.of(log.config, origin)
+        validated = validate(records, headers, rules, now_ms)
+        batches, headers, log_append_time, _, _ = validated
+        for _, header in headers:
             if header.producer_id >= 0 and not header.is_control:
                 if header.is_transactional:
-                    duplicate = self._check_transactional(header, origin, guard)
+                    required = self._settings.verify_transactions()
+                    duplicate = self._verifications.check_batch(log.producers, header, origin, guard, required=required)
                 else:
                     duplicate = log.producers.check(header, origin)
                 if duplicate is not None:
                     return duplicate_result(duplicate, log.log_start_offset)
+        is_conditional = False
+        if log.key_index is not None and origin is Origin.CLIENT:
+            admitted = self._conditional_appends().admit(log, validated, rules, now_ms)
+            if isinstance(admitted, Duplicate):
+                return duplicate_result(admitted, log.log_start_offset)
+            batches, headers, is_conditional = admitted
+            if is_conditional:
+                ledger.check_acks_all()
+        base_offset = log.log_end_offset
+        self._write(batches, headers, now_ms)
+        result = AppendResult(
+            base_offset, log.log_end_offset - 1, log_append_time, log.log_start_offset, is_conditional
+        )
+        self._appended(ledger, urgent=required_acks == ACKS_ALL)
+        return result
+
+    def _write(self, batches: memoryview, headers: Sequence[tuple[int, BatchHeader]], now_ms: int) -> None:
+        offset = self.log.log_end_offset
+        stamped: list[tuple[int, BatchHeader]] = []
+        for position, header in headers:
             stamp(batches, position, base_offset=offset, leader_epoch=self.leader_epoch)
             stamped.append((position, BatchHeader._make((offset, header[1], self.leader_epoch, *header[3:]))))
             offset += header.last_offset_delta + 1
-        log.append(batches, stamped, now_ms)
+        self.log.append(batches, stamped, now_ms)
         self.idle_watchers.wake()
         if self._verifications:
             for _, header in headers:
                 self._verifications.record(header)
-        size = len(batches)
-        if len(self._invisible) == INVISIBLE_APPENDS_MAX:
-            size += self._invisible.pop()[1]
-        self._invisible.append((offset, size))
+        self._invisible.add(offset, len(batches))
         if self.follower_waiters:
             self.follower_waiters.notify(len(batches))
-        self._appended(ledger, urgent=required_acks == ACKS_ALL)
-        return AppendResult(base_offset, offset - 1, log_append_time, log.log_start_offset, duplicate=False)
 
     def append_marker(self, marker: Marker, now_ms: int) -> AppendResult:
         """Append the marker that ends a transaction. Raises ``KafkaError``; then nothing was appended."""
@@ -356,18 +373,12 @@ class Partition:
         self.log.producers.expire(now_ms)
         self._verifications.expire(now_ms, after_ms)
 
-    def _check_transactional(self, header: BatchHeader, origin: Origin, guard: Guard | None) -> Duplicate | None:
-        """Check a transactional batch. As in Apache Kafka, a duplicate is found before the transaction is verified."""
-        producers = self.log.producers
-        from_client = origin is Origin.CLIENT
-        if from_client:
-            duplicate = producers.duplicate_of(header)
-            if duplicate is not None:
-                return duplicate
-        self._verifications.check(producers, header, guard, required=self._settings.verify_transactions())
-        if from_client:
-            self._verifications.check_sequence(producers, header)
-        return producers.check(header, origin)
+    def _conditional_appends(self) -> "ConditionalAppends":
+        if self._conditions is None:
+            from ottla.broker.replicas.conditional_appends import ConditionalAppends  # noqa: PLC0415 - start time
+
+            self._conditions = ConditionalAppends(self._partition_count)
+        return self._conditions
 
     # -- acknowledgement ---------------------------------------------------------------------------------------------
 
@@ -394,7 +405,7 @@ class Partition:
             return False
         waiters = self._acknowledgements if required_acks == ACKS_ALL else self._flush_waiters
         waiters.add(last_offset + 1, resolve)
-        self._hurry()
+        self.hurry_flush()
         return False
 
     def wait_acknowledged(self, last_offset: int) -> "asyncio.Future[None] | None":
@@ -409,8 +420,13 @@ class Partition:
             return None
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._flush_waiters.add(self.log.log_end_offset, partial(settle, future))
-        self._hurry()
+        self.hurry_flush()
         return future
+
+    def hurry_flush(self) -> None:
+        """End the delay of the running flush, because a request waits for its records now."""
+        if self._flush_running:
+            self._settings.flushes.make_urgent(self.log)
 
     # -- read --------------------------------------------------------------------------------------------------------
 
@@ -434,7 +450,7 @@ class Partition:
             )
         if offset >= upper:
             if isolation is not LOG_END:
-                self._hurry()
+                self.hurry_flush()
             return None
         return log.read(offset, max_bytes, upper=upper, at_least_one=at_least_one)
 
@@ -572,6 +588,7 @@ class Partition:
     def _lead(self, state: PartitionState, now_ms: int) -> None:
         end = self.log.log_end_offset
         self._verifications.clear()
+        self._conditions = None
         try:
             self.log.epochs.assign(state.leader_epoch, end)
         except OSError as error:
@@ -615,16 +632,6 @@ class Partition:
             KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{self.topic_partition} is led by {self.leader_id} now")
         )
 
-    def _rules_for(self, origin: Origin) -> ProduceRules:
-        """Return the rules for ``origin``. They are made again only after the log's configuration has changed."""
-        if self._rules_made_for is not self.log.config:
-            self._rules.clear()
-            self._rules_made_for = self.log.config
-        rules = self._rules.get(origin)
-        if rules is None:
-            rules = self._rules[origin] = produce_rules(self.log.config, origin, self._settings.decompressed_bytes_max)
-        return rules
-
     def _counted_offset(self, isr: tuple[int, ...]) -> int:
         copies = 1 if len(isr) == 1 else 1 + len({*isr} - self._local_brokers() - {self._node_id})
         return durability.counted_offset(self._settings.flush_policy, self.log, copies)
@@ -649,11 +656,6 @@ class Partition:
             log = self.log
             urgent = urgent or bool(self._acknowledgements or self._flush_waiters or self.data_waiters)
             self._settings.flushes.when_flushed(log, log.log_end_offset, partial(self._flushed, log), urgent=urgent)
-
-    def _hurry(self) -> None:
-        """End the delay of the running flush, because a request waits for its records now."""
-        if self._flush_running:
-            self._settings.flushes.make_urgent(self.log)
 
     def _flushed(self, log: Log, error: KafkaError | None) -> None:
         self._flush_running = False
@@ -684,9 +686,8 @@ class Partition:
     def _high_watermark_moved(self, ledger: LeaderLedger) -> None:
         """Wake the fetches and the producers that wait for the high watermark."""
         self.idle_watchers.wake()
-        high_watermark, invisible, visible_bytes = ledger.high_watermark, self._invisible, 0
-        while invisible and invisible[0][0] <= high_watermark:
-            visible_bytes += invisible.popleft()[1]
+        high_watermark = ledger.high_watermark
+        visible_bytes = self._invisible.advance(high_watermark)
         ends_transaction = self.log.producers.record_high_watermark(high_watermark)
         if ends_transaction or not visible_bytes:
             # The marker of a transaction also makes older records visible, whose bytes were counted before. The bytes

@@ -5,6 +5,7 @@
 loop, so an advance and the calls to its waiters are one atomic step.
 """
 
+from collections import deque
 from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 from typing import Protocol
@@ -12,6 +13,8 @@ from typing import Protocol
 from ottla.wire.errors import KafkaError
 
 Resolve = Callable[[KafkaError | None], None]
+INVISIBLE_APPENDS_MAX = 1000
+"""So many appends are counted one by one until they are visible. The bytes of further ones are added to the last."""
 
 
 class OffsetWaiters:
@@ -81,6 +84,32 @@ class DataWaiters:
         """Make every fetch read again."""
         for waiter in tuple(self._waiters):
             waiter.on_changed()
+
+
+class InvisibleAppends:
+    """End offset and bytes of each append above the high watermark. A waiting fetch is told how many bytes became
+    visible, because it waits for ``min_bytes``."""
+
+    __slots__ = ("_appends",)
+
+    def __init__(self) -> None:
+        self._appends: deque[tuple[int, int]] = deque()
+
+    def add(self, end_offset: int, size: int) -> None:
+        if len(self._appends) == INVISIBLE_APPENDS_MAX:
+            size += self._appends.pop()[1]
+        self._appends.append((end_offset, size))
+
+    def advance(self, high_watermark: int) -> int:
+        """Remove the appends below ``high_watermark``, and return their bytes."""
+        appends = self._appends
+        visible_bytes = 0
+        while appends and appends[0][0] <= high_watermark:
+            visible_bytes += appends.popleft()[1]
+        return visible_bytes
+
+    def clear(self) -> None:
+        self._appends.clear()
 
 
 class IdleWatchers:

@@ -22,9 +22,11 @@ from ottla.config.key import ConfigError, ConfigType, parse_value
 from ottla.config.log import LogConfig, topic_default
 from ottla.config.remote_storage import check_tiered_topic
 from ottla.metadata.controller.state import ControllerState, MetadataDecision, Problem
+from ottla.metadata.features import KEY_INDEX
 from ottla.metadata.image import CLUSTER_DEFAULT, ConfigResource, ResourceType
 from ottla.metadata.record import MetadataRecord
 from ottla.model import Decision
+from ottla.model.internal_topics import INTERNAL_TOPICS, REMOTE_LOG_METADATA
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.config_record import ConfigRecord
 
@@ -253,8 +255,10 @@ def _validate(state: ControllerState, resource: ConfigResource, after: Mapping[s
             broker = state.layers(state.settings.node_id).merged
             config = LogConfig.resolve(after, broker)
             config.check()
-            was_tiered = LogConfig.in_force(state.image.config(resource), broker)[0].remote_storage_enable
-            check_tiered_topic(config, was_enabled=was_tiered, broker=broker)
+            before, _ = LogConfig.in_force(state.image.config(resource), broker)
+            if config.key_index:
+                _check_key_index(state, resource.name, before, config)
+            check_tiered_topic(config, was_enabled=before.remote_storage_enable, broker=broker)
         case ResourceType.BROKER:
             _validate_broker(resource.name)
         case ResourceType.CLIENT_METRICS:
@@ -267,6 +271,23 @@ def _validate(state: ControllerState, resource: ConfigResource, after: Mapping[s
             check_group_settings(state.layers(state.settings.node_id).merged, after)
         case _:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"Unknown resource type {resource.type}")
+
+
+def _check_key_index(state: ControllerState, topic: str, before: LogConfig, after: LogConfig) -> None:
+    """Refuse ``ottla.key.index=true`` where a history would be incomplete or a condition unchecked."""
+    lacking = sorted(broker.broker_id for broker in state.image.brokers.values() if KEY_INDEX not in broker.features)
+    if topic in INTERNAL_TOPICS or topic == REMOTE_LOG_METADATA:
+        problem = f"is not allowed for the internal topic {topic}"
+    elif after.remote_storage_enable:
+        problem = "cannot be combined with remote.storage.enable=true: the index covers only local records"
+    elif lacking and not before.key_index:
+        problem = (
+            f"is not supported by the brokers {lacking}, which run Apache Kafka or an earlier release of Ottla. "
+            "Upgrade or unregister them first"
+        )
+    else:
+        return
+    raise KafkaError(ErrorCode.INVALID_CONFIG, f"ottla.key.index=true {problem}.")
 
 
 def _validate_broker(name: str) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from ottla.config.log import LogConfig
 from ottla.metadata.controller.placement import place_replicas
 from ottla.metadata.controller.state import (
     RECORDS_PER_OPERATION_MAX,
@@ -112,6 +113,13 @@ def _add_partitions(state: ControllerState, topic: MorePartitions) -> list[Metad
         raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     start = len(existing.partitions)
     _check_count(topic, start)
+    config, _ = LogConfig.in_force(state.image.topic_config(topic.name), {})
+    if config.key_index:
+        raise KafkaError(
+            ErrorCode.INVALID_PARTITIONS,
+            f"Partitions cannot be added to {topic.name}, which has ottla.key.index=true: keys would move to "
+            "partitions without their history.",
+        )
     partitions = _chosen(state, topic, existing) if topic.assignments is not None else _placed(state, topic, existing)
     version = state.image.versions.partition
     return [

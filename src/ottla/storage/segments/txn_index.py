@@ -4,6 +4,8 @@ Each entry has 34 bytes: the version (i16, always 0), and producer id, first off
 (i64 each). The entries are in the order of the abort markers.
 """
 
+from bisect import bisect_left
+from operator import attrgetter
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -54,8 +56,10 @@ class TransactionIndex:
         The second value is True if later segments cannot have more of them.
         """
         matching = []
-        for aborted in self.entries():
-            if aborted.last_offset >= start and aborted.first_offset < upper:
+        entries = self.entries()
+        for index in range(bisect_left(entries, start, key=attrgetter("last_offset")), len(entries)):
+            aborted = entries[index]
+            if aborted.first_offset < upper:
                 matching.append(aborted)
             if aborted.last_stable_offset >= upper:
                 return matching, True

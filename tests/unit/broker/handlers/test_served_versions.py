@@ -14,7 +14,7 @@ from importlib import import_module
 import pytest
 
 from harness.differential.authorization import CONTROLLER_PROBES, PROBES
-from harness.routes import BROKER_ROUTES, CONTROLLER_ROUTES
+from harness.routes import ALL_BROKER_ROUTES, BROKER_ROUTES, CONTROLLER_ROUTES
 from ottla.broker import handlers
 from ottla.broker.authorization.guard import load_rule
 from ottla.broker.handlers.table import Routes
@@ -45,18 +45,18 @@ def test_the_note_of_a_handler_names_the_versions_that_are_served(module: str) -
 
 
 def test_each_served_api_has_a_note() -> None:
-    assert {served_by_note(module)[0] for module in MODULES} == {*BROKER_ROUTES, *CONTROLLER_ROUTES}
-    assert all("broker" in API_SPECS[key].listeners for key in BROKER_ROUTES)
+    assert {served_by_note(module)[0] for module in MODULES} == {*ALL_BROKER_ROUTES, *CONTROLLER_ROUTES}
+    assert all("broker" in API_SPECS[key].listeners for key in ALL_BROKER_ROUTES)
     assert all("controller" in API_SPECS[key].listeners for key in CONTROLLER_ROUTES)
 
 
 def test_the_clients_listener_serves_the_versions_of_the_table() -> None:
-    assert {key: (route.min_version, route.max_version) for key, route in BROKER_ROUTES.items()} == {
-        key: (API_SPECS[key].lowest, API_SPECS[key].latest_stable) for key in BROKER_ROUTES
+    assert {key: (route.min_version, route.max_version) for key, route in ALL_BROKER_ROUTES.items()} == {
+        key: (API_SPECS[key].lowest, API_SPECS[key].latest_stable) for key in ALL_BROKER_ROUTES
     }
 
 
-@pytest.mark.parametrize("routes", [BROKER_ROUTES, CONTROLLER_ROUTES], ids=["broker", "controller"])
+@pytest.mark.parametrize("routes", [ALL_BROKER_ROUTES, CONTROLLER_ROUTES], ids=["broker", "controller"])
 def test_each_route_declares_its_authorization_rule(routes: Routes) -> None:
     assert [route.api_key.name for route in routes.values() if route.rule is None] == []
     assert all(callable(load_rule(route.rule)) for route in routes.values() if route.rule and route.rule != OPEN)

@@ -12,6 +12,8 @@ from ottla.wire.messages.delete_records_request import DeleteRecordsRequest, Del
 from ottla.wire.messages.delete_records_response import DeleteRecordsPartitionResult, DeleteRecordsTopicResult
 from ottla.wire.messages.describe_producers_request import DescribeProducersRequest, TopicRequest
 from ottla.wire.messages.describe_producers_response import PartitionResponse, TopicResponse
+from ottla.wire.messages.fetch_by_key_request import FetchByKeyRequest
+from ottla.wire.messages.fetch_by_key_response import FetchByKeyResponse, KeyPartitionData
 from ottla.wire.messages.fetch_request import FetchRequest
 from ottla.wire.messages.fetch_response import FetchableTopicResponse, FetchResponse, PartitionData
 from ottla.wire.messages.list_offsets_request import ListOffsetsRequest, ListOffsetsTopic
@@ -73,6 +75,18 @@ def fetch(access: Access, request: FetchRequest, handle: Handle) -> Any:
         for wanted in request.topics
     ]
     return FetchResponse(responses=responses)
+
+
+def fetch_by_key(access: Access, request: FetchByKeyRequest, handle: Handle) -> Any:
+    """Read on the topic."""
+    denial = access.check(Operation.READ, topic(request.topic))
+    if denial is None:
+        return handle(request)
+    partitions = [
+        KeyPartitionData(partition_index=wanted.partition_index, error_code=denial.code, error_message=denial.message)
+        for wanted in request.partitions
+    ]
+    return FetchByKeyResponse(partitions=partitions)
 
 
 def list_offsets(access: Access, request: ListOffsetsRequest, handle: Handle) -> Any:

@@ -1,0 +1,54 @@
+"""A log with a key index, as the rules in ``keys`` read it."""
+
+from collections.abc import Iterator
+
+from ottla.keys.keyed_log import Hit, Outcome
+from ottla.records.batch import BatchHeader
+from ottla.storage.errors import KeyIndexNotReady
+from ottla.storage.log import Log
+from ottla.wire.errors import ErrorCode, KafkaError
+
+
+class IndexedLog:
+    """A ``KeyedLog`` for one synchronous block. ``not_ready`` is the error code while the index is being built."""
+
+    def __init__(self, log: Log, not_ready: ErrorCode) -> None:
+        assert log.key_index is not None
+        self.start_offset = log.log_start_offset
+        self.end_offset = log.log_end_offset
+        self._log = log
+        self._index = log.key_index
+        self._not_ready = not_ready
+        self._outcomes: dict[int, Outcome] = {}
+
+    def oldest_first(self, key: bytes, start: int) -> Iterator[Hit]:
+        try:
+            yield from self._index.oldest_first(key, start)
+        except KeyIndexNotReady as error:
+            raise KafkaError(self._not_ready, str(error)) from error
+
+    def newest_first(self, key: bytes, end: int) -> Iterator[Hit]:
+        try:
+            yield from self._index.newest_first(key, end)
+        except KeyIndexNotReady as error:
+            raise KafkaError(self._not_ready, str(error)) from error
+
+    def outcome(self, batch: BatchHeader) -> Outcome:
+        if not batch.is_transactional:
+            return Outcome.COMMITTED
+        if batch.base_offset not in self._outcomes:
+            self._outcomes[batch.base_offset] = self._transaction_outcome(batch)
+        return self._outcomes[batch.base_offset]
+
+    def _transaction_outcome(self, batch: BatchHeader) -> Outcome:
+        producer = self._log.producers.get(batch.producer_id)
+        open_since = None if producer is None else producer.transaction_first_offset
+        if open_since is not None and open_since <= batch.last_offset:
+            return Outcome.OPEN
+        try:
+            aborted = self._log.aborted_transactions(batch.base_offset, batch.next_offset)
+        except OSError as error:
+            raise self._log.fail_read(error) from error
+        if any(transaction.producer_id == batch.producer_id for transaction in aborted):
+            return Outcome.ABORTED
+        return Outcome.COMMITTED

@@ -1,0 +1,106 @@
+"""Read the conditions of a produced batch, and write the batch again without them.
+
+Like HTTP's If-Match, a condition belongs to the request. If it were stored, every program that forwards records would
+carry it to other topics, where the offset means nothing.
+"""
+
+from typing import Final
+
+from msgspec import Struct
+
+from ottla.records.batch import BatchHeader
+from ottla.records.builder import pack_headers
+from ottla.records.compression import CompressionLevels, compress
+from ottla.records.reader import Header, read_header_fields
+from ottla.records.rewrite import rewrite_batch
+from ottla.records.scan import Fields, slices
+from ottla.records.validate import RecordError, RecordsRejected
+from ottla.records.varint import read_varint, zigzag_varint
+from ottla.wire.conditions import CONDITIONS_MAX, EXPECTED_OFFSET_HEADER, parse_expected_offset
+from ottla.wire.errors import ErrorCode
+
+_HEADER_NAME: Final = EXPECTED_OFFSET_HEADER.encode()
+
+
+class Condition(Struct, frozen=True, kw_only=True):
+    """The condition of the record at ``index`` in its batch."""
+
+    index: int
+    key: bytes
+    expected: int
+    previous_index: int | None
+    """The nearest earlier record of the same key in this batch."""
+    other_headers: list[Header]
+
+
+def read_conditions(body: bytes, fields: Fields) -> list[Condition]:
+    """Return the conditions in a batch's decompressed records. Raises ``RecordsRejected`` and ``CorruptRecord``."""
+    _, _, key_starts, key_sizes, _, _, header_spans = fields
+    if not header_spans or _HEADER_NAME not in body:
+        return []
+    conditions: list[Condition] = []
+    previous: dict[bytes | None, int] = {}
+    for index, key in enumerate(slices(body, key_starts, key_sizes)):
+        span = header_spans.get(index)
+        if span is not None and body.find(_HEADER_NAME, *span) >= 0:
+            condition = _condition(index, key, read_header_fields(body, span), previous.get(key))
+            if condition is not None:
+                conditions.append(condition)
+            if len(conditions) > CONDITIONS_MAX:
+                raise _invalid(index, f"is allowed on at most {CONDITIONS_MAX} records of a batch")
+        previous[key] = index
+    return conditions
+
+
+def _condition(
+    index: int, key: bytes | None, headers: tuple[Header, ...], previous_index: int | None
+) -> Condition | None:
+    values = [value for name, value in headers if name == EXPECTED_OFFSET_HEADER]
+    if not values:
+        return None
+    if len(values) > 1:
+        raise _invalid(index, "is repeated")
+    if key is None:
+        raise _invalid(index, "needs a record with a key")
+    expected = parse_expected_offset(values[0])
+    if expected is None:
+        raise _invalid(index, "must be an offset in decimal digits, or -1")
+    others = [(name, value) for name, value in headers if name != EXPECTED_OFFSET_HEADER]
+    return Condition(index=index, key=key, expected=expected, previous_index=previous_index, other_headers=others)
+
+
+def _invalid(index: int, problem: str) -> RecordsRejected:
+    message = f"The header {EXPECTED_OFFSET_HEADER} {problem}"
+    return RecordsRejected(ErrorCode.INVALID_RECORD, message, [RecordError(index, message)])
+
+
+def without_conditions(
+    header: BatchHeader, body: bytes, fields: Fields, conditions: list[Condition], levels: CompressionLevels
+) -> bytearray:
+    """Return the batch without the headers of ``conditions``. Its codec and all other fields stay as they are."""
+    header_spans = fields[-1]
+    records = bytearray()
+    copied = 0
+    for condition in conditions:
+        start = _record_start(fields, condition.index)
+        _, content_start = read_varint(body, start)
+        headers_start, end = header_spans[condition.index]
+        content = body[content_start:headers_start] + pack_headers(condition.other_headers)
+        records += body[copied:start]
+        records += zigzag_varint[len(content)] + content
+        copied = end
+    records += body[copied:]
+    return rewrite_batch(header, compress(header.codec, records, levels.of(header.codec)), header.codec)
+
+
+def _record_start(fields: Fields, index: int) -> int:
+    """Return the position of a record, which is the end of the previous one."""
+    if index == 0:
+        return 0
+    _, _, _, _, value_starts, value_sizes, header_spans = fields
+    previous = index - 1
+    if previous in header_spans:
+        _, end = header_spans[previous]
+        return end
+    # Only the header count, a zero byte, follows the value.
+    return value_starts[previous] + max(value_sizes[previous], 0) + 1
