@@ -1,6 +1,6 @@
 """Read the records that entries point to. No record is returned unless it has the checksum in its entry."""
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from ottla.records.batch import BATCH_OVERHEAD, CODEC_MASK, MAGIC, BatchHeader, read_header, verify_crc
 from ottla.records.crc import crc32c
@@ -12,6 +12,8 @@ from ottla.storage.keys.source import Source, open_segment, segment_at
 from ottla.storage.segments.file_region import FileHandle
 from ottla.storage.segments.segment import Segment
 from ottla.wire.errors import KafkaError
+
+CACHE_BYTES_MAX: Final = 16 << 20
 
 
 class KeyedRecord(NamedTuple):
@@ -28,14 +30,14 @@ class WrongEntry(Exception):
 
 
 class HitReader:
-    """Reads the records of one lookup. Consecutive records of a compressed batch share one decompression."""
+    """Reads records while the log does not change. The records of a compressed batch share one decompression."""
 
     def __init__(self, log: Source) -> None:
         self._log = log
         self._segment: Segment | None = None
         self._file: FileHandle
-        self._decompressed: BatchHeader | None = None
-        self._body = b""
+        self._bodies: dict[BatchHeader, bytes] = {}
+        self._cached_bytes = 0
 
     def read(self, entry: bytes) -> KeyedRecord:
         """Return the record of an entry. Raises ``WrongEntry``, ``OSError``, and ``KafkaError`` for a damaged log."""
@@ -51,7 +53,7 @@ class HitReader:
             header = read_header(header_bytes)
             if header.attributes & CODEC_MASK:
                 bytes_read += self._decompress(segment, position, header)
-                data = self._body[start : start + size]
+                data = self._bodies[header][start : start + size]
             else:
                 data = disk.read(self._file.fd, size, position + BATCH_OVERHEAD + start)
         except KafkaError as error:
@@ -61,14 +63,18 @@ class HitReader:
         return KeyedRecord(read_record(header, data), header, bytes_read)
 
     def _decompress(self, segment: Segment, position: int, header: BatchHeader) -> int:
-        """Decompress a batch, unless it is the previous one. Return the number of bytes that this produced."""
-        if header == self._decompressed:
+        """Decompress a batch, unless it is cached. Return the number of bytes that this produced."""
+        if header in self._bodies:
             return 0
         if header.magic != MAGIC or not BATCH_OVERHEAD <= header.size <= segment.size - position:
             raise CorruptRecord(f"no batch begins at position {position}")
-        self._body = read_body(self._log.disk.read(self._file.fd, header.size, position), header)
-        self._decompressed = header
-        return len(self._body)
+        if self._cached_bytes > CACHE_BYTES_MAX:
+            self._bodies.clear()
+            self._cached_bytes = 0
+        body = read_body(self._log.disk.read(self._file.fd, header.size, position), header)
+        self._bodies[header] = body
+        self._cached_bytes += len(body)
+        return len(body)
 
 
 def _diagnose(segment: Segment, offset: int) -> Exception:

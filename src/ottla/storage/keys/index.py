@@ -27,7 +27,7 @@ from ottla.storage.keys.files import RunFiles
 from ottla.storage.keys.hits import HitReader, KeyedRecord, WrongEntry
 from ottla.storage.keys.merge import Merge, choose_merge, entry_count, merged_header
 from ottla.storage.keys.runs import DamagedRun, Run
-from ottla.storage.keys.source import Source, end_offset_of, segment_at
+from ottla.storage.keys.source import Source, end_offset_of, ends_sealed_segment, segment_at
 from ottla.storage.segments.segment import Segment
 from ottla.wire.errors import KafkaError
 
@@ -82,13 +82,21 @@ class KeyIndex:
         The iterator is valid until the next ``await`` or append. Each step may raise ``KeyIndexNotReady``, and
         ``KafkaError`` if the log cannot be read.
         """
-        return self._look_up(key, start, end, reverse=False)
+        return self._look_up(key, start, end, self.reader(), reverse=False)
 
-    def newest_first(self, key: bytes, end: int | None = None) -> Iterator[KeyedRecord]:
+    def newest_first(
+        self, key: bytes, end: int | None = None, *, reader: HitReader | None = None
+    ) -> Iterator[KeyedRecord]:
         """Iterate as ``oldest_first`` does, but backwards from below ``end``."""
-        return self._look_up(key, 0, end, reverse=True)
+        return self._look_up(key, 0, end, reader or self.reader(), reverse=True)
 
-    def _look_up(self, key: bytes, start: int, end: int | None, *, reverse: bool) -> Iterator[KeyedRecord]:
+    def reader(self) -> HitReader:
+        """Return a reader with which several lookups share decompressed batches, until the next ``await`` or append."""
+        return HitReader(self._log)
+
+    def _look_up(
+        self, key: bytes, start: int, end: int | None, reader: HitReader, *, reverse: bool
+    ) -> Iterator[KeyedRecord]:
         if self._gaps():
             raise self._not_ready()
         start = max(start, self._log.local_start_offset)
@@ -97,7 +105,6 @@ class KeyIndex:
             return
         low = bound(key, start)
         high = bound(key, end)
-        reader = HitReader(self._log)
         parts = [part for part in self._parts if part.end > start]
         for part in reversed(parts) if reverse else parts:
             try:
@@ -224,13 +231,19 @@ class KeyIndex:
 
     def step(self) -> bool:
         """Do a few milliseconds of pending work. Return False if there was none."""
+        if self._spill_step():
+            return True
         filled = self._fill_step()
         merged = self._merge_step()
-        if filled or merged:
-            return True
+        return filled or merged
+
+    def _spill_step(self) -> bool:
+        """Spill a buffer that cannot grow any more. It would keep the runs on its two sides from being merged."""
+        if self._write_failure is not None:
+            return False
+        starts = {part.start for part in self._parts}
         for buffer in self._buffers():
-            can_grow = buffer.segment.active and buffer.end == self._log.log_end_offset
-            if not can_grow and self._write_failure is None:
+            if buffer.end in starts or ends_sealed_segment(self._log, buffer.end):
                 self._spill(buffer)
                 return True
         return False

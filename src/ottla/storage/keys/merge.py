@@ -10,12 +10,13 @@ from typing import Final
 
 from ottla.storage.keys.entries import ENTRY_BYTES, position_of, split
 from ottla.storage.keys.runs import Run, RunHeader, RunWriter
-from ottla.storage.keys.source import Anchor, Source, end_offset_of, segment_at
+from ottla.storage.keys.source import Anchor, Source, ends_sealed_segment
 
 FAN_IN: Final = 8
 STEP_ENTRIES: Final = 2048
 FINAL_ENTRIES: Final = 1 << 24
 """A run of this size is not merged again. That limits the free space for a merge, and the rebuild of a damaged run."""
+_HIGHEST_ENTRY: Final = b"\xff" * ENTRY_BYTES
 
 
 class Merge:
@@ -29,14 +30,15 @@ class Merge:
 
     def step(self) -> Run | None:
         """Merge some entries. Return the new run when it is complete. Raises ``OSError`` and ``DamagedRun``."""
-        if not self._cursors:
-            return self.writer.finish()
         total = sum(run.count for run in self._cursors)
         windows = {
             run: run.read(cursor, STEP_ENTRIES * run.count // total + 1) for run, cursor in self._cursors.items()
         }
+        unfinished = [
+            run for run, window in windows.items() if self._cursors[run] + len(window) // ENTRY_BYTES < run.count
+        ]
         # All entries that have not been read sort above this bound.
-        bound = min(window[-ENTRY_BYTES:] for window in windows.values()) + b"\0"
+        bound = min((windows[run][-ENTRY_BYTES:] for run in unfinished), default=_HIGHEST_ENTRY) + b"\0"
         merged = []
         for run, window in windows.items():
             entries = split(window[: position_of(window, bound)])
@@ -46,7 +48,7 @@ class Merge:
                 del self._cursors[run]
         merged.sort()
         self.writer.write(merged)
-        return None
+        return None if self._cursors else self.writer.finish()
 
 
 def merged_header(runs: Sequence[Run]) -> RunHeader:
@@ -69,7 +71,7 @@ def choose_merge(log: Source, runs: Sequence[Run]) -> list[Run] | None:
         full_levels = [level[:FAN_IN] for level in _levels(chain) if len(level) >= FAN_IN]
         if full_levels:
             due += full_levels
-        elif log.config.compact and len(chain) > 1 and _ends_sealed_segment(log, chain[-1]):
+        elif log.config.compact and len(chain) > 1 and ends_sealed_segment(log, chain[-1].end):
             due.append(chain[-FAN_IN:])
     return min(due, key=entry_count, default=None)
 
@@ -98,8 +100,3 @@ def _levels(chain: Sequence[Run]) -> Iterator[list[Run]]:
     sizes = dict(zip(newest_first, accumulate((run.count for run in newest_first), max), strict=True))
     for _, level in groupby(chain, key=lambda run: (sizes[run].bit_length() + 1) // 3):
         yield list(level)
-
-
-def _ends_sealed_segment(log: Source, run: Run) -> bool:
-    segment = segment_at(log, run.end - 1)
-    return not segment.active and run.end == end_offset_of(log, segment)

@@ -18,11 +18,10 @@ from ottla.storage.errors import SHORTAGES
 from ottla.storage.file_names import KEY_INDEX_SUFFIX, segment_file
 from ottla.storage.keys.entries import ENTRY_BYTES, HASH_BYTES, position_of, split
 from ottla.storage.keys.source import Anchor
+from ottla.storage.segments.file_region import FileHandle
 
 BLOCK_ENTRIES: Final = 128
 CHECKSUM_BYTES: Final = 4
-INTERPOLATIONS_MAX: Final = 4
-"""A search then continues by bisection, because keys with many records make the hashes uneven."""
 _PREFIX: Final = struct.Struct(">II")
 
 
@@ -66,8 +65,9 @@ class Run:
     @classmethod
     def open(cls, disk: Disk, path: str, size: int) -> Self:
         """Read the header of a file of ``size`` bytes."""
-        header_size, checksum = _PREFIX.unpack(_read(disk, path, _PREFIX.size, 0))
-        encoded = _read(disk, path, min(header_size, size), _PREFIX.size)
+        file = _open(disk, path)
+        header_size, checksum = _PREFIX.unpack(_read(file, _PREFIX.size, 0))
+        encoded = _read(file, min(header_size, size), _PREFIX.size)
         if crc32c(encoded) != checksum:
             raise DamagedRun(path, "the header has a wrong checksum")
         try:
@@ -90,7 +90,8 @@ class Run:
         """Yield the entries between two bounds of one key. Blocks are read as they are needed."""
         if not self.count:
             return
-        number, block = self._search(high if reverse else low)
+        file = _open(self._disk, self.path)
+        number, block = self._search(file, high if reverse else low)
         while True:
             if low[:HASH_BYTES] in block:
                 entries = split(block[position_of(block, low) : position_of(block, high)])
@@ -101,23 +102,27 @@ class Run:
                 number += 1
             else:
                 return
-            block = self.read_block(number)
+            block = self._read_block(file, number)
 
-    def _search(self, target: bytes) -> tuple[int, bytes]:
-        """Return the number and entries of the block in which ``target`` would be, or at whose edge."""
+    def _search(self, file: FileHandle, target: bytes) -> tuple[int, bytes]:
+        """Return the number and entries of the block in which ``target`` would be, or at whose edge.
+
+        Hashes are spread evenly, so interpolation finds it with few reads. Keys with many records can mislead that: a
+        read that does not halve the distance to the target is followed by a bisection.
+        """
         first = 0
         last = self.block_count - 1
         lowest_hash = 0
         highest_hash = 1 << 8 * HASH_BYTES
         target_hash = _hash_of(target)
-        reads = 0
+        distance = 2 * highest_hash
+        converges = True
         while True:
-            if reads < INTERPOLATIONS_MAX:
+            if converges:
                 number = first + (last - first + 1) * (target_hash - lowest_hash) // (highest_hash - lowest_hash + 1)
             else:
                 number = (first + last) // 2
-            block = self.read_block(number)
-            reads += 1
+            block = self._read_block(file, number)
             if number > first and target < block[:ENTRY_BYTES]:
                 last = number - 1
                 highest_hash = _hash_of(block)
@@ -126,16 +131,20 @@ class Run:
                 lowest_hash = _hash_of(block[-ENTRY_BYTES:])
             else:
                 return number, block
+            remaining = min(target_hash - lowest_hash, highest_hash - target_hash)
+            converges = 2 * remaining < distance
+            distance = remaining
 
     def read(self, first: int, count: int) -> bytes:
         """Return joined entries from number ``first`` on: at least ``count``, unless the run ends before."""
         last = min(first + count, self.count) - 1
-        blocks = map(self.read_block, range(first // BLOCK_ENTRIES, last // BLOCK_ENTRIES + 1))
+        file = _open(self._disk, self.path)
+        blocks = [self._read_block(file, number) for number in range(first // BLOCK_ENTRIES, last // BLOCK_ENTRIES + 1)]
         return b"".join(blocks)[first % BLOCK_ENTRIES * ENTRY_BYTES :]
 
-    def read_block(self, number: int) -> bytes:
+    def _read_block(self, file: FileHandle, number: int) -> bytes:
         size = min(BLOCK_ENTRIES, self.count - number * BLOCK_ENTRIES) * ENTRY_BYTES
-        data = _read(self._disk, self.path, size + CHECKSUM_BYTES, self.block_position(number))
+        data = _read(file, size + CHECKSUM_BYTES, self.block_position(number))
         block = data[:size]
         if data[size:] != self.block_checksum(number, block):
             raise DamagedRun(self.path, f"block {number} has a wrong checksum")
@@ -197,17 +206,20 @@ def _hash_of(entry: bytes) -> int:
     return int.from_bytes(entry[:HASH_BYTES])
 
 
-def _read(disk: Disk, path: str, size: int, position: int) -> bytes:
+def _open(disk: Disk, path: str) -> FileHandle:
     try:
-        fd = disk.open(path, writable=False)
-        try:
-            data = disk.read(fd, size, position)
-        finally:
-            disk.close(fd)
+        return FileHandle(disk, path, disk.open(path, writable=False))
     except OSError as error:
         if error.errno in SHORTAGES:
             raise
         raise DamagedRun(path, error.strerror or str(error)) from error
+
+
+def _read(file: FileHandle, size: int, position: int) -> bytes:
+    try:
+        data = file.disk.read(file.fd, size, position)
+    except OSError as error:
+        raise DamagedRun(file.path, str(error)) from error
     if len(data) < size:
-        raise DamagedRun(path, "the file is too short")
+        raise DamagedRun(file.path, "the file is too short")
     return data

@@ -17,9 +17,8 @@ from ottla.storage.keys.source import Source
 
 _log = get_logger("ottla.storage.keys")
 
-ENTRIES_PER_STEP: Final = 512
+ENTRIES_PER_STEP: Final = 400
 """Each time this many entries have been appended, the next turn has one more step. So merges keep up with any load."""
-TURN_STEPS_MAX: Final = 32
 BUILD_BUFFER_BYTES: Final = 1 << 20
 """Enough for an index that is only built, and gets no appends."""
 
@@ -52,7 +51,7 @@ class KeyIndexes:
 
     def work(self) -> bool:
         """Do one turn of background work. Return True if more is pending."""
-        for _ in range(min(1 + self._appended // ENTRIES_PER_STEP, TURN_STEPS_MAX)):
+        for _ in range(1 + self._appended // ENTRIES_PER_STEP):
             if not self._pending:
                 break
             index = next(iter(self._pending))

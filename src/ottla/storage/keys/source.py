@@ -54,6 +54,12 @@ def end_offset_of(log: Source, segment: Segment) -> int:
     return log.segments[following].base_offset if following < len(log.segments) else log.log_end_offset
 
 
+def ends_sealed_segment(log: Source, offset: int) -> bool:
+    """Return True if ``offset`` is the end of a segment that gets no more appends."""
+    segment = segment_at(log, offset - 1)
+    return not segment.active and offset == end_offset_of(log, segment)
+
+
 def is_unchanged(log: Source, start: int, end: int, anchors: Sequence[Anchor]) -> bool:
     """Return True if the offsets ``[start, end)`` have the batches that were indexed. Raises ``OSError``."""
     if not log.local_start_offset < end <= log.log_end_offset:

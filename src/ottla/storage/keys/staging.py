@@ -32,7 +32,7 @@ def stage_runs(disk: Disk, cleaned: Segment, end_offset: int, on_step: Callable[
     source = _SingleSegment(
         disk=disk,
         directory=cleaned.directory,
-        config=LogConfig(cleanup_policy=("compact",)),
+        config=LogConfig(cleanup_policy=frozenset({"compact"})),
         segments=[cleaned],
         local_start_offset=cleaned.base_offset,
         log_end_offset=end_offset,

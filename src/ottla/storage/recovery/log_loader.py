@@ -342,12 +342,23 @@ class _Loader:
                 snapshots.append(base)
             elif suffix in INDEX_SUFFIXES and segment_file(base, LOG_SUFFIX) not in self.sizes:
                 orphans.append(name)
-            elif not self.config.key_index and is_key_index_file(name):
-                self._unlink(name)
         self.snapshots.offsets = sorted(snapshots)
         self._refuse_missing_log(orphans)
         for name in orphans:
             _log.warning("dropping an index without its log", directory=self.directory, name=name)
+            self._unlink(name)
+        if not self.config.key_index:
+            self._drop_key_index()
+
+    def _drop_key_index(self) -> None:
+        names = list(filter(is_key_index_file, self.sizes))
+        if names:
+            _log.warning(
+                "dropping a key index: the topic no longer has ottla.key.index, so appends are not conditional",
+                directory=self.directory,
+                hint="Apache Kafka removes this setting; if it has run here, set it again",
+            )
+        for name in names:
             self._unlink(name)
 
     def _refuse_missing_log(self, orphans: list[str]) -> None:

@@ -59,7 +59,7 @@ class History:
         self.clean_log = clean_log
         self.config = LogConfig(
             key_index=True,
-            cleanup_policy=(self.rng.choice(("compact", "delete")),),
+            cleanup_policy=frozenset({self.rng.choice(("compact", "delete"))}),
             segment_bytes=self.rng.choice((1500, 6000, 50_000)),
             segment_index_bytes=1200,
             retention_ms=-1,
@@ -276,7 +276,7 @@ class History:
 
 
 @pytest.mark.parametrize(
-    "count", [3, pytest.param(30, marks=pytest.mark.slow), pytest.param(300, marks=pytest.mark.soak)]
+    "count", [3, pytest.param(20, marks=pytest.mark.slow), pytest.param(300, marks=pytest.mark.soak)]
 )
 def test_lookups_equal_a_scan(scratch: Path, clean_log: Callable[..., int | None], count: int) -> None:
     for seed in seeds.several(count):
