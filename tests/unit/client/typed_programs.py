@@ -9,6 +9,7 @@ from ottla.client import (
     ConfigResource,
     Consumer,
     ConsumerRecord,
+    EventStore,
     KafkaError,
     NewTopic,
     Plain,
@@ -18,6 +19,7 @@ from ottla.client import (
 )
 from ottla.client.sync import Admin as SyncAdmin
 from ottla.client.sync import Consumer as SyncConsumer
+from ottla.client.sync import EventStore as SyncEventStore
 from ottla.client.sync import Producer as SyncProducer
 from ottla.formats import LONG, AvroSerializer, ProtobufSerializer, SchemaDeserializer
 
@@ -94,3 +96,15 @@ async def with_types() -> None:
         assert_type(await consumer.get_many(), list[ConsumerRecord[Any, Order]])
     async with Consumer("x", topics=["t"]) as plain:
         assert_type(await plain.get_many(), list[ConsumerRecord[bytes, bytes]])
+
+
+class Cancelled(Struct):
+    reason: str
+
+
+async def event_stores() -> None:
+    async with EventStore[Order | Cancelled]("localhost:9092", "orders", Order | Cancelled) as store:
+        assert_type((await store.load("k")).events, list[Order | Cancelled])
+        await store.append("k", ["text"], expected=-1)  # type: ignore[list-item]
+    with SyncEventStore("localhost:9092", "orders", Order) as blocking:
+        assert_type(blocking.load("k").events, list[Order])

@@ -33,7 +33,7 @@ from ottla.records.batch import (
 from ottla.records.errors import CorruptRecord
 from ottla.records.reader import Header, read_body, read_header_fields, records_of
 from ottla.records.scan import COMPILED, Fields, FieldsOfOne, gather, make_records, scan, scan_one, slices
-from ottla.wire.conditions import EXPECTED_OFFSET_HEADER
+from ottla.wire.conditions import EXPECTED_OFFSET_HEADER, UNCHECKED_HEADER
 from ottla.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
@@ -41,8 +41,6 @@ if TYPE_CHECKING:
 
 DECOMPRESSED_BYTES_MAX: Final = 256 * 1024 * 1024
 """The largest size of a decompressed batch; a larger one is an error."""
-
-UNCHECKED_HEADER: Final = "ottla.unchecked.expected.offset"
 
 _CONDITION: Final = EXPECTED_OFFSET_HEADER.encode()
 _CONTROL_KEY: Final = Packer(">hh")

@@ -50,7 +50,7 @@ class EventCodec:
         """Return the records of events. Raises ``TypeError``, ``ValueError`` and the serializer's errors."""
         if not self._values.know(self._topic):
             await self._values.bind(self._topic)
-        records = []
+        records: list[SerializedRecord] = []
         for event in events:
             if event is None:
                 raise TypeError("an event cannot be None: a record without a value deletes its key")

@@ -1,14 +1,16 @@
 """Reads the records of one key with FetchByKey: one request to each leader, until every partition is at its end.
 
 Invariants: the pages of a partition have neither gaps nor overlaps, also across leader changes; all pages are of one
-topic id. A history that fits one page costs one round trip.
+topic id. A committed history that fits one page costs one round trip.
 """
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.client._cluster.cluster import Cluster, TopicMetadata, topic_error
 from ottla.client._cluster.retry import Retries
@@ -23,10 +25,12 @@ from ottla.wire.messages.fetch_by_key_request import FetchByKeyRequest, KeyParti
 from ottla.wire.messages.fetch_by_key_response import FetchByKeyResponse, KeyPartitionData, KeyRecord
 
 LOG_START: Final = -1
-PENDING_WAIT_MS: Final = 500
+PENDING_WAIT_SECONDS: Final = 0.5
 """How long a leader may wait for a record of the key to be committed or aborted."""
 CONNECTION: Final = "history"
 """On the main connection, a read would wait behind Produce requests until they are replicated."""
+WAITING_CONNECTION: Final = "pending history"
+"""For requests that wait, so that a key in an open transaction does not delay the reads of committed keys."""
 
 
 class KeyPage(Struct, frozen=True, kw_only=True):
@@ -110,23 +114,36 @@ class KeyReader:
         if leader < 0:
             self._last_failure = f"partition {partitions[0].partition_index} has no leader"
             return []
-        timeout_ms = min(self._seconds, self._cluster.limits.request_seconds) * 1000
         request = FetchByKeyRequest(
             topic=self._topic,
             key=self._query.key,
             latest_only=self._query.latest_only,
             max_bytes=self._query.page_bytes,
-            max_wait_ms=min(PENDING_WAIT_MS, int(timeout_ms / 2)),
             partitions=partitions,
         )
         try:
-            peer = await self._cluster.peer(leader, connection=CONNECTION)
-            if not peer.speaks(ApiKey.FETCH_BY_KEY):
-                raise unsupported_error(peer)
-            response: FetchByKeyResponse = await peer.request(ApiKey.FETCH_BY_KEY, request)
+            answers = await self._send(leader, CONNECTION, request)
+            if any(data.pending_offset >= 0 for data in answers):
+                answers = await self._after_waiting(leader, request)
         except ConnectionError as error:
             self._last_failure = str(error)
             return []
+        return answers
+
+    async def _after_waiting(self, leader: int, request: FetchByKeyRequest) -> list[KeyPartitionData]:
+        """Ask again, and let the leader wait for a pending record. Other waits delay this by a bounded time."""
+        seconds = min(2 * PENDING_WAIT_SECONDS, self._seconds / 2, self._cluster.limits.request_seconds)
+        waiting = replace(request, max_wait_ms=int(seconds / 2 * 1000))
+        with suppress(TimeoutError, ConnectionError):
+            async with asyncio.timeout(seconds):
+                return await self._send(leader, WAITING_CONNECTION, waiting)
+        return await self._send(leader, CONNECTION, request)
+
+    async def _send(self, leader: int, connection: str, request: FetchByKeyRequest) -> list[KeyPartitionData]:
+        peer = await self._cluster.peer(leader, connection=connection)
+        if not peer.speaks(ApiKey.FETCH_BY_KEY):
+            raise unsupported_error(peer)
+        response: FetchByKeyResponse = await peer.request(ApiKey.FETCH_BY_KEY, request)
         return response.partitions
 
     def _accept(self, data: KeyPartitionData) -> KeyPage | None:

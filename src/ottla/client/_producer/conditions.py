@@ -8,7 +8,7 @@ Invariants of a conditional batch:
 - If it fails outside a transaction, the error is ``OutcomeUnknownError`` unless every attempt was certainly refused.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 from typing import Final
 
@@ -38,6 +38,13 @@ def has_condition(headers: Iterable[Header]) -> bool:
     except (TypeError, ValueError):
         raise header_fault(headers) from None
     return False
+
+
+def may_create_topic(headers: object) -> bool:
+    """Return False for the headers of a conditional record: a new topic would have no key index."""
+    if isinstance(headers, Mapping):
+        return EXPECTED_OFFSET not in headers
+    return not (isinstance(headers, Sequence) and has_condition(headers))
 
 
 def first_with_condition(column: Sequence[Sequence[Header]]) -> Sequence[Header]:

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import warnings
-from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from itertools import islice, repeat
 from time import time_ns
@@ -18,7 +18,7 @@ from ottla.client._producer.accumulator import Accumulator
 from ottla.client._producer.batch import Delivery, Receipt, RecordMetadata
 from ottla.client._producer.batcher import Batcher
 from ottla.client._producer.columns import columns_of, serialized
-from ottla.client._producer.conditions import first_with_condition, has_condition
+from ottla.client._producer.conditions import first_with_condition, may_create_topic
 from ottla.client._producer.partitioner import Partitioner as PartitionerObject
 from ottla.client._producer.partitioner import (
     PartitionerName,
@@ -517,9 +517,7 @@ class Producer:
                 raise TypeError(f"a topic name must be str, not {type(topic).__name__}")
             known = self._cluster.known_topic(topic)
             if known is None or not known.partitions:
-                # A topic that is created automatically has no key index.
-                conditional = isinstance(headers, Collection) and has_condition(header_pairs(headers))
-                create = self._create_topics and not conditional
+                create = self._create_topics and may_create_topic(headers)
                 known = await self._cluster.topic(topic, create=create, seconds=self._block_seconds)
             # If several records waited for the same topic, only the first makes the route.
             route = self._routes.get(topic)
