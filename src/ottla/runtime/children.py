@@ -4,7 +4,11 @@ Settings can hold passwords, and other users can read a command line. So a child
 standard input.
 """
 
+import asyncio
+import socket
+import subprocess
 import sys
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
@@ -21,6 +25,41 @@ def module_command(module: str, *arguments: str) -> list[str]:
     ``-P`` keeps the working directory off ``sys.path``, where a user's ``queue.py`` would shadow the standard library.
     """
     return [sys.executable, "-P", "-m", module, *arguments]
+
+
+class ConnectedChild(msgspec.Struct, frozen=True):
+    """A process, and the streams to its standard input and output."""
+
+    process: "subprocess.Popen[bytes]"
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+
+    def kill(self) -> int:
+        """End the process unless it has ended, and return its status."""
+        self.process.kill()
+        self.writer.transport.abort()
+        return self.process.wait()
+
+
+async def start_connected(module: str, *arguments: str, line_bytes_max: int = 2**16) -> ConnectedChild:
+    """Start a process that runs ``module``. Raises ``OSError``."""
+    # Not pipes: uvloop closes their descriptors twice, and so can close a file that another thread has just opened.
+    own_end, child_end = socket.socketpair()
+    with child_end, ExitStack() as cleanup:
+        cleanup.callback(own_end.close)
+        # This takes one or two milliseconds. A thread for that would continue after a cancelled caller.
+        process = subprocess.Popen(  # noqa: ASYNC220
+            module_command(module, *arguments),
+            stdin=child_end.fileno(),
+            stdout=child_end.fileno(),
+            # A session of its own, so that an interrupt from the terminal reaches only the parent.
+            start_new_session=True,
+        )
+        cleanup.callback(process.wait)
+        cleanup.callback(process.kill)
+        reader, writer = await asyncio.open_unix_connection(sock=own_end, limit=line_bytes_max)
+        cleanup.pop_all()
+    return ConnectedChild(process, reader, writer)
 
 
 def send_settings(child: "Process", settings: object) -> None:
