@@ -1,5 +1,6 @@
 """Keeps the copies of topics like their originals: partition count, configuration and ACLs."""
 
+import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
@@ -12,6 +13,8 @@ log = get_logger(__name__)
 
 _SET_FOR_TOPIC: Final = 1
 """The source of a configuration value that does not come from the brokers."""
+_GUARDS_WRITES: Final = re.compile(r"ottla\..*|confluent\.(key|value)\.(schema\.validation|subject\.name\.strategy)")
+"""Left to the target. Apache Kafka refuses these keys, and the subjects of a copy have other names or other ids."""
 
 
 class RemoteTopics:
@@ -90,4 +93,4 @@ class RemoteTopics:
         }
 
     def _is_copied(self, name: str) -> bool:
-        return not self._flow.matches("config.properties.exclude", name)
+        return not _GUARDS_WRITES.fullmatch(name) and not self._flow.matches("config.properties.exclude", name)
