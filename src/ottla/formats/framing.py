@@ -16,7 +16,8 @@ _FRAME: Final = struct.Struct(">bI")
 FRAME_BYTES: Final = _FRAME.size
 HEADERS: Final[Mapping[Part, str]] = {"key": "__key_schema_id", "value": "__value_schema_id"}
 _GUID: Final = b"\1"
-_GUID_SIZE: Final = 17
+GUID_BYTES: Final = 17
+"""With its magic byte."""
 _VARINT_BYTES_MAX: Final = 10
 INDEXES_MAX: Final = 64
 """Messages are not nested deeper than this."""
@@ -90,9 +91,9 @@ def header_value(guid: UUID, indexes: bytes = b"") -> bytes:
 @lru_cache(maxsize=1024)  # Making a UUID takes longer than decoding a small record.
 def read_header(content: bytes) -> tuple[UUID, bytes]:
     """Return the GUID of a schema, and the indexes behind it. Raises ``ValueError``."""
-    if content[:1] != _GUID or len(content) < _GUID_SIZE:
+    if content[:1] != _GUID or len(content) < GUID_BYTES:
         raise ValueError(f"the header with the schema's GUID is malformed: it begins with {content[:8]!r}")
-    return UUID(bytes=content[1:_GUID_SIZE]), content[_GUID_SIZE:]
+    return UUID(bytes=content[1:GUID_BYTES]), content[GUID_BYTES:]
 
 
 def write_indexes(indexes: Sequence[int]) -> bytes:

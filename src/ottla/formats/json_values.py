@@ -80,7 +80,7 @@ def json_writer(
     )
     if not validate:
         return encoder.encode
-    check = _validator(text, references)
+    check = json_validator(text, references)
 
     def encode(value: Any) -> bytes:
         written = encoder.encode(value)
@@ -104,7 +104,8 @@ def _json_object(value: Any) -> Any:
     return write_exact_float(value) if isinstance(value, ExactFloat) else model_values(value)
 
 
-def _validator(text: str, references: Mapping[str, str]) -> Callable[[Any], None]:
+def json_validator(text: str, references: Mapping[str, str]) -> Callable[[Any], None]:
+    """Return the function that raises ``ValueError`` for an invalid value. Raises ``JsonSchemaError``."""
     import jsonschema_rs  # noqa: PLC0415 - 11 MB
 
     from ottla.formats.values.json_patterns import PatternLimits  # noqa: PLC0415 - imports jsonschema_rs

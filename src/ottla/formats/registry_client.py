@@ -163,6 +163,10 @@ class RegistryClient:
             schema = self._schemas[key] = self._fetch(*key)
         return schema
 
+    def schema_again(self, number: int | UUID) -> RegisteredSchema:
+        """Do as ``schema`` does in the default context, without its cache: the schema may have been deleted."""
+        return self._fetch(number, None)
+
     def latest(self, subject: str) -> RegisteredSchema:
         """Return the newest schema of a subject, as it is now. Raises ``RegistryClientError``."""
         response = self._call(_SchemaResponse, "GET", f"{_subject_path(subject)}/versions/latest")

@@ -29,3 +29,10 @@ cdef object _append_varint(bytearray body, long long number)
 
 @cython.locals(magnitude="unsigned long long")
 cdef unsigned long long _zigzag(long long number) noexcept
+
+@cython.locals(
+    values=dict, position=Py_ssize_t, end=Py_ssize_t, count=Py_ssize_t, size=Py_ssize_t, is_wanted=cython.bint)
+cpdef dict header_values(bytes body, dict spans, bytes name)
+
+@cython.locals(number="long long", byte="long long", shift=cython.int)
+cdef (Py_ssize_t, Py_ssize_t) _read_length(bytes body, Py_ssize_t position, Py_ssize_t end) except *

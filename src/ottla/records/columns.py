@@ -9,10 +9,13 @@ from collections.abc import Hashable, Iterable, Sequence
 from operator import index as as_integer
 from typing import Any, Final, TypeVar
 
+from ottla.records.errors import CorruptRecord
+
 __all__ = [
     "COMPILED",
     "encode_records",
     "has_null",
+    "header_values",
     "indexes_by_value",
     "is_binary",
     "running_sizes",
@@ -112,6 +115,50 @@ def encode_records(
         else:
             body += headers[index]
     return body
+
+
+def header_values(body: bytes, spans: dict[int, tuple[int, int]], name: bytes) -> dict[int, bytes]:
+    """Return the value of each record's last header with this name, by record index, unless it is null.
+
+    ``spans`` has the start and end of each record's headers, as ``scan`` finds them. Raises ``CorruptRecord``.
+    """
+    values = {}
+    for index, span in spans.items():
+        position, end = span
+        count, position = _read_length(body, position, end)
+        value = None
+        for _ in range(count):
+            size, position = _read_length(body, position, end)
+            if size < 0:
+                raise CorruptRecord(f"a header of record {index} has no name")
+            is_wanted = size == len(name) and body.startswith(name, position)
+            size, position = _read_length(body, position + size, end)
+            if is_wanted:
+                value = None if size < 0 else body[position : position + size]
+            position += max(size, 0)
+        if count < 0 or position != end:
+            raise CorruptRecord(f"the headers of record {index} do not end with the record")
+        if value is not None:
+            values[index] = value
+    return values
+
+
+def _read_length(body: bytes, position: int, end: int) -> tuple[int, int]:
+    """Return a length that fits before ``end``, or -1 for null, and the position after it."""
+    number = 0
+    shift = 0
+    while position < end and shift < 35:
+        byte = body[position]
+        position += 1
+        number |= (byte & 0x7F) << shift
+        shift += 7
+        if byte < 0x80:
+            if number & 1:
+                return -1, position
+            if number >> 1 <= end - position:
+                return number >> 1, position
+            break
+    raise CorruptRecord("a header exceeds its record")
 
 
 def _field_size(field: bytes | None) -> int:

@@ -11,7 +11,11 @@ from hypothesis import strategies as st
 
 from harness.compiled_modules import load_compiled, load_pure
 from ottla.records import builder
+from ottla.records.batch import read_header
 from ottla.records.builder import BatchBuilder
+from ottla.records.errors import CorruptRecord
+from ottla.records.reader import read_body, read_header_fields
+from ottla.records.scan import scan
 
 fields = st.none() | st.binary(max_size=70) | st.sampled_from((63, 64, 8191, 8192)).map(bytes)
 headers = st.just(()) | st.lists(st.tuples(st.text(max_size=3), fields), max_size=2)
@@ -79,3 +83,28 @@ def test_the_loops_follow_their_definitions(columns: ModuleType, pairs: list[Any
 def test_malformed_columns_raise(columns: ModuleType, function: str, arguments: Any, error: type[Exception]) -> None:
     with pytest.raises(error):
         getattr(columns, function)(*arguments)
+
+
+@given(st.lists(st.lists(st.tuples(st.sampled_from(("id", "i", "idx", "di")), fields), max_size=3), min_size=1))
+def test_the_last_header_of_a_name_counts(columns: ModuleType, all_headers: list[Any]) -> None:
+    built = BatchBuilder()
+    for own in all_headers:
+        built.append(0, None, b"id", own)
+    batch = built.build()
+    body = read_body(batch, read_header(batch))
+    spans = scan(read_header(batch), body)[-1]
+    last = {index: dict(own).get("id") for index, own in enumerate(all_headers)}
+    expected = {index: value for index, value in last.items() if value is not None}
+    assert columns.header_values(body, spans, b"id") == expected
+
+
+@given(st.lists(st.sampled_from((0, 1, 2, 4, 0x82, 0xFF)), max_size=5).map(lambda rest: bytes((2, *rest))))
+def test_headers_are_malformed_exactly_if_the_reader_says_so(columns: ModuleType, body: bytes) -> None:
+    span = (0, len(body))
+    try:
+        expected = dict(read_header_fields(body, span)).get("")
+    except CorruptRecord:
+        with pytest.raises(CorruptRecord):
+            columns.header_values(body, {0: span}, b"")
+    else:
+        assert columns.header_values(body, {0: span}, b"").get(0) == expected

@@ -1,0 +1,1 @@
+"""Checks of produced records against registered schemas, for the broker's schema validation."""

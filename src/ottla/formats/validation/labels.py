@@ -1,0 +1,191 @@
+"""Finds how each record of a batch names its schema, and judges the batch by the registry's verdicts. Pure.
+
+A label is the bytes that name a schema: the prefix with its id, or the header with its GUID (``formats.framing``). The
+header comes first, as in Confluent's deserializers. Most batches have one distinct label, so the work for each record
+is to cut out its label, and all else is done once for each label.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from itertools import islice
+from typing import Final
+from uuid import UUID
+
+from msgspec import Struct
+
+from ottla.formats.framing import FRAME_BYTES, GUID_BYTES, HEADERS, Part, read_indexes, write_indexes
+from ottla.records.columns import header_values
+from ottla.records.scan import Fields
+from ottla.records.validate import RecordError
+
+ERRORS_MAX: Final = 100
+"""A response names at most so many records of a batch."""
+UNKNOWN_MAX: Final = 8
+"""So many labels of a batch are looked up at a time. After a rejection, the others are not looked up at all."""
+_NO_PREFIX: Final = b"no prefix"
+_MALFORMED_HEADER: Final = b"malformed header"
+_MALFORMED_INDEXES: Final = b"malformed indexes"
+_ID_END: Final = b"\0\x80"
+"""Prefixes from here on have another magic byte or a negative id."""
+
+
+class Schema(Struct, frozen=True):
+    """All that is needed to decode a payload. ``references`` are names and texts, dependencies first."""
+
+    type: str
+    text: str
+    references: tuple[tuple[str, str], ...] = ()
+
+
+class Accepted(Struct, frozen=True):
+    """The schema is registered for the subject. It is included if payloads are validated."""
+
+    schema: Schema | None = None
+
+
+class Rejected(Struct, frozen=True):
+    """``reason`` continues a sentence that begins with "The key" or "The value"."""
+
+    reason: str
+
+
+class DependsOnMessage(Struct, frozen=True):
+    """The subject is named after a Protobuf message, so the label must include the message's indexes."""
+
+
+Verdict = Accepted | Rejected | DependsOnMessage
+
+
+class Findings(Struct, frozen=True, kw_only=True):
+    """The keys or the values of a batch are valid if there are no ``errors`` and no ``unknown`` labels."""
+
+    errors: list[RecordError]
+    unknown: list[bytes]
+    schemas: dict[bytes, Schema]
+    """By label without message indexes."""
+
+
+class LabelledColumn:
+    """The keys or the values of one batch. Raises ``CorruptRecord`` for malformed headers."""
+
+    def __init__(self, part: Part, body: bytes, fields: Fields) -> None:
+        _, _, key_starts, key_sizes, value_starts, value_sizes, header_spans = fields
+        self.part: Part = part
+        self._body = body
+        self._starts = key_starts if part == "key" else value_starts
+        self._sizes = key_sizes if part == "key" else value_sizes
+        self._headers = header_values(body, header_spans, HEADERS[part].encode())
+        self.labels = self._read_labels()
+        """One for each record; None if its key or value is null."""
+
+    def judge(self, verdict_of: Callable[[bytes], Verdict | None]) -> Findings:
+        """Apply the verdicts that are known. ``verdict_of`` returns None for the others."""
+        labels = self.labels
+        verdicts = self._verdicts(labels, verdict_of)
+        ambiguous = {label for label, verdict in verdicts.items() if isinstance(verdict, DependsOnMessage)}
+        if ambiguous:
+            labels = self._with_messages(ambiguous)
+            verdicts = self._verdicts(labels, verdict_of)
+        findings = Findings(errors=[], unknown=[], schemas={})
+        reasons: dict[bytes | None, str] = {}
+        for label, verdict in verdicts.items():
+            if isinstance(verdict, Rejected):
+                reasons[label] = verdict.reason
+            elif not isinstance(verdict, Accepted):
+                findings.unknown.append(label)
+            elif verdict.schema is not None:
+                findings.schemas[label[: _name_size(label)]] = verdict.schema
+        if reasons:
+            findings.errors.extend(islice(self._errors(labels, reasons), ERRORS_MAX))
+        del findings.unknown[UNKNOWN_MAX:]
+        return findings
+
+    def payload(self, index: int) -> bytes:
+        """Return a key or value without its prefix."""
+        start = self._starts[index]
+        end = start + self._sizes[index]
+        return self._body[start if index in self._headers else start + FRAME_BYTES : end]
+
+    def message(self, index: int) -> tuple[tuple[int, ...], bytes]:
+        """Return the indexes and the bytes of a Protobuf message. Raises ``ValueError``."""
+        if index in self._headers:
+            return read_indexes(self._headers[index][GUID_BYTES:])[0], self.payload(index)
+        return read_indexes(self.payload(index))
+
+    def _read_labels(self) -> list[bytes | None]:
+        body = self._body
+        sizes = self._sizes
+        labels = [
+            body[start : start + FRAME_BYTES] if size >= FRAME_BYTES else None if size < 0 else _NO_PREFIX
+            for start, size in zip(self._starts, sizes, strict=True)
+        ]
+        of_header = {content: _header_label(content) for content in set(self._headers.values())}
+        for index, content in self._headers.items():
+            if labels[index] is not None:
+                labels[index] = of_header[content]
+        return labels
+
+    def _with_messages(self, ambiguous: set[bytes]) -> list[bytes | None]:
+        """Return the labels, the ambiguous ones with their message indexes. Equal neighbours are parsed once."""
+        labels = self.labels.copy()
+        last = _MALFORMED_INDEXES
+        for index, label in enumerate(labels):
+            if label not in ambiguous:
+                continue
+            if index in self._headers:
+                is_same = self._headers[index] == last
+            else:
+                is_same = self._sizes[index] >= len(last) and self._body.startswith(last, self._starts[index])
+            if not is_same:
+                last = self._with_message(index, label)
+            labels[index] = last
+        return labels
+
+    def _with_message(self, index: int, label: bytes) -> bytes:
+        try:
+            indexes, _ = self.message(index)
+        except ValueError:
+            return _MALFORMED_INDEXES
+        return label + write_indexes(indexes) if min(indexes) >= 0 else _MALFORMED_INDEXES
+
+    def _verdicts(
+        self, labels: list[bytes | None], verdict_of: Callable[[bytes], Verdict | None]
+    ) -> dict[bytes, Verdict | None]:
+        """Return the verdicts on the distinct labels, up to as many failures as a response can name."""
+        verdicts: dict[bytes, Verdict | None] = {}
+        failures = 0
+        for label in filter(None, dict.fromkeys(labels)):
+            verdict = verdicts[label] = self._malformed(label) or verdict_of(label)
+            if verdict is None or isinstance(verdict, Rejected):
+                failures += 1
+                if failures == ERRORS_MAX:
+                    break
+        return verdicts
+
+    def _malformed(self, label: bytes) -> Rejected | None:
+        if label == _NO_PREFIX or (len(label) == FRAME_BYTES and label >= _ID_END):
+            return Rejected(f"has neither a schema id prefix nor the header {HEADERS[self.part]}")
+        if label == _MALFORMED_HEADER:
+            return Rejected(f"has no schema GUID in its header {HEADERS[self.part]}")
+        if label == _MALFORMED_INDEXES:
+            return Rejected("has no valid Protobuf message index")
+        return None
+
+    def _errors(self, labels: list[bytes | None], reasons: Mapping[bytes | None, str]) -> Iterator[RecordError]:
+        for index, label in enumerate(labels):
+            if label in reasons:
+                yield RecordError(index, f"The {self.part} {reasons[label]}")
+
+
+def read_label(label: bytes) -> tuple[int | UUID, tuple[int, ...]]:
+    """Return the id or GUID of a well-formed label, and its message indexes if it has any."""
+    size = _name_size(label)
+    name = int.from_bytes(label[1:size]) if size == FRAME_BYTES else UUID(bytes=label[1:size])
+    return name, read_indexes(label[size:])[0] if len(label) > size else ()
+
+
+def _name_size(label: bytes) -> int:
+    return FRAME_BYTES if label[0] == 0 else GUID_BYTES
+
+
+def _header_label(content: bytes) -> bytes:
+    return content[:GUID_BYTES] if len(content) >= GUID_BYTES and content[0] == 1 else _MALFORMED_HEADER
