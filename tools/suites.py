@@ -100,6 +100,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/platform/test_registry_access.py": SERVICES,
     "tests/platform/test_released_state*.py": PLATFORM,
     "tests/platform/test_schema_readers.py": PLATFORM,
+    "tests/platform/test_schema_validation*.py": ("cli", "formats", "registry"),
     "tests/platform/test_secured_*.py": PLATFORM,
     "tests/platform/test_serialisers.py": ("registry",),
     "tests/platform/test_service_secrets.py": ("cli", *SERVICES),

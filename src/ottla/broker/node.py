@@ -46,7 +46,7 @@ from ottla.broker.logs.upgrade import upgrade_directories
 from ottla.broker.metrics.counters import BrokerCounters
 from ottla.broker.metrics.endpoint import MetricsEndpoint
 from ottla.broker.metrics.sources import MetricSources
-from ottla.broker.parts import Parts
+from ottla.broker.parts import Parts, Schemas
 from ottla.broker.replicas.hosted_partitions import Partitions, log_config
 from ottla.broker.replicas.isr_proposals import isr_proposals
 from ottla.broker.replicas.leader_hints import LeaderHints
@@ -121,6 +121,7 @@ class Node:
         self._lifecycle: BrokerLifecycle
         self._groups: GroupCoordinator
         self._shares: Shares
+        self._schemas: Schemas
         self._producer_ids: ProducerIds
         self._markers: LocalMarkers
         self._transactions: TransactionCoordinator
@@ -239,6 +240,8 @@ class Node:
             close_overdue=self._listeners.close_overdue,
             flush_soon=self._flushes.flush_soon,
         )
+        self._schemas = Schemas(self.config, self.partitions, self._clock, self._supervisor)
+        loader.add_listener(self._schemas.on_image)
         routes = authorization.protect(self._start_self_fencing(routes_of(self._parts(cluster_id, creator))))
         if self.config.is_clustered:
             from ottla.broker.server.forwarding import forwarded  # noqa: PLC0415 - a single node has none of it
@@ -259,6 +262,7 @@ class Node:
             self._counters,
             self.tiered,
             self._shares,
+            self._schemas,
         )
         self.metrics.start(self._supervisor, sources)
 
@@ -630,6 +634,7 @@ class Node:
             producer_ids=self._producer_ids,
             groups=self._groups,
             shares=self._shares,
+            schemas=self._schemas,
             transactions=self._transactions,
             markers=self._markers,
             verification=TransactionVerification(

@@ -23,15 +23,44 @@ from ottla.broker.replicas.throttles import ReplicationThrottles
 from ottla.broker.server.dispatch import Handler
 from ottla.broker.shares.service import Shares
 from ottla.config.broker import BrokerConfig
-from ottla.metadata.image import ClusterImage
+from ottla.config.log import KEY_VALIDATION, VALUE_VALIDATION
+from ottla.metadata.delta import ImageDelta
+from ottla.metadata.image import ClusterImage, ResourceType
 from ottla.replication.fetch_session import FetchSessionCache
 from ottla.runtime.clock import Clock
+from ottla.runtime.supervisor import Supervisor
 from ottla.storage.directories.describe import LogDirectoryDescription, describe_directories
 from ottla.storage.log_store import LogStore
 
 if TYPE_CHECKING:
     from ottla.broker.coordinators.group.share_state import ShareGroupState
+    from ottla.broker.schemas.validation import SchemaValidation
     from ottla.broker.tiered.service import TieredStorage
+
+
+class Schemas:
+    """Starts schema validation with the first topic that has it. Until then none of its modules is imported."""
+
+    def __init__(self, config: BrokerConfig, partitions: Partitions, clock: Clock, supervisor: Supervisor) -> None:
+        self.validation: SchemaValidation | None = None
+        self._arguments = (config, partitions, clock, supervisor)
+
+    def on_image(self, delta: ImageDelta, image: ClusterImage) -> None:
+        if self.validation is not None:
+            for topic in delta.deleted_topics.values():
+                self.validation.refusals.remove_topic(topic.name)
+        for resource in delta.changed_configs:
+            switches = (image.config(resource).get(key, "") for key in (KEY_VALIDATION, VALUE_VALIDATION))
+            if resource.type == ResourceType.TOPIC and any(switch.strip().lower() == "true" for switch in switches):
+                self._started().refusals.add_topic(resource.name)
+
+    def _started(self) -> "SchemaValidation":
+        if self.validation is None:
+            from ottla.broker.schemas.validation import SchemaValidation  # noqa: PLC0415
+
+            self.validation = SchemaValidation(*self._arguments)
+            self.validation.start()
+        return self.validation
 
 
 class Parts(Struct, frozen=True, kw_only=True, dict=True):
@@ -46,6 +75,7 @@ class Parts(Struct, frozen=True, kw_only=True, dict=True):
     producer_ids: ProducerIds
     groups: GroupCoordinator
     shares: Shares
+    schemas: Schemas
     transactions: TransactionCoordinator
     markers: LocalMarkers
     verification: TransactionVerification

@@ -90,7 +90,11 @@ SERVICES_CLIENT_PREFIX: Final = "ottla.services.client."
 """Of the settings that `ottla start` passes to the Kafka clients of its services, without this prefix."""
 SERVICES_USER: Final = f"{SERVICES_CLIENT_PREFIX}sasl.username"
 """DescribeConfigs reports the services' user under this key, also if it follows from other settings."""
+SCHEMA_REGISTRY_URL: Final = "confluent.schema.registry.url"
+REGISTRY_CLIENT_PREFIXES: Final = ("confluent.basic.auth.", "confluent.bearer.auth.", "confluent.ssl.")
+"""Of the settings that the broker passes to its client of the schema registry, without ``confluent.``."""
 _PLUGIN_PREFIXES: Final = (
+    *REGISTRY_CLIENT_PREFIXES,
     "config.providers.",
     "rsm.config.",
     "rlmm.config.",

@@ -7,15 +7,19 @@ from msgspec import Struct
 
 from ottla.config.definitions import (
     EXTENSION_PREFIXES,
+    SCHEMA_REGISTRY_URL,
     TOPIC_SYNONYMS,
     require_broker_key,
     require_topic_key,
     topic_keys,
 )
 from ottla.config.key import ConfigError, Value
+from ottla.model.internal_topics import holds_platform_state
 
 SAME_AS_TOTAL: Final = -2
 """The value of a local retention limit that equals the limit of the whole log."""
+KEY_VALIDATION: Final = "confluent.key.schema.validation"
+VALUE_VALIDATION: Final = "confluent.value.schema.validation"
 TOPIC_NAME_STRATEGY: Final = "io.confluent.kafka.serializers.subject.TopicNameStrategy"
 
 
@@ -74,6 +78,10 @@ class LogConfig(Struct, frozen=True, kw_only=True):
     @property
     def delete(self) -> bool:
         return "delete" in self.cleanup_policy
+
+    @property
+    def validates_schemas(self) -> bool:
+        return self.key_schema_validation or self.value_schema_validation
 
     @property
     def retention(self) -> tuple[int, int]:
@@ -136,6 +144,24 @@ class LogConfig(Struct, frozen=True, kw_only=True):
                 f"conflict topic config setting min.compaction.lag.ms ({self.min_compaction_lag_ms}) > "
                 f"max.compaction.lag.ms ({self.max_compaction_lag_ms})",
             )
+
+
+def check_validated_topic(topic: str, config: LogConfig, *, was_enabled: bool, broker: Mapping[str, str]) -> None:
+    """Check a topic's new settings for schema validation. ``broker`` has the controller's. Raises ``ConfigError``."""
+    if not config.validates_schemas:
+        if config.schema_validation == "payload":
+            key = "ottla.schema.validation"
+            raise ConfigError(key, f"{key}=payload needs {VALUE_VALIDATION}=true or {KEY_VALIDATION}=true.")
+        return
+    key = VALUE_VALIDATION if config.value_schema_validation else KEY_VALIDATION
+    if holds_platform_state(topic):
+        raise ConfigError(key, f"{key} cannot be set on {topic}: the records of this internal topic have no schema id.")
+    if not was_enabled and not broker.get(SCHEMA_REGISTRY_URL, "").strip():
+        raise ConfigError(
+            key,
+            f"{key} needs a schema registry. Start with `--services registry`, or set {SCHEMA_REGISTRY_URL} on all "
+            "brokers and controllers.",
+        )
 
 
 def field_name(name: str) -> str:

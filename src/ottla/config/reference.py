@@ -12,6 +12,7 @@ _INTRODUCTION = """\
 This page is generated from the table in `src/ottla/config` by `tools/generate_config_docs.py`.
 
 Ottla uses Apache Kafka's names, types and defaults (version 4.4.0); its own keys begin with `ottla.`.
+Those that begin with `confluent.` belong to [schema validation](schema-validation.md).
 
 Settings come from a file (`ottla start --config FILE`), from [`KAFKA_*` variables](how-to/containers.md#variables)
 and from `-c KEY=VALUE`; each source overrides those before it.

@@ -11,6 +11,12 @@ BACKUPS: Final = "_ottla_backups"
 """An ordinary topic, in which `ottla backup create` leaves the time of each restore point."""
 
 INTERNAL_TOPICS: Final = frozenset((CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE))
+_SERVICE_TOPICS: Final = ("_schemas", "connect-configs", "connect-offsets", "connect-status")
+
+
+def holds_platform_state(name: str) -> bool:
+    """Return True for a topic of the brokers, of their backups, or of a service with its default settings."""
+    return name in (*INTERNAL_TOPICS, REMOTE_LOG_METADATA, BACKUPS, *_SERVICE_TOPICS) or is_sql_command_topic(name)
 
 
 def is_sql_command_topic(name: str) -> bool:

@@ -13,7 +13,7 @@ with garbage_collector.loading():
     from ottla.config.listeners import Listener, parse_address
     from ottla.testing.node_thread import NodeThread
     from ottla.testing.ports import ReservedPort
-    from ottla.testing.temporary import TEST_SETTINGS, Fault, TemporaryKafka
+    from ottla.testing.temporary import Fault, TemporaryKafka
 
 if TYPE_CHECKING:
     from ottla.client import Admin
@@ -102,7 +102,7 @@ class KafkaBroker(TemporaryKafka):
     # -- private -----------------------------------------------------------------------------------------------------
 
     def _start_nodes(self, cleanup: ExitStack) -> str:
-        settings = {"listeners": "PLAINTEXT://127.0.0.1:0", **TEST_SETTINGS, **self._config}
+        settings = {"listeners": "PLAINTEXT://127.0.0.1:0", **self._default_settings(), **self._config}
         if self._security is not None:
             settings |= self._security.prepare(self._directory)
         settings["log.dirs"] = str(self._directory / "data")

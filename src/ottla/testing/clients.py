@@ -4,6 +4,7 @@ They share one event loop in a thread. It is not the broker's, so they outlive i
 """
 
 import asyncio
+import socket
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
@@ -33,6 +34,7 @@ class Clients:
         client_config: Mapping[str, str],
         admin_config: Callable[[], Mapping[str, str]],
         directory: Path,
+        registry_socket: socket.socket,
         replication_factor: int,
         settle: Callable[[], None],
     ) -> None:
@@ -42,6 +44,7 @@ class Clients:
         self._client_config = client_config
         self._admin_config = admin_config
         self._directory = directory
+        self._registry_socket = registry_socket
         self._portal = Portal("ottla test clients")
         self._admin: Admin | None = None
         self._registry: TestRegistry | None = None
@@ -77,7 +80,7 @@ class Clients:
         if self._registry is None:
             from ottla.testing.registry import TestRegistry  # noqa: PLC0415 - only tests with schemas need it
 
-            self._registry = self._portal.call(TestRegistry, self._client_config, self._config)
+            self._registry = self._portal.call(TestRegistry, self._registry_socket, self._client_config, self._config)
         return self._registry.url
 
     def started_service_url(self, name: str) -> str | None:
@@ -105,6 +108,9 @@ class Clients:
             if self._registry is not None:
                 self._portal.run(self._registry.forget())
             self.topics.delete_all()
+            if self._registry is not None:
+                # A broker's lookup for a validated topic may have started it again.
+                self._portal.run(self._registry.forget())
             self.administer(Admin.delete_empty_groups)
         finally:
             if self._services is not None:

@@ -18,7 +18,7 @@ from ottla.model import Uuid
 from ottla.net.peer import Peer, PeerLost
 from ottla.testing.node_process import NodeProcess
 from ottla.testing.ports import ReservedPort
-from ottla.testing.temporary import TEST_SETTINGS, Fault, TemporaryKafka
+from ottla.testing.temporary import Fault, TemporaryKafka
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages.metadata_request import MetadataRequest
 from ottla.wire.messages.metadata_response import MetadataResponse
@@ -115,7 +115,7 @@ class KafkaCluster(TemporaryKafka):
         client_ports = {node_id: cleanup.enter_context(closing(ReservedPort(HOST))) for node_id in NODE_IDS}
         quorum_ports = {node_id: cleanup.enter_context(closing(ReservedPort(HOST))) for node_id in NODE_IDS}
         voters = ",".join(f"{node_id}@{HOST}:{reserved.port}" for node_id, reserved in quorum_ports.items())
-        shared = {"ottla.cluster.id": str(Uuid.random(SystemRandom())), **TEST_SETTINGS, **CLUSTER_SETTINGS}
+        shared = {"ottla.cluster.id": str(Uuid.random(SystemRandom())), **self._default_settings(), **CLUSTER_SETTINGS}
         for node_id in NODE_IDS:
             settings = {
                 **shared,

@@ -12,18 +12,19 @@ from ottla.services.server import ServiceServer, ServiceSocket
 
 
 class TestRegistry:
-    """Serves on a free port. What is registered is in the broker's topic ``_schemas``."""
+    """Serves on a copy of a listening socket. What is registered is in the broker's topic ``_schemas``."""
 
     __test__ = False
 
-    def __init__(self, client: Mapping[str, str], config: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, listening: socket.socket, client: Mapping[str, str], config: Mapping[str, str] | None = None
+    ) -> None:
         """``client`` has the registry's client settings. Of the broker's ``config``, those for origins and host
         names apply."""
         access = access_rules(config or {})
-        listening = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{listening.getsockname()[1]}"
         self._client = RegistryClient(self.url)
-        self._service = ServiceSocket("registry", listening, lambda: Registry(dict(client)), write_error)
+        self._service = ServiceSocket("registry", listening.dup(), lambda: Registry(dict(client)), write_error)
         # Clients keep their connections; a test does not wait for them to leave.
         self._server = ServiceServer([self._service], HttpLimits(stop_seconds=1), access)
         self._supervisor = Supervisor()

@@ -14,7 +14,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self
 
+from ottla.config.definitions import SCHEMA_REGISTRY_URL
 from ottla.testing import scopes
+from ottla.testing.ports import OnDemandSocket
 
 if TYPE_CHECKING:
     from ottla.testing.clients import Clients
@@ -27,6 +29,8 @@ TEST_SETTINGS: Final = {
     "transaction.state.log.num.partitions": "1",
     # A test may wait for the end of a session.
     "group.min.session.timeout.ms": "1",
+    # The registry shares a busy process with the test.
+    "ottla.schema.registry.max.wait.ms": "5000",
 }
 
 
@@ -62,6 +66,7 @@ class TemporaryKafka(ABC):
         """Everything that ``stop`` releases."""
         self._bootstrap: str | None = None
         self._directory: Path
+        self._registry_socket: OnDemandSocket
         self._fault: Fault | None = None
         self._recover: Callable[[], None]
         self._clients: Clients | None = None
@@ -121,6 +126,8 @@ class TemporaryKafka(ABC):
             with ExitStack() as cleanup:
                 self._directory = Path(tempfile.mkdtemp(prefix="ottla-test-"))
                 cleanup.callback(shutil.rmtree, self._directory, ignore_errors=True)
+                self._registry_socket = OnDemandSocket(self._try_start_registry)
+                cleanup.callback(self._registry_socket.close)
                 self._bootstrap = self._start_nodes(cleanup)
                 scopes.after_each_test.append(self._delete_ended_topics)
                 cleanup.callback(scopes.after_each_test.remove, self._delete_ended_topics)
@@ -188,6 +195,9 @@ class TemporaryKafka(ABC):
     def _settle(self) -> None:
         """Wait until all brokers that answer have the same metadata."""
 
+    def _default_settings(self) -> dict[str, str]:
+        return {**TEST_SETTINGS, SCHEMA_REGISTRY_URL: self._registry_socket.url}
+
     def _admin_config(self) -> dict[str, str]:
         return self.client_config
 
@@ -234,10 +244,22 @@ class TemporaryKafka(ABC):
                 client_config=self.client_config,
                 admin_config=self._admin_config,
                 directory=self._directory / "services",
+                registry_socket=self._registry_socket.listening,
                 replication_factor=self._replication_factor,
                 settle=self._settle,
             )
         return self._clients
+
+    def _try_start_registry(self) -> bool:
+        """Start the registry for a broker. Return False if the lock is held, as by a ``stop`` that waits for this."""
+        if not self._lock.acquire(timeout=0.05):
+            return False
+        try:
+            if self.is_running:
+                self._own_clients().registry_url()
+        finally:
+            self._lock.release()
+        return True
 
     def _service_url(self, name: str) -> str:
         with self._lock:

@@ -5,6 +5,8 @@ Behaviour:
 - acks=1 is answered after the append, or, with ``ottla.flush=always``, after the flush.
 - acks=all is answered when the high watermark has passed the records (``replication.durability``). If ``timeout_ms`` is
   over before, the answer is REQUEST_TIMED_OUT, and the records may still become visible.
+- With schema validation, a batch may be appended after the others of its request (``broker.schemas.validation``). It
+  gets INVALID_RECORD, or NOT_ENOUGH_REPLICAS if the registry cannot be asked about an unknown schema.
 - Records of a transaction need a transactional id, or the answer is TRANSACTIONAL_ID_AUTHORIZATION_FAILED. Before the
   first records of a transaction are appended to a partition, the coordinator must confirm that the partition takes part
   (``broker.produce_verification``). NOT_ENOUGH_REPLICAS then means that the client should try again.
@@ -21,11 +23,13 @@ Versions:
 - v13: topics are named by id, before by name.
 """
 
+import asyncio
 from collections.abc import Awaitable
 from functools import partial
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from ottla.broker.coordinators.transaction.produce_verification import (
     NO_VERDICTS,
@@ -43,7 +47,7 @@ from ottla.broker.server.request_context import RequestContext
 from ottla.broker.server.results import NO_RESPONSE, NoResponse
 from ottla.model import TopicPartition
 from ottla.net.connection import CloseConnection
-from ottla.net.deferred import Deferred
+from ottla.net.deferred import Deferred, all_of
 from ottla.records.batch import BatchHeader
 from ottla.records.validate import Origin, RecordsRejected, read_produce_batch
 from ottla.replication.durability import ACKS_ALL
@@ -59,6 +63,10 @@ from ottla.wire.messages.produce_response import (
     ProduceResponse,
     TopicProduceResponse,
 )
+
+if TYPE_CHECKING:
+    from ottla.broker.parts import Schemas
+    from ottla.broker.schemas.validation import SchemaValidation
 
 VALID_ACKS = (-1, 0, 1)
 FROM_CLIENT = Origin.CLIENT
@@ -93,6 +101,8 @@ class AppendRun(Struct, frozen=True, kw_only=True):
     verdicts: Verdicts
     waiting: list[Unacknowledged] = field(default_factory=list)
     errors: list[ErrorCode] = field(default_factory=list)
+    validating: list[Deferred[ProduceResponse]] = field(default_factory=list)
+    """For each batch that waits for its schema validation. It resolves when the batch's result is complete."""
 
 
 Appended: TypeAlias = ProduceResponse | NoResponse | Deferred[ProduceResponse]
@@ -105,6 +115,7 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
     partitions: Partitions
     leader_hints: LeaderHints
     verification: ProduceVerification
+    schemas: "Schemas | None" = None
     counters: BrokerCounters = field(default_factory=BrokerCounters)
     timeouts: Timeouts = field(default_factory=Timeouts)
 
@@ -117,17 +128,34 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
             if inquiry is not None:
                 keep_records(request)
                 return self._handle_verified(context, request, inquiry)
-        return self._append_all(AppendRun(context=context, request=request, verdicts=NO_VERDICTS))
+        run = AppendRun(context=context, request=request, verdicts=NO_VERDICTS)
+        appended = self._append_all(run)
+        if run.validating and self._backlog(run):
+            return self._after_backlog(run, appended)
+        return appended
 
     async def _handle_verified(self, context: RequestContext, request: ProduceRequest, inquiry: Inquiry) -> Appended:
         verdicts = await self.verification.ask(inquiry)
-        return self._append_all(AppendRun(context=context, request=request, verdicts=verdicts))
+        run = AppendRun(context=context, request=request, verdicts=verdicts)
+        return await self._after_backlog(run, self._append_all(run))
+
+    async def _after_backlog(self, run: AppendRun, appended: Appended) -> Appended:
+        """Keep the connection from reading while too many of its batches wait for their validation."""
+        if backlog := self._backlog(run):
+            await asyncio.wait(backlog)
+        return appended
+
+    def _backlog(self, run: AppendRun) -> list[asyncio.Task[None]]:
+        validation = None if self.schemas is None else self.schemas.validation
+        return [] if validation is None else validation.backlog(run.context)
 
     def _append_all(self, run: AppendRun) -> Appended:
         request = run.request
         response = ProduceResponse(responses=[self._topic(run, topic) for topic in request.topic_data])
         if request.acks == 0:
             return no_response(response)
+        if run.validating:
+            return self._after_validation(run, response)
         if run.errors and not LEADER_ERRORS.isdisjoint(run.errors):
             self._add_leader_hints(run.context, response)
         if run.waiting:
@@ -141,6 +169,7 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
                 name = self.partitions.topic_name(topic.topic_id)
             except KafkaError as error:
                 unknown = error
+        validation = None if self.schemas is None else self.schemas.validation
         results = []
         for part in topic.partition_data:
             result = PartitionProduceResponse(index=part.index, error_code=0, base_offset=-1)
@@ -148,12 +177,61 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
             try:
                 if unknown is not None:
                     raise unknown
-                self._append(run, self.partitions.get(name, part.index), part, result)
+                partition = self.partitions.get(name, part.index)
+                if validation is not None and validation.applies(run.context, partition):
+                    self._append_validated(run, partition, part, result, validation=validation)
+                else:
+                    self._append(run, partition, part, result)
             except KafkaError as error:
                 record_error(result, error)
                 run.errors.append(error.code)
                 self.counters.record_failed_produce(name)
         return TopicProduceResponse(name=topic.name, topic_id=topic.topic_id, partition_responses=results)
+
+    def _append_validated(
+        self,
+        run: AppendRun,
+        partition: Partition,
+        part: PartitionProduceData,
+        result: PartitionProduceResponse,
+        *,
+        validation: "SchemaValidation",
+    ) -> None:
+        done: Deferred[ProduceResponse] = Deferred()
+
+        def resume(error: KafkaError | None, now_ms: int) -> None:
+            later = AppendRun(context=replace(run.context, now_ms=now_ms), request=run.request, verdicts=run.verdicts)
+            try:
+                if error is not None:
+                    raise error
+                self._append(later, partition, part, result)
+            except KafkaError as refusal:
+                record_error(result, refusal)
+                self.counters.record_failed_produce(partition.topic_partition.topic)
+            if run.request.acks != 0:
+                self._acknowledged(later).then(done.set, done.fail)
+            elif result.error_code and run.context.connection is not None:
+                run.context.connection.close(f"produce with acks=0 failed: {ErrorCode(result.error_code).name}")
+
+        if validation.admit(run.context, partition, part, run.request.acks, resume):
+            self._append(run, partition, part, result)
+        else:
+            run.validating.append(done)
+
+    def _after_validation(self, run: AppendRun, response: ProduceResponse) -> Deferred[ProduceResponse]:
+        def finish(_: object) -> ProduceResponse:
+            self._add_leader_hints(run.context, response)
+            return response
+
+        return all_of([self._acknowledged(run), *run.validating]).map(finish)
+
+    def _acknowledged(self, run: AppendRun) -> Deferred[ProduceResponse]:
+        """Wait for a part of a request. That must begin with its append, or it could miss a change of the leader."""
+        if run.waiting:
+            return Acknowledgement(run.waiting, ProduceResponse(), run.request.timeout_ms, self.timeouts).response
+        done: Deferred[ProduceResponse] = Deferred()
+        done.set(ProduceResponse())
+        return done
 
     def _append(
         self, run: AppendRun, partition: Partition, part: PartitionProduceData, result: PartitionProduceResponse

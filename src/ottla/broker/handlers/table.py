@@ -56,6 +56,7 @@ def _produce(parts: Parts) -> Handler:
         partitions=parts.partitions,
         leader_hints=parts.leader_hints,
         verification=ProduceVerification(partitions=parts.partitions, verification=parts.verification),
+        schemas=parts.schemas,
         counters=parts.counters,
     )
 

@@ -47,6 +47,8 @@ class NodeMetrics:
             await add_tiering_metrics(exposition, sources.tiered)
         if sources.shares is not None and sources.shares.delivery is not None:
             sources.shares.delivery.add_metrics(exposition)
+        if sources.schemas is not None and sources.schemas.validation is not None:
+            sources.schemas.validation.add_metrics(exposition)
         return exposition.text()
 
     def _add_network(self, exposition: Exposition) -> None:

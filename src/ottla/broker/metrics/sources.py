@@ -9,6 +9,7 @@ from ottla.broker.server.listeners import Listeners
 if TYPE_CHECKING:
     from ottla.broker.kraft.raft_driver import RaftDriver
     from ottla.broker.metrics.counters import BrokerCounters
+    from ottla.broker.parts import Schemas
     from ottla.broker.replicas.hosted_partitions import Partitions
     from ottla.broker.server.authorization import Authorization
     from ottla.broker.shares.service import Shares
@@ -27,3 +28,4 @@ class MetricSources(Struct, frozen=True):
     counters: "BrokerCounters | None" = None
     tiered: "TieredStorage | None" = None
     shares: "Shares | None" = None
+    schemas: "Schemas | None" = None

@@ -182,7 +182,7 @@ class Listeners:
         found = []
         for listener_config, listener in bound:
             public = advertised.get(listener_config.name, listener_config)
-            host = _own_name(public.host) if public.host in LOCAL_ADDRESSES else public.host
+            host = machine_name(public.host) if public.host in LOCAL_ADDRESSES else public.host
             port = public.port or listener.port
             found.append(self._endpoint(listener_config.name, host, port))
         return tuple(found)
@@ -237,7 +237,7 @@ class Listeners:
 
 
 @cache
-def _own_name(wildcard: str) -> str:
+def machine_name(wildcard: str) -> str:
     """Return the name of this machine, as in Apache Kafka, or the local address if the name cannot be resolved."""
     name = socket.gethostname()
     try:

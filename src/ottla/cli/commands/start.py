@@ -17,6 +17,7 @@ from ottla.cli.launch.start_settings import (
     check_stays_secured,
     find_environment,
     read_settings,
+    warn_of_registry_settings,
     warn_without_effect,
 )
 from ottla.cli.options import log_level_option
@@ -148,8 +149,8 @@ def command(**given: Any) -> int:
         if not start.config.is_broker:
             return loop.run(_serve_controller(start))
         if options.brokers > 1:
-            return loop.run(_serve_cluster(start))
-        return loop.run(_serve(start))
+            return loop.run(_serve_cluster(start, cleanup))
+        return loop.run(_serve(start, cleanup))
 
 
 def _complete(options: StartOptions, cleanup: ExitStack) -> StartOptions:
@@ -216,6 +217,8 @@ def _prepare(options: StartOptions, cleanup: ExitStack) -> Start:
         environment.report(settings)
     config = BrokerConfig.parse(settings.values, settings.origins, settings.resolved)
     warn_without_effect(settings)
+    if not options.ends_with_stdin:
+        warn_of_registry_settings(config)
     check_stays_secured(config)
     if options.brokers > 1:
         _check_local_cluster(config, secure=options.secure)
@@ -292,7 +295,7 @@ def _check_starts_alone(config: "BrokerConfig") -> None:
         raise click.UsageError(str(error)) from None
 
 
-async def _serve_cluster(start: Start) -> int:
+async def _serve_cluster(start: Start, cleanup: ExitStack) -> int:
     import asyncio
 
     from ottla.cli.launch import node_metrics
@@ -318,6 +321,7 @@ async def _serve_cluster(start: Start) -> int:
     if security is not None:
         security.prepare(config, brokers)
     _check_service_stores(chosen)
+    chosen, registry = _open_registry(chosen, config, cleanup)
 
     def holds_records(topic: str) -> bool:
         files = (file for node in plan.nodes for file in (node.directory / f"{topic}-0").glob("*.log"))
@@ -333,6 +337,7 @@ async def _serve_cluster(start: Start) -> int:
         return _start_services(start, chosen, bootstrap, holds_records, metrics)
 
     settings = start.options.assignments + node_metrics.login_assignments(scraped)
+    settings += tuple(f"{key}={value}" for key, value in registry.items())
     shared = SharedOptions(arguments=_node_arguments(start.options), settings=settings)
     return await run_cluster(plan, shared, stop, on_ready)
 
@@ -359,8 +364,24 @@ def _check_service_stores(plan: "ServicesPlan | None") -> None:
             raise click.UsageError(f"the services: {error}") from None
 
 
-async def _serve(start: Start) -> int:
+def _open_registry(
+    plan: "ServicesPlan | None", config: "BrokerConfig", cleanup: ExitStack
+) -> tuple["ServicesPlan | None", dict[str, str]]:
+    """Return the plan with its registry listening, and the settings with which the brokers validate against it."""
+    if plan is None:
+        return None, {}
+    from ottla.cli.launch.embedded_services import open_registry, validation_settings
+
+    plan = open_registry(plan)
+    if plan.registry_socket is not None:
+        cleanup.callback(plan.registry_socket.close)
+    return plan, validation_settings(plan, config)
+
+
+async def _serve(start: Start, cleanup: ExitStack) -> int:
     import asyncio
+
+    from msgspec.structs import replace
 
     from ottla.broker.node import Node
     from ottla.cli.launch import node_metrics
@@ -375,6 +396,7 @@ async def _serve(start: Start) -> int:
     if security is not None:
         security.prepare(config, 1)
     _check_service_stores(chosen)
+    chosen, registry = _open_registry(chosen, config, cleanup)
     raise_open_files_limit()
     stop = asyncio.Event()
     stop_on_signals(stop)
@@ -382,7 +404,7 @@ async def _serve(start: Start) -> int:
     if start.options.ends_with_stdin:
         stop_with_stdin(stop, cluster_stops)
     node = Node(
-        node_metrics.with_console_listener(config, chosen),
+        replace(node_metrics.with_console_listener(config, chosen), properties={**config.properties, **registry}),
         ephemeral=start.options.ephemeral,
         before_clients=None if start.topics is None else start.topics.create,
     )

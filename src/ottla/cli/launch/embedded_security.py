@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
+from ottla.config.addresses import LOCAL_ADDRESSES
 from ottla.config.authentication import ListenerSettings, node_login
 from ottla.config.definitions import SERVICES_CLIENT_PREFIX
 from ottla.runtime.logging import get_logger
@@ -92,6 +93,25 @@ def with_converter_registry(connect: Mapping[str, str], settings: Mapping[str, s
         return dict(connect)
     client = _without_prefix(registry_tls(settings) | registry_login(settings), "schema.registry.") | {"url": url}
     return {_CONVERTER_REGISTRY + key: value for key, value in client.items()} | dict(connect)
+
+
+def broker_registry_client(settings: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:
+    """Return the TLS settings and the login with which brokers reach this registry, unless their own are ``given``."""
+    client: dict[str, str] = {}
+    if not any(key.startswith("confluent.ssl.") for key in given):
+        client |= registry_tls(settings)
+    if not any(key.startswith(("confluent.basic.auth.", "confluent.bearer.auth.")) for key in given):
+        client |= registry_login(settings)
+    return {f"confluent.{key}": value for key, value in _without_prefix(client, "schema.registry.").items()}
+
+
+def advertised_host(config: "BrokerConfig") -> str:
+    """Return the host that the first listener will advertise, which its certificate names."""
+    from ottla.broker.server.listeners import machine_name
+
+    first = config.broker_listeners[0]
+    host = next((listener.host for listener in config.advertised_listeners if listener.name == first.name), first.host)
+    return machine_name(host) if host in LOCAL_ADDRESSES else host
 
 
 def _listener_tls(listener: ListenerSettings, protocol: str) -> dict[str, str]:

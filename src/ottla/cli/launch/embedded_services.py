@@ -7,9 +7,11 @@ check settings that were given.
 import errno
 import os
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.cli.launch.services_process import (
     EVERYWHERE,
@@ -24,7 +26,7 @@ from ottla.cli.launch.services_process import (
     url_of,
 )
 from ottla.cli.output.printing import say
-from ottla.config.definitions import CONNECT_PREFIX, SERVICES_CLIENT_PREFIX, SQL_PREFIX
+from ottla.config.definitions import CONNECT_PREFIX, SCHEMA_REGISTRY_URL, SERVICES_CLIENT_PREFIX, SQL_PREFIX
 from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
 from ottla.runtime.logging import get_logger
 from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, access_rules
@@ -61,6 +63,8 @@ class ServicesPlan(Struct, frozen=True, kw_only=True):
     advertised_hosts: tuple[str, ...]
     shares_host: bool = True
     """Whether the services can be reached at the broker's advertised host."""
+    registry_socket: "socket.socket | None" = None
+    """Opened before the brokers start, which need its address."""
 
 
 def plan_services(ports: Mapping[str, int], config: "BrokerConfig") -> ServicesPlan:
@@ -167,13 +171,37 @@ def chosen_services(text: str | None, *, usual_port: bool) -> dict[str, int]:
     return chosen
 
 
-def open_sockets(services: Mapping[str, int], host: str) -> "dict[str, socket.socket]":
+def open_registry(plan: ServicesPlan) -> ServicesPlan:
+    """Return the plan with the registry's socket, if it has a registry whose port is free."""
+    if "registry" in plan.ports:
+        with suppress(OSError):  # ``open_sockets`` reports it, together with the other services.
+            return replace(plan, registry_socket=open_socket(plan.host, plan.ports["registry"]))
+    return plan
+
+
+def validation_settings(plan: ServicesPlan, config: "BrokerConfig") -> dict[str, str]:
+    """Return the settings with which brokers reach the plan's registry; none if they are configured for another."""
+    if plan.registry_socket is None or config.properties.get(SCHEMA_REGISTRY_URL):
+        return {}
+    if "security.protocol" not in plan.settings:
+        return {SCHEMA_REGISTRY_URL: url_of(plan.registry_socket)}
+    from ottla.cli.launch.embedded_security import advertised_host, broker_registry_client
+
+    url = url_of(plan.registry_socket)
+    if any(key.startswith(TLS_PREFIX) for key in plan.settings):
+        url = url_of(plan.registry_socket, "https", advertised_host(config) if plan.shares_host else plan.host)
+    return {SCHEMA_REGISTRY_URL: url, **broker_registry_client(plan.settings, config.properties)}
+
+
+def open_sockets(
+    services: Mapping[str, int], host: str, registry: "socket.socket | None" = None
+) -> "dict[str, socket.socket]":
     """Listen for each service. One whose port is taken is left out, with a line that says so and a fix."""
     sockets = {}
     is_host_wrong = False
     for name, port in services.items():
         try:
-            sockets[name] = open_socket(host, port)
+            sockets[name] = registry if name == "registry" and registry is not None else open_socket(host, port)
         except OSError as error:
             address = f"port {port}" if error.errno == errno.EADDRINUSE else f"{host}, port {port}"
             say(f"{name} is disabled: cannot listen on {address}: {listen_failure(error)}")
@@ -207,7 +235,7 @@ def start_services(
 
     ``on_listening`` gets the URL of each service before it is printed.
     """
-    sockets = open_sockets(plan.ports, plan.host)
+    sockets = open_sockets(plan.ports, plan.host, plan.registry_socket)
     if not sockets:
         return None
     config = {"bootstrap.servers": bootstrap, **plan.settings}

@@ -134,6 +134,28 @@ def warn_without_effect(settings: "Settings") -> None:
         get_logger(__name__).warning("setting without effect", key=name, source=settings.origins[name], reason=reason)
 
 
+def warn_of_registry_settings(config: "BrokerConfig") -> None:
+    """Name an invalid setting of the registry's client. Confluent's files have them also if no topic is validated."""
+    from ottla.config.definitions import REGISTRY_CLIENT_PREFIXES, SCHEMA_REGISTRY_URL
+
+    prefixes = (SCHEMA_REGISTRY_URL, *REGISTRY_CLIENT_PREFIXES)
+    given = {
+        key.removeprefix("confluent."): text for key, text in config.properties.items() if key.startswith(prefixes)
+    }
+    if not given:
+        return
+    from ottla.formats.registry.config import registry_config
+    from ottla.masking.messages import without_secrets
+    from ottla.runtime.logging import get_logger
+
+    try:
+        # The registry of this command has no address yet.
+        registry_config({"url": "http://localhost", **given})
+    except ValueError as error:
+        reason = without_secrets(f"confluent.{error}", given)
+        get_logger(__name__).warning("schema validation cannot use its registry", reason=reason)
+
+
 def check_stays_secured(config: "BrokerConfig") -> None:
     """Refuse to serve a directory of ``--secure`` on a plaintext listener or without ACLs."""
     protocols = {listener.protocol for listener in (*config.listeners, *config.controller_listeners)}

@@ -1,4 +1,4 @@
-"""Ottla's own keys, the keys of Kafka's authorizer, and every default of Ottla's that differs from Kafka's."""
+"""Ottla's own keys, those of Confluent's schema validation and of Kafka's authorizer, and the defaults that differ."""
 
 from typing import Final, NamedTuple
 
@@ -48,6 +48,22 @@ ottla.min.insync.replicas.auto | boolean | true | medium | cluster-wide | any | 
 ottla.sasl.oauthbearer.allow.unsecured.tokens | boolean | false | low | read-only | any | active
     Whether OAUTHBEARER without sasl.oauthbearer.jwks.endpoint.url accepts unsigned tokens, with which any client can
     act as any user. For development only.
+ottla.schema.registry.max.wait.ms | int | 500 | low | read-only | 0.. | active
+    How long a batch waits for the lookup of an unknown schema id before it gets a retriable error. After a slower
+    lookup, no batch waits until the registry is fast again.
+ottla.schema.registry.refresh.ms | int | 30000 | low | read-only | 100.. | active
+    The interval at which schema validation checks whether cached schemas have been deleted.
+ottla.schema.registry.timeout.ms | int | 5000 | low | read-only | 1.. | active
+    The timeout of a request to the schema registry. Batches with acks=0 wait this long for a lookup, and so do all
+    batches during the broker's first request.
+ottla.schema.validation.max.cpu.ms | int | 5000 | low | read-only | 100.. | active
+    Maximum CPU time for validating the payloads of one batch. A batch that needs more is rejected.
+ottla.schema.validation.max.memory.bytes | long | 536870912 | low | read-only | 134217728.. | active
+    Maximum memory of a process that validates payloads, on Linux. A batch that needs more is rejected.
+ottla.schema.validation.max.queued.bytes | long | 268435456 | low | read-only | 1.. | active
+    Maximum memory of all batches that wait for their validation. Further ones get a retriable error.
+ottla.schema.validation.processes | int | 2 | low | read-only | 1.. | active
+    Maximum number of processes that validate payloads. A topic uses one at a time.
 ottla.self.fencing.enable | boolean | true | medium | read-only | any | active
     Whether a leader refuses producers and consumers after broker.session.timeout.ms without contact with the
     controller, while none of the partition's in-sync followers fetches from it.
@@ -75,6 +91,21 @@ ottla.services.worker.timeout.ms | int | 60000 | low | read-only | 1000.. | acti
     How long the event loop of a worker process may be blocked before the process is killed and its jobs restart.
 ottla.stop.timeout.ms | int | 900 | medium | read-only | 0.. | active
     How long a clean shutdown waits for in-flight requests.
+confluent.missing.id.cache.ttl.sec | long | 60 | low | read-only | any | inert
+    Ottla rejects a schema id only after asking the registry again.
+confluent.missing.id.query.range | int | 200 | low | read-only | any | inert
+    Ottla looks up every unknown schema id.
+confluent.missing.schema.cache.ttl.sec | long | 60 | low | read-only | any | inert
+    Ottla rejects a schema only after asking the registry again.
+confluent.schema.registry.max.cache.size | int | 10000 | low | read-only | 1.. | active
+    Maximum number of accepted schemas that schema validation caches; each topic's count separately.
+confluent.schema.registry.max.retries | int | 1 | low | read-only | 0.. | active
+    Retries of a request to the schema registry after a retriable error.
+confluent.schema.registry.retries.wait.ms | int | 0 | low | read-only | 0.. | active
+    The initial backoff between those retries.
+confluent.schema.registry.url | string | null | medium | read-only | any | active
+    Comma-separated URLs of the registry for schema validation; by default that of `ottla start`. Set it on brokers and
+    controllers. Credentials and TLS are confluent.basic.auth.*, confluent.bearer.auth.* and confluent.ssl.*.
 allow.everyone.if.no.acl.found | boolean | false | medium | read-only | any | active
     Whether all users may use a resource for which there is no ACL at all.
 super.users | string | "" | medium | read-only | any | active

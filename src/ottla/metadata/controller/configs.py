@@ -19,7 +19,7 @@ from ottla.config.definitions import (
 )
 from ottla.config.groups.checks import check_group_settings
 from ottla.config.key import ConfigError, ConfigType, parse_value
-from ottla.config.log import LogConfig, topic_default
+from ottla.config.log import LogConfig, check_validated_topic, topic_default
 from ottla.config.remote_storage import check_tiered_topic
 from ottla.metadata.controller.state import ControllerState, MetadataDecision, Problem
 from ottla.metadata.features import KEY_INDEX
@@ -258,6 +258,7 @@ def _validate(state: ControllerState, resource: ConfigResource, after: Mapping[s
             before, _ = LogConfig.in_force(state.image.config(resource), broker)
             if config.key_index:
                 _check_key_index(state, resource.name, before, config)
+            check_validated_topic(resource.name, config, was_enabled=before.validates_schemas, broker=broker)
             check_tiered_topic(config, was_enabled=before.remote_storage_enable, broker=broker)
         case ResourceType.BROKER:
             _validate_broker(resource.name)

@@ -1,0 +1,1 @@
+"""Schema validation of produced records. Imported only if a topic has it."""
