@@ -10,7 +10,7 @@ from ottla.records.errors import CorruptRecord
 from ottla.records.scan import RECORD_BYTES_MIN, Fields, scan, slices
 from ottla.records.varint import read_varint
 
-__all__ = ["Outline", "outline", "parse"]
+__all__ = ["Outline", "outline", "parse", "record_ends"]
 
 SCAN_IS_COMPILED: Final = not hasattr(scan, "__code__")
 
@@ -34,13 +34,19 @@ def outline(header: BatchHeader, body: bytes) -> Outline:
 
 
 def _of_fields(fields: Fields, body: bytes) -> Outline:
-    offsets, _, key_starts, key_sizes, value_starts, value_sizes, headers = fields
+    offsets, _, key_starts, key_sizes, _, value_sizes, _ = fields
+    tombstones = [number for number, size in enumerate(value_sizes) if size < 0]
+    return Outline(offsets.tolist(), slices(body, key_starts, key_sizes), record_ends(fields), tombstones)
+
+
+def record_ends(fields: Fields) -> list[int]:
+    """Return the position after each scanned record."""
+    *_, value_starts, value_sizes, headers = fields
     # After the value there is the number of headers. If that is zero, the record ends there.
-    ends = [start + (max(0, size)) + 1 for start, size in zip(value_starts, value_sizes, strict=True)]
+    ends = [start + size + 1 if size > 0 else start + 1 for start, size in zip(value_starts, value_sizes, strict=True)]
     for number, (_, end) in headers.items():
         ends[number] = end
-    tombstones = [number for number, size in enumerate(value_sizes) if size < 0]
-    return Outline(offsets.tolist(), slices(body, key_starts, key_sizes), ends, tombstones)
+    return ends
 
 
 def parse(header: BatchHeader, body: bytes) -> Outline:

@@ -15,7 +15,8 @@ from mmh3 import mmh3_x64_128_digest as hash_key
 
 from ottla.records.batch import BATCH_OVERHEAD, BatchHeader
 from ottla.records.crc import crc32c
-from ottla.records.outline import outline
+from ottla.records.outline import record_ends
+from ottla.records.scan import scan, slices
 
 HASH_BYTES: Final = 8
 ENTRY: Final = Struct(">8sQIIII")
@@ -26,13 +27,17 @@ _OPAQUE: Final = Struct(f"{ENTRY_BYTES}s")
 
 def entries_of(batch: memoryview, header: BatchHeader, body: bytes, position: int) -> list[bytes]:
     """Return the entries of a batch at ``position`` whose records are ``body``. Raises ``CorruptRecord``."""
-    records = outline(header, body)
+    # The leader checks batches with the same parser, so it accepts none that cannot be indexed.
+    fields = scan(header, body)
+    offsets, _, key_starts, key_sizes, *_ = fields
+    keys = slices(body, key_starts, key_sizes)
+    ends = record_ends(fields)
     header_checksum = crc32c(batch[:BATCH_OVERHEAD])
-    starts = [0, *records.ends]
+    starts = [0, *ends]
     pack = ENTRY.pack
     return [
         pack(hash_key(key), offset, position, start, end - start, crc32c(body[start:end], header_checksum))
-        for key, offset, start, end in zip(records.keys, records.offsets, starts, records.ends, strict=False)
+        for key, offset, start, end in zip(keys, offsets, starts, ends, strict=False)
         if key is not None
     ]
 
