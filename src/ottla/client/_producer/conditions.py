@@ -29,6 +29,12 @@ EXPECTED_OFFSET: Final = EXPECTED_OFFSET_HEADER
 _RETRIABLE_BEFORE_APPEND: Final = (ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.UNKNOWN_TOPIC_ID)
 
 
+class _MissingFeatureError(UnsupportedError):
+    """Not fatal, although other errors with its code are: the client can still do everything else."""
+
+    fatal = False
+
+
 def has_condition(headers: Iterable[Header]) -> bool:
     """Return True if a record with these headers is conditional. Raises ``TypeError`` unless they are pairs."""
     try:
@@ -101,7 +107,7 @@ def unknown_outcome(batch: Batch, last_error: KafkaError) -> OutcomeUnknownError
 def unsupported_error(peer: Peer) -> UnsupportedError:
     """Return the error for a broker without key indexes."""
     host, port = peer.address
-    return UnsupportedError(
+    return _MissingFeatureError(
         ErrorCode.UNSUPPORTED_VERSION,
         f"the broker at {host}:{port} supports neither conditional appends ({EXPECTED_OFFSET}) nor history by key: "
         "they need Ottla 0.4 or newer",
