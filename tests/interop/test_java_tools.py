@@ -148,6 +148,7 @@ def test_cluster_tools(cluster, run, topic, cluster_kind):
     versions = run("BrokerApiVersionsCommand")
     for name in ("Produce(0)", "Fetch(1)", "Metadata(3)", "DescribeTopicPartitions(75)"):
         assert re.search(rf"{re.escape(name)}: \d+( to \d+)? \[usable: \d+\]", versions), name
+    assert ("UNKNOWN(20300): 0" in versions) == (cluster.kind == "ottla")
     status = run("MetadataQuorumCommand", "describe", "--status")
     assert re.search(r"LeaderId:\s+1\b", status)
     assert re.search(r"HighWatermark:\s+\d+", status)

@@ -1,4 +1,4 @@
-"""Read the conditions of a produced batch, and write the batch again without them.
+"""Read the conditions of a produced batch, and write its records again without them.
 
 Like HTTP's If-Match, a condition belongs to the request. If it were stored, every program that forwards records would
 carry it to other topics, where the offset means nothing.
@@ -8,11 +8,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.records.batch import BatchHeader
 from ottla.records.builder import pack_headers
-from ottla.records.compression import CompressionLevels, compress
 from ottla.records.reader import Header, read_header_fields
-from ottla.records.rewrite import rewrite_batch
 from ottla.records.scan import Fields, slices
 from ottla.records.validate import RecordError, RecordsRejected
 from ottla.records.varint import read_varint, zigzag_varint
@@ -74,10 +71,8 @@ def _invalid(index: int, problem: str) -> RecordsRejected:
     return RecordsRejected(ErrorCode.INVALID_RECORD, message, [RecordError(index, message)])
 
 
-def without_conditions(
-    header: BatchHeader, body: bytes, fields: Fields, conditions: list[Condition], levels: CompressionLevels
-) -> bytearray:
-    """Return the batch without the headers of ``conditions``. Its codec and all other fields stay as they are."""
+def without_conditions(body: bytes, fields: Fields, conditions: list[Condition]) -> bytes:
+    """Return the records without the headers of ``conditions``. All other fields stay as they are."""
     header_spans = fields[-1]
     records = bytearray()
     copied = 0
@@ -90,7 +85,7 @@ def without_conditions(
         records += zigzag_varint[len(content)] + content
         copied = end
     records += body[copied:]
-    return rewrite_batch(header, compress(header.codec, records, levels.of(header.codec)), header.codec)
+    return bytes(records)
 
 
 def _record_start(fields: Fields, index: int) -> int:

@@ -160,12 +160,17 @@ class Log:
     # Appending -------------------------------------------------------------------------------------------------------
 
     def append(
-        self, batches: bytes | bytearray | memoryview, headers: Sequence[tuple[int, BatchHeader]], now_ms: int
+        self,
+        batches: bytes | bytearray | memoryview,
+        headers: Sequence[tuple[int, BatchHeader]],
+        now_ms: int,
+        body: bytes | None = None,
     ) -> None:
         """Append ``batches``, which holds whole batches without gaps.
 
         ``headers`` has the position of each batch in ``batches`` and its header *as stamped*. Offsets must grow and
-        begin at ``log_end_offset`` or above. Leader epochs and producers are recorded here.
+        begin at ``log_end_offset`` or above. Leader epochs and producers are recorded here. ``body`` has the
+        decompressed records of a single batch, if the caller has them; the key index needs them.
 
         Raises ``KafkaError(KAFKA_STORAGE_ERROR)`` if no batch was appended. If the disk was full, the log stays online.
         After any other error it has failed, and so has its log directory.
@@ -191,7 +196,7 @@ class Log:
             if header.producer_id >= 0:
                 self._record_producer(batches, position, header, now_ms)
         if self.key_index is not None:
-            self.key_index.record_append(batches, headers)
+            self.key_index.record_append(batches, headers, body)
         self.log_end_offset = last_offset + 1
 
     def _assign_epoch(self, header: BatchHeader) -> None:

@@ -3,14 +3,17 @@
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from ottla.metadata.controller.configs import ConfigChange, ConfigOperation
 from ottla.metadata.controller.features import FeatureUpdate, UpgradeType
+from ottla.metadata.controller.partitions import MorePartitions
 from ottla.metadata.controller.topics import CreateTopics, NewTopic
-from ottla.metadata.features import FeatureRange
+from ottla.metadata.features import SUPPORTED, FeatureRange
 from ottla.metadata.image import CLUSTER_DEFAULT, ConfigResource, ControllerRegistration, ResourceType
 from ottla.metadata.record import decode_record, encode_record
-from ottla.model import Uuid
+from ottla.metadata.snapshot import register_broker_record
+from ottla.model import Decision, Uuid
 from ottla.wire.errors import ErrorCode, KafkaError
 
 TOPIC = ConfigResource(ResourceType.TOPIC, "t")
@@ -182,3 +185,25 @@ def test_features_go_down_and_up(cluster: Any) -> None:
 @pytest.mark.parametrize(("name", "level"), [("group.version", 9), ("metadata.version", 99), ("nope", 1)])
 def test_levels_nobody_can_run_are_refused(cluster: Any, name: str, level: int) -> None:
     assert update(cluster, name, level).code is ErrorCode.INVALID_UPDATE_VERSION
+
+
+INDEX_ON = ("ottla.key.index", ConfigOperation.SET, "true")
+
+
+def test_an_indexed_topic_is_not_tiered_not_internal_and_gets_no_partitions(cluster: Any) -> None:
+    assert alter(cluster, TOPIC, INDEX_ON) is None
+    tiered = alter(cluster, TOPIC, ("remote.storage.enable", ConfigOperation.SET, "true"))
+    assert "ottla.key.index=true cannot be combined with remote.storage.enable" in tiered.message
+    internal = alter(cluster, ConfigResource(ResourceType.TOPIC, "__consumer_offsets"), INDEX_ON)
+    assert "internal topic" in internal.message
+    [(_, grown)] = cluster.take(cluster.controller.create_partitions([MorePartitions(name="t", count=9)]))
+    assert "ottla.key.index" in grown.message
+
+
+def test_the_key_index_is_switched_on_only_if_all_brokers_have_it(cluster: Any) -> None:
+    assert alter(cluster, TOPIC, INDEX_ON) is None
+    apache = replace(cluster.image.brokers[1], broker_id=2, features=tuple(SUPPORTED.values()))
+    cluster.take(Decision(records=(register_broker_record(apache, cluster.image.versions.register_broker),)))
+    assert alter(cluster, TOPIC, ("retention.ms", ConfigOperation.SET, "-1")) is None
+    assert alter(cluster, TOPIC, ("ottla.key.index", ConfigOperation.DELETE, None)) is None
+    assert "brokers [2]" in alter(cluster, TOPIC, INDEX_ON).message

@@ -267,7 +267,7 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
         result.base_offset = appended.base_offset
         result.log_append_time_ms = appended.log_append_time
         result.log_start_offset = appended.log_start_offset
-        acks = ACKS_ALL if appended.is_conditional else request.acks
+        acks = ACKS_ALL if appended.needs_acks_all else request.acks
         if not partition.is_acknowledged(appended.last_offset, acks):
             run.waiting.append(
                 Unacknowledged(partition=partition, last_offset=appended.last_offset, acks=acks, result=result)

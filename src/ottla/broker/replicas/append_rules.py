@@ -1,15 +1,21 @@
 """The rules that a log's configuration sets for appended batches, and the result of an append."""
 
+from collections.abc import Sequence
+from typing import TypeAlias
+
 from msgspec import Struct
 
 from ottla.config.log import LogConfig
-from ottla.records.batch import Codec, TimestampType
+from ottla.records.batch import BatchHeader, Codec, TimestampType
 from ottla.records.compression import CompressionLevels
 from ottla.records.origin import Origin
 from ottla.records.validate import ProduceRules, RecordsRejected
 from ottla.storage.log import Log
 from ottla.transactions.producer_state import Duplicate
 from ottla.wire.errors import ErrorCode, KafkaError
+
+Headers: TypeAlias = Sequence[tuple[int, BatchHeader]]
+"""The position and the header of each batch in a buffer."""
 
 
 class AppendResult(Struct, frozen=True):
@@ -19,7 +25,8 @@ class AppendResult(Struct, frozen=True):
     last_offset: int
     log_append_time: int
     log_start_offset: int
-    is_conditional: bool = False
+    needs_acks_all: bool = False
+    """True if the batch had conditions, or may have had: a duplicate is not decoded."""
     duplicate: bool = False
 
 
@@ -79,9 +86,14 @@ def require_key_index(log: Log) -> None:
         raise KafkaError(ErrorCode.INVALID_CONFIG, f"The topic {topic} has no key index: set ottla.key.index=true")
 
 
-def duplicate_result(duplicate: Duplicate, log_start_offset: int) -> AppendResult:
+def duplicate_result(duplicate: Duplicate, log: Log) -> AppendResult:
     """Return the offsets of the first attempt. The time is the batch's timestamp, as in Apache Kafka: the append time
     that it got then, or else the producer's own."""
     return AppendResult(
-        duplicate.base_offset, duplicate.last_offset, duplicate.timestamp, log_start_offset, duplicate=True
+        duplicate.base_offset,
+        duplicate.last_offset,
+        duplicate.timestamp,
+        log.log_start_offset,
+        needs_acks_all=log.key_index is not None,
+        duplicate=True,
     )

@@ -3,18 +3,20 @@
 The rules are in ``keys``. This module is imported with the first such batch.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from ottla.broker.replicas.append_rules import OffsetConflict
+from ottla.broker.replicas.append_rules import Headers, OffsetConflict
 from ottla.broker.replicas.indexed_log import IndexedLog
 from ottla.keys.conditional_batch import Condition, read_conditions, without_conditions
 from ottla.keys.conditions import find_conflicts, find_first_attempt, find_misplaced
 from ottla.keys.first_sequences import FirstSequences
 from ottla.keys.latest import LatestRecords
 from ottla.records.batch import BatchHeader, read_header
+from ottla.records.compression import compress
 from ottla.records.errors import CorruptRecord
 from ottla.records.reader import read_body
+from ottla.records.rewrite import rewrite_batch
 from ottla.records.scan import scan
 from ottla.records.validate import ProduceRules, RecordsRejected, Validated
 from ottla.runtime.logging import get_logger
@@ -33,7 +35,8 @@ class Admitted(NamedTuple):
     """A batch to append, without its conditions."""
 
     batches: memoryview
-    headers: Sequence[tuple[int, BatchHeader]]
+    headers: Headers
+    body: bytes
     is_conditional: bool
 
 
@@ -68,16 +71,12 @@ class ConditionalAppends:
             # The index could not read this batch either. CORRUPT_MESSAGE would make the producer retry.
             raise KafkaError(ErrorCode.INVALID_RECORD, error.message) from error
         if not conditions:
-            return Admitted(validated.batches, validated.headers, is_conditional=False)
+            return Admitted(validated.batches, validated.headers, body, is_conditional=False)
         self._check_partition(log, conditions, now_ms)
         duplicate = self._check_offsets(log, header, conditions)
         if duplicate is not None:
             return duplicate
-        batch = without_conditions(header, body, fields, conditions, rules.levels)
-        if len(batch) > rules.size_max:
-            message = f"Compressed at the topic's level, the batch has {len(batch)} bytes, more than {rules.size_max}"
-            raise KafkaError(ErrorCode.MESSAGE_TOO_LARGE, message)
-        return Admitted(memoryview(batch), [(0, read_header(batch))], is_conditional=True)
+        return _rewritten(header, without_conditions(body, fields, conditions), rules)
 
     def _check_partition(self, log: Log, conditions: list[Condition], now_ms: int) -> None:
         errors = find_misplaced(conditions, log.topic_partition.partition, self._partition_count())
@@ -104,6 +103,15 @@ class ConditionalAppends:
             if stored is not None:
                 return Duplicate(stored.base_offset, stored.last_offset, stored.max_timestamp)
         raise OffsetConflict(ErrorCode.INVALID_RECORD, errors[0].message, errors)
+
+
+def _rewritten(header: BatchHeader, body: bytes, rules: ProduceRules) -> Admitted:
+    codec = header.codec
+    batch = rewrite_batch(header, compress(codec, body, rules.levels.of(codec)), codec)
+    if len(batch) > rules.size_max:
+        message = f"Compressed at the topic's level, the batch has {len(batch)} bytes, more than {rules.size_max}"
+        raise KafkaError(ErrorCode.MESSAGE_TOO_LARGE, message)
+    return Admitted(memoryview(batch), [(0, read_header(batch))], body, is_conditional=True)
 
 
 def _is_unknown_producer(log: Log, header: BatchHeader) -> bool:

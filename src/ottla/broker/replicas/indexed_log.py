@@ -18,6 +18,7 @@ class IndexedLog:
         self.end_offset = log.log_end_offset
         self._log = log
         self._index = log.key_index
+        self._reader = log.key_index.reader()
         self._not_ready = not_ready
         self._outcomes: dict[int, Outcome] = {}
 
@@ -29,7 +30,7 @@ class IndexedLog:
 
     def newest_first(self, key: bytes, end: int) -> Iterator[Hit]:
         try:
-            yield from self._index.newest_first(key, end)
+            yield from self._index.newest_first(key, end, reader=self._reader)
         except KeyIndexNotReady as error:
             raise KafkaError(self._not_ready, str(error)) from error
 

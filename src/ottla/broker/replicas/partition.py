@@ -15,14 +15,14 @@ waiting fetches and producers, and starts the next flush for the records appende
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from enum import Enum
 from functools import partial
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from ottla.broker.replicas.append_rules import AppendResult, AppendRules, duplicate_result
+from ottla.broker.replicas.append_rules import AppendResult, AppendRules, Headers, duplicate_result
 from ottla.broker.replicas.partition_protocols import Flushes, FollowerFetch, Marker
 from ottla.broker.replicas.partition_state import state_of
 from ottla.broker.replicas.purgatory import DataWaiters, IdleWatchers, InvisibleAppends, OffsetWaiters, Resolve
@@ -277,7 +277,7 @@ class Partition:
         origin: Origin,
         required_acks: int,
         now_ms: int,
-        headers: Sequence[tuple[int, BatchHeader]] | None = None,
+        headers: Headers | None = None,
         guard: Guard | None = None,
     ) -> AppendResult:
         """Append as leader.
@@ -295,7 +295,7 @@ class Partition:
         log = self.log
         rules = self._rules.of(log.config, origin)
         validated = validate(records, headers, rules, now_ms)
-        batches, headers, log_append_time, _, _ = validated
+        batches, headers, log_append_time, _, body = validated
         for _, header in headers:
             if header.producer_id >= 0 and not header.is_control:
                 if header.is_transactional:
@@ -304,31 +304,31 @@ class Partition:
                 else:
                     duplicate = log.producers.check(header, origin)
                 if duplicate is not None:
-                    return duplicate_result(duplicate, log.log_start_offset)
+                    return duplicate_result(duplicate, log)
         is_conditional = False
         if log.key_index is not None and origin is Origin.CLIENT:
             admitted = self._conditional_appends().admit(log, validated, rules, now_ms)
             if isinstance(admitted, Duplicate):
-                return duplicate_result(admitted, log.log_start_offset)
-            batches, headers, is_conditional = admitted
+                return duplicate_result(admitted, log)
+            batches, headers, body, is_conditional = admitted
             if is_conditional:
                 ledger.check_acks_all()
         base_offset = log.log_end_offset
-        self._write(batches, headers, now_ms)
+        self._write(batches, headers, body, now_ms)
         result = AppendResult(
             base_offset, log.log_end_offset - 1, log_append_time, log.log_start_offset, is_conditional
         )
         self._appended(ledger, urgent=required_acks == ACKS_ALL)
         return result
 
-    def _write(self, batches: memoryview, headers: Sequence[tuple[int, BatchHeader]], now_ms: int) -> None:
+    def _write(self, batches: memoryview, headers: Headers, body: bytes | None, now_ms: int) -> None:
         offset = self.log.log_end_offset
         stamped: list[tuple[int, BatchHeader]] = []
         for position, header in headers:
             stamp(batches, position, base_offset=offset, leader_epoch=self.leader_epoch)
             stamped.append((position, BatchHeader._make((offset, header[1], self.leader_epoch, *header[3:]))))
             offset += header.last_offset_delta + 1
-        self.log.append(batches, stamped, now_ms)
+        self.log.append(batches, stamped, now_ms, body)
         self.idle_watchers.wake()
         if self._verifications:
             for _, header in headers:

@@ -52,9 +52,9 @@ class Buffer:
         )
         return RunHeader(start=self.start, end=self.end, count=self.count, anchors=(anchor,))
 
-    def add(self, batch: memoryview, header: BatchHeader) -> int:
+    def add(self, batch: memoryview, header: BatchHeader, body: bytes | None = None) -> int:
         """Add the segment's next batch, and return the size of its records. Raises ``KafkaError`` before any change."""
-        body = read_body(batch, header)
+        body = body or read_body(batch, header)
         if not header.is_control:
             entries = entries_of(batch, header, body, self.end_position)
             self._unsorted += entries

@@ -137,7 +137,7 @@ class KeyIndex:
 
     # Changes of the log ----------------------------------------------------------------------------------------------
 
-    def record_append(self, batches: Bytes, headers: Sequence[tuple[int, BatchHeader]]) -> None:
+    def record_append(self, batches: Bytes, headers: Sequence[tuple[int, BatchHeader]], body: bytes | None) -> None:
         """Index the batches at the end of the active segment. The log end offset is still the one before them."""
         segment = self._log.segments[-1]
         offset = max(self._log.log_end_offset, segment.base_offset)
@@ -149,7 +149,7 @@ class KeyIndex:
         count = buffer.count
         try:
             for position, header in headers:
-                buffer.add(view[position:], header)
+                buffer.add(view[position:], header, body)
         except KafkaError:
             # This leaves a gap. The step that tries to fill it reports the batch.
             self._scheduler.wake(self)

@@ -12,6 +12,7 @@ import pytest
 
 from ottla.broker.authorization.guard import Guard
 from ottla.broker.handlers.envelope import EnvelopeHandler
+from ottla.broker.handlers.table import ROWS
 from ottla.broker.kraft.metadata_loader import MetadataLoader
 from ottla.broker.server.authorization import Authorization
 from ottla.broker.server.dispatch import Route
@@ -28,6 +29,8 @@ from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.frame import RequestHeader, encode_request, response_begin
 from ottla.wire.messages.envelope_request import EnvelopeRequest
+from ottla.wire.messages.fetch_by_key_request import FetchByKeyRequest, KeyPartition
+from ottla.wire.messages.fetch_by_key_response import FetchByKeyResponse, KeyPartitionData
 from ottla.wire.messages.unregister_broker_request import UnregisterBrokerRequest
 from ottla.wire.messages.unregister_broker_response import UnregisterBrokerResponse
 
@@ -145,3 +148,26 @@ def test_without_an_authorizer_routes_are_unchanged_and_stored_acls_are_reported
     authorization.set_loaded()
     assert authorization.protect(controller.routes) is controller.routes
     assert "ACLs are not enforced on this node acls=1" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "code"),
+    [
+        (Operation.READ, Operation.READ, ErrorCode.NONE),
+        (Operation.WRITE, Operation.READ, ErrorCode.TOPIC_AUTHORIZATION_FAILED),
+        (Operation.READ, Operation.DESCRIBE, ErrorCode.TOPIC_AUTHORIZATION_FAILED),
+    ],
+)
+def test_a_read_by_key_needs_read_before_and_after_its_wait(before: Operation, after: Operation, code: int) -> None:
+    class Waits:
+        async def handle(self, _context: RequestContext, _request: Any) -> FetchByKeyResponse:
+            node.load()
+            node.load(AclBinding(ResourceType.TOPIC, "t", ALICE, after))
+            return FetchByKeyResponse(partitions=[KeyPartitionData()])
+
+    node = Controller()
+    _, rule = ROWS[ApiKey.FETCH_BY_KEY]
+    node.routes = node.guard.protect({ApiKey.FETCH_BY_KEY: Route.serving(ApiKey.FETCH_BY_KEY, Waits, rule=rule)})
+    node.load(AclBinding(ResourceType.TOPIC, "t", ALICE, before))
+    [partition] = node.ask(ALICE, FetchByKeyRequest(topic="t", partitions=[KeyPartition()])).partitions
+    assert partition.error_code == code

@@ -385,15 +385,17 @@ async def test_no_batch_overtakes_a_first_one_that_waits_for_the_index(make_topi
 @pytest.mark.parametrize("keeps_leading", [True, False])
 async def test_winner_loser_and_reader_wait_until_the_winner_is_committed(make_topic, one_led, keeps_leading):
     topic = make_topic(isr=(1, FOLLOWER))
-    calls = [topic.produce(batch(event(b"a", -1)), acks=1) for _ in range(2)] + [topic.page(b"a", max_wait_ms=30_000)]
+    calls = [topic.produce(batch(event(b"a", -1), producer=producer), acks=1) for producer in (7, 7, 8)]
+    calls.append(topic.page(b"a", max_wait_ms=30_000))
     tasks = [asyncio.create_task(call) for call in calls]
-    assert [await is_waiting(task) for task in tasks] == [True] * 3
+    assert [await is_waiting(task) for task in tasks] == [True] * 4
     topic.append(event(b"a"))
     if keeps_leading:
         topic.replicate(1)
     else:
         topic.bench.publish(accounts=[replace(one_led(1, (1, FOLLOWER), 1), leader=FOLLOWER)])
-    winner, loser, page = await asyncio.gather(*tasks)
+    winner, retry, loser, page = await asyncio.gather(*tasks)
+    assert (retry.error_code, retry.base_offset) == (winner.error_code, winner.base_offset)
     if keeps_leading:
         assert (winner.base_offset, conflicts_of(loser)) == (0, {0: Conflict(expected=-1, actual=0)})
         assert ([record.offset for record in page.records], page.pending_offset) == ([0], -1)
@@ -457,3 +459,18 @@ async def test_retries_get_past_more_aborted_records_than_one_request_may_read(m
     topic.end_transaction(7, committed=False)
     codes = [(await topic.produce(batch(event(b"a", -1)))).error_code for _ in range(3)]
     assert codes == [ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.NONE]
+
+
+async def test_a_thousand_conditions_on_one_compressed_batch_need_no_retry(make_topic):
+    topic = make_topic()
+    topic.append(*(event(b"%d" % number, value=bytes(500)) for number in range(1000)), codec=Codec.ZSTD)
+    result = await topic.produce(batch(*(event(b"%d" % number, number) for number in range(1000))))
+    assert result.base_offset == 1000
+
+
+async def test_no_batch_is_written_behind_a_first_one_that_conflicts(make_topic):
+    topic = make_topic()
+    assert conflicts_of(await topic.produce(batch(event(b"a", 5), producer=7)))
+    behind = await topic.produce(batch(event(b"b"), producer=7, sequence=1))
+    assert behind.error_code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    assert (await topic.produce(batch(event(b"b"), producer=7))).base_offset == 0

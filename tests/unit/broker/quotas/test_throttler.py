@@ -11,7 +11,7 @@ import pytest
 from harness.nodes import TOPIC, Client, config_of, create, in_loop
 from ottla.broker.handlers.table import ROWS
 from ottla.broker.node import Node
-from ottla.client import Admin
+from ottla.client import Admin, Producer
 from ottla.config.authorization import STANDARD_AUTHORIZER
 from ottla.records.builder import BatchBuilder
 from ottla.runtime.clock import SystemClock
@@ -22,6 +22,7 @@ from ottla.wire.frame import RequestHeader, encode_request, read_response_header
 from ottla.wire.messages.create_partitions_request import CreatePartitionsRequest, CreatePartitionsTopic
 from ottla.wire.messages.create_topics_request import CreatableTopic, CreateTopicsRequest
 from ottla.wire.messages.delete_topics_request import DeleteTopicsRequest
+from ottla.wire.messages.fetch_by_key_request import FetchByKeyRequest, KeyPartition
 from ottla.wire.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.wire.messages.metadata_request import MetadataRequest
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
@@ -264,5 +265,18 @@ def test_quotas_need_permissions_on_the_cluster(tmp_path: Path) -> None:
             assert denied.value.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED
         finally:
             await broker.node.stop()
+
+    in_loop(scenario)
+
+
+def test_a_read_by_key_counts_towards_the_fetch_quota(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with broker_with(tmp_path, consumer_byte_rate=1000) as broker:
+            async with Admin(broker.node.bootstrap) as admin, Producer(broker.node.bootstrap) as producer:
+                await admin.create_topic("indexed", partitions=1, config={"ottla.key.index": "true"})
+                await producer.send("indexed", key=b"a", value=bytes(50_000))
+            response = await broker.call(FetchByKeyRequest(topic="indexed", key=b"a", partitions=[KeyPartition()]), 0)
+            assert len(response.partitions[0].records) == 1
+            assert response.throttle_time_ms > 0
 
     in_loop(scenario)

@@ -5,6 +5,7 @@ from typing import Any
 
 from ottla.broker.authorization.access import Access, Denial, topic, transactional_id
 from ottla.broker.authorization.responses import Handle, refuse_items
+from ottla.broker.server.results import amend
 from ottla.net.connection import CloseConnection
 from ottla.security.acls.model import CLUSTER, Operation
 from ottla.wire.errors import ErrorCode
@@ -78,15 +79,24 @@ def fetch(access: Access, request: FetchRequest, handle: Handle) -> Any:
 
 
 def fetch_by_key(access: Access, request: FetchByKeyRequest, handle: Handle) -> Any:
-    """Read on the topic."""
-    denial = access.check(Operation.READ, topic(request.topic))
-    if denial is None:
-        return handle(request)
-    partitions = [
-        KeyPartitionData(partition_index=wanted.partition_index, error_code=denial.code, error_message=denial.message)
-        for wanted in request.partitions
-    ]
-    return FetchByKeyResponse(partitions=partitions)
+    """Read on the topic. It is checked again after a wait, during which it may have been revoked."""
+
+    def refusals() -> list[KeyPartitionData]:
+        denial = access.check(Operation.READ, topic(request.topic))
+        if denial is None:
+            return []
+        return [
+            KeyPartitionData(partition_index=part.partition_index, error_code=denial.code, error_message=denial.message)
+            for part in request.partitions
+        ]
+
+    def check_again(response: FetchByKeyResponse) -> None:
+        response.partitions = refusals() or response.partitions
+
+    if refused := refusals():
+        return FetchByKeyResponse(partitions=refused)
+    result = handle(request)
+    return amend(result, check_again) if inspect.isawaitable(result) else result
 
 
 def list_offsets(access: Access, request: ListOffsetsRequest, handle: Handle) -> Any:
