@@ -1,8 +1,8 @@
 """Keep the order of a new producer's batches when its first one is rejected.
 
 A partition accepts any sequence number from a producer that it does not know. So the batches that are in flight behind
-a rejected first batch would overtake its retry, which would then be out of order for ever. With conditions, a rejected
-first batch is routine.
+a rejected first batch would be written, although their producer may have failed them with it. With conditions, a
+rejected first batch is routine. ``transactions.postponed`` covers retriable errors.
 """
 
 from typing import Final

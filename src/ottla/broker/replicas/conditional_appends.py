@@ -21,6 +21,7 @@ from ottla.records.scan import scan
 from ottla.records.validate import ProduceRules, RecordsRejected, Validated
 from ottla.runtime.logging import get_logger
 from ottla.storage.log import Log
+from ottla.transactions.postponed import PostponedBatches
 from ottla.transactions.producer_state import Duplicate
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -47,18 +48,27 @@ class ConditionalAppends:
         self._partition_count = partition_count
         self._latest = LatestRecords()
         self._first_sequences = FirstSequences()
+        self._postponed = PostponedBatches()
         self._next_warning_ms = 0
+
+    def check_order(self, log: Log, headers: Headers) -> None:
+        """Raise a retriable error for a batch behind a postponed one. Call this before the sequence check."""
+        for _, header in headers:
+            self._postponed.check(log.topic_partition, header, log.producers)
 
     def admit(self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int) -> Admitted | Duplicate:
         """Check a batch for the end of ``log``. Raises ``KafkaError``, and ``OffsetConflict`` for a conflict."""
         [(_, header)] = validated.headers
-        if not _is_unknown_producer(log, header):
-            return self._admit(log, validated, rules, now_ms)
-        self._first_sequences.check(header)
+        is_unknown = _is_unknown_producer(log, header)
+        if is_unknown:
+            self._first_sequences.check(header)
         try:
             return self._admit(log, validated, rules, now_ms)
-        except KafkaError:
-            self._first_sequences.record_rejected(header)
+        except KafkaError as error:
+            if error.code is TRY_AGAIN:
+                self._postponed.record(log.topic_partition, header)
+            elif is_unknown:
+                self._first_sequences.record_rejected(header)
             raise
 
     def _admit(self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int) -> Admitted | Duplicate:

@@ -296,6 +296,8 @@ class Partition:
         rules = self._rules.of(log.config, origin)
         validated = validate(records, headers, rules, now_ms)
         batches, headers, log_append_time, _, body = validated
+        if self._conditions is not None:
+            self._conditions.check_order(log, headers)
         for _, header in headers:
             if header.producer_id >= 0 and not header.is_control:
                 if header.is_transactional:
@@ -649,8 +651,7 @@ class Partition:
             self._high_watermark_moved(ledger)
 
     def _ensure_flush(self, urgent: bool) -> None:
-        """Start a flush unless one is running. It may be delayed if no request waits for it and ``urgent`` is
-        False."""
+        """Start a flush unless one is running. Unless ``urgent``, it may be delayed until a request waits for it."""
         if not self._flush_running:
             self._flush_running = True
             log = self.log

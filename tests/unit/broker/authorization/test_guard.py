@@ -151,23 +151,24 @@ def test_without_an_authorizer_routes_are_unchanged_and_stored_acls_are_reported
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "code"),
+    ("allowed", "is_revoked", "code"),
     [
-        (Operation.READ, Operation.READ, ErrorCode.NONE),
-        (Operation.WRITE, Operation.READ, ErrorCode.TOPIC_AUTHORIZATION_FAILED),
-        (Operation.READ, Operation.DESCRIBE, ErrorCode.TOPIC_AUTHORIZATION_FAILED),
+        (Operation.READ, False, ErrorCode.NONE),
+        (Operation.WRITE, False, ErrorCode.TOPIC_AUTHORIZATION_FAILED),
+        (Operation.READ, True, ErrorCode.TOPIC_AUTHORIZATION_FAILED),
     ],
 )
-def test_a_read_by_key_needs_read_before_and_after_its_wait(before: Operation, after: Operation, code: int) -> None:
+def test_a_read_by_key_needs_read_before_and_after_its_wait(allowed: Operation, is_revoked: bool, code: int) -> None:
     class Waits:
         async def handle(self, _context: RequestContext, _request: Any) -> FetchByKeyResponse:
-            node.load()
-            node.load(AclBinding(ResourceType.TOPIC, "t", ALICE, after))
+            assert allowed is Operation.READ
+            if is_revoked:
+                node.load()
             return FetchByKeyResponse(partitions=[KeyPartitionData()])
 
     node = Controller()
     _, rule = ROWS[ApiKey.FETCH_BY_KEY]
     node.routes = node.guard.protect({ApiKey.FETCH_BY_KEY: Route.serving(ApiKey.FETCH_BY_KEY, Waits, rule=rule)})
-    node.load(AclBinding(ResourceType.TOPIC, "t", ALICE, before))
+    node.load(AclBinding(ResourceType.TOPIC, "t", ALICE, allowed))
     [partition] = node.ask(ALICE, FetchByKeyRequest(topic="t", partitions=[KeyPartition()])).partitions
     assert partition.error_code == code

@@ -376,7 +376,7 @@ async def test_no_batch_overtakes_a_first_one_that_waits_for_the_index(make_topi
     first = batch(event(b"a", 0), producer=7)
     second = batch(event(b"a"), producer=7, sequence=1)
     assert (await topic.produce(first)).error_code == ErrorCode.NOT_ENOUGH_REPLICAS
-    assert (await topic.produce(second)).error_code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    assert (await topic.produce(second)).error_code == ErrorCode.NOT_ENOUGH_REPLICAS
     assert (await topic.page(b"a")).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
     topic.build_index()
     assert [(await topic.produce(raw)).base_offset for raw in (first, second)] == [1, 2]
