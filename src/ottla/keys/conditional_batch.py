@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.records.builder import pack_headers
-from ottla.records.reader import Header, read_header_fields
+from ottla.records.reader import Header, Record, read_header_fields
 from ottla.records.scan import Fields, slices
 from ottla.records.validate import RecordError, RecordsRejected
 from ottla.records.varint import read_varint, zigzag_varint
@@ -27,20 +27,24 @@ class Condition(Struct, frozen=True, kw_only=True):
     expected: int
     previous_index: int | None
     """The nearest earlier record of the same key in this batch."""
-    other_headers: list[Header]
+    timestamp: int
+    value: bytes | None
+    other_headers: tuple[Header, ...]
 
 
 def read_conditions(body: bytes, fields: Fields) -> list[Condition]:
     """Return the conditions in a batch's decompressed records. Raises ``RecordsRejected`` and ``CorruptRecord``."""
-    _, _, key_starts, key_sizes, _, _, header_spans = fields
+    _, timestamps, key_starts, key_sizes, value_starts, value_sizes, header_spans = fields
     if not header_spans or _HEADER_NAME not in body:
         return []
+    values = slices(body, value_starts, value_sizes)
     conditions: list[Condition] = []
     previous: dict[bytes | None, int] = {}
     for index, key in enumerate(slices(body, key_starts, key_sizes)):
         span = header_spans.get(index)
         if span is not None and body.find(_HEADER_NAME, *span) >= 0:
-            condition = _condition(index, key, read_header_fields(body, span), previous.get(key))
+            record = Record(index, timestamps[index], key, values[index], read_header_fields(body, span))
+            condition = _condition(index, record, previous.get(key))
             if condition is not None:
                 conditions.append(condition)
             if len(conditions) > CONDITIONS_MAX:
@@ -49,21 +53,27 @@ def read_conditions(body: bytes, fields: Fields) -> list[Condition]:
     return conditions
 
 
-def _condition(
-    index: int, key: bytes | None, headers: tuple[Header, ...], previous_index: int | None
-) -> Condition | None:
-    values = [value for name, value in headers if name == EXPECTED_OFFSET_HEADER]
+def _condition(index: int, record: Record, previous_index: int | None) -> Condition | None:
+    values = [value for name, value in record.headers if name == EXPECTED_OFFSET_HEADER]
     if not values:
         return None
     if len(values) > 1:
         raise _invalid(index, "is repeated")
-    if key is None:
+    if record.key is None:
         raise _invalid(index, "needs a record with a key")
     expected = parse_expected_offset(values[0])
     if expected is None:
         raise _invalid(index, "must be an offset in decimal digits, or -1")
-    others = [(name, value) for name, value in headers if name != EXPECTED_OFFSET_HEADER]
-    return Condition(index=index, key=key, expected=expected, previous_index=previous_index, other_headers=others)
+    others = tuple((name, value) for name, value in record.headers if name != EXPECTED_OFFSET_HEADER)
+    return Condition(
+        index=index,
+        key=record.key,
+        expected=expected,
+        previous_index=previous_index,
+        timestamp=record.timestamp,
+        value=record.value,
+        other_headers=others,
+    )
 
 
 def _invalid(index: int, problem: str) -> RecordsRejected:

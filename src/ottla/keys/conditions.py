@@ -7,10 +7,10 @@ both pass. Tombstones count, and so do earlier records of the same batch. Aborte
 from collections.abc import Mapping, Sequence
 
 from ottla.keys.conditional_batch import Condition
-from ottla.keys.keyed_log import KeyedLog, Outcome, ReadBudget
+from ottla.keys.keyed_log import Hit, KeyedLog, Outcome, ReadBudget
 from ottla.keys.latest import Latest
 from ottla.model.murmur2 import murmur2
-from ottla.records.batch import BatchHeader
+from ottla.records.batch import BatchHeader, TimestampType
 from ottla.records.validate import RecordError
 from ottla.wire.conditions import NO_RECORD, Conflict
 
@@ -59,13 +59,45 @@ def find_first_attempt(log: KeyedLog, header: BatchHeader, condition: Condition)
 
     The retry would conflict with its own records. If the batch was accepted, it follows the expected record.
     """
+    hit = _successor(log, condition, ReadBudget())
+    return hit.batch if hit is not None and _identity(hit.batch) == _identity(header) else None
+
+
+def find_equal_record(log: KeyedLog, header: BatchHeader, conditions: Sequence[Condition]) -> int | None:
+    """Return the offset of a record that this producer has probably written already, in an earlier epoch.
+
+    After a rejected batch, librdkafka sends its unconfirmed records again in a new epoch, in which they are no
+    duplicates. Equal content is no proof of that, so such a batch is neither confirmed nor reported as a conflict.
+    """
+    if header.producer_epoch <= 0 or header.is_transactional:
+        return None
     budget = ReadBudget()
+    for condition in conditions:
+        if budget.is_spent:
+            break
+        hit = _successor(log, condition, budget)
+        if hit is None or hit.batch.producer_id != header.producer_id:
+            continue
+        if hit.batch.producer_epoch < header.producer_epoch and _has_equal_content(hit, condition):
+            return hit.record.offset
+    return None
+
+
+def _successor(log: KeyedLog, condition: Condition, budget: ReadBudget) -> Hit | None:
+    """Return the key's first record after the expected one that is not aborted, if the budget suffices."""
     for hit in log.oldest_first(condition.key, min(condition.expected + 1, log.end_offset)):
         if not budget.charge(hit):
             break
         if log.outcome(hit.batch) is not Outcome.ABORTED:
-            return hit.batch if _identity(hit.batch) == _identity(header) else None
+            return hit
     return None
+
+
+def _has_equal_content(hit: Hit, condition: Condition) -> bool:
+    record = hit.record
+    if hit.batch.timestamp_type is TimestampType.CREATE_TIME and record.timestamp != condition.timestamp:
+        return False
+    return record.value == condition.value and record.headers == condition.other_headers
 
 
 def _identity(batch: BatchHeader) -> tuple[int, ...]:

@@ -27,7 +27,8 @@ class _Postponed(Struct):
 class PostponedBatches:
     """The batch that each such producer has to send next."""
 
-    def __init__(self) -> None:
+    def __init__(self, producers_max: int = PRODUCERS_MAX) -> None:
+        self._producers_max = producers_max
         self._batches: OrderedDict[tuple[TopicPartition, int, int], _Postponed] = OrderedDict()
 
     def record(self, partition: TopicPartition, header: BatchHeader) -> None:
@@ -36,8 +37,14 @@ class PostponedBatches:
         earlier = self._batches.get(key)
         if header.producer_id >= 0 and (earlier is None or header.base_sequence <= earlier.sequence):
             self._batches[key] = _Postponed(header.base_sequence)
-        if len(self._batches) > PRODUCERS_MAX:
+        if len(self._batches) > self._producers_max:
             self._batches.popitem(last=False)
+
+    def record_rejected(self, partition: TopicPartition, header: BatchHeader) -> None:
+        """Record that the batch of a producer without state was refused permanently. Later ones are then out of order,
+        as those of a known producer: kafka-python fails them together with it, so they must not be appended."""
+        self.record(partition, header)
+        self._batches[partition, header.producer_id, header.producer_epoch].later_batches = IN_FLIGHT_MAX
 
     def forget(self, partition: TopicPartition, header: BatchHeader) -> None:
         """Record that a batch was refused permanently, so that later ones do not wait for it."""

@@ -256,7 +256,7 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
                 guard=guard,
             )
         except OffsetConflict as conflict:
-            self._report_conflict(run, partition, conflict, result)
+            self._report_conflict(run, partition, conflict_error(conflict, part), result)
             return
         except KafkaError as error:
             if error.code not in WITHOUT_LOG_START:
@@ -274,7 +274,7 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
             )
 
     def _report_conflict(
-        self, run: AppendRun, partition: Partition, conflict: OffsetConflict, result: PartitionProduceResponse
+        self, run: AppendRun, partition: Partition, conflict: KafkaError, result: PartitionProduceResponse
     ) -> None:
         self.counters.record_conflict(partition.topic_partition.topic)
         record_error(result, conflict)
@@ -360,10 +360,25 @@ def record_late_error(result: PartitionProduceResponse, error: KafkaError) -> No
 
 def check_index_tag(partition: Partition, part: PartitionProduceData, header: BatchHeader) -> None:
     """Refuse a batch that requires a key index if the topic has none, unless it was appended while there was one."""
-    if any(tag == REQUIRES_INDEX_TAG for tag, _ in part.unknown_tagged_fields):
+    if has_index_tag(part):
         partition.require_serving()
         if partition.log.producers.duplicate_of(header) is None:
             require_key_index(partition.log)
+
+
+def has_index_tag(part: PartitionProduceData) -> bool:
+    return any(tag == REQUIRES_INDEX_TAG for tag, _ in part.unknown_tagged_fields)
+
+
+def conflict_error(conflict: OffsetConflict, part: PartitionProduceData) -> KafkaError:
+    """Return the error to report. A client that sends the tag knows by itself which of its attempts are in doubt."""
+    if conflict.equal_offset is None or has_index_tag(part):
+        return conflict
+    return KafkaError(
+        ErrorCode.UNKNOWN_SERVER_ERROR,
+        f"Probably written already: this producer has appended an equal record at offset {conflict.equal_offset}, in "
+        "an earlier epoch. Read the key before appending again",
+    )
 
 
 def guard_for(run: AppendRun, key: TopicPartition) -> Guard | None:

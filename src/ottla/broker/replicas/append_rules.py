@@ -9,7 +9,7 @@ from ottla.config.log import LogConfig
 from ottla.records.batch import BatchHeader, Codec, TimestampType
 from ottla.records.compression import CompressionLevels
 from ottla.records.origin import Origin
-from ottla.records.validate import ProduceRules, RecordsRejected
+from ottla.records.validate import ProduceRules, RecordError, RecordsRejected
 from ottla.storage.log import Log
 from ottla.transactions.producer_state import Duplicate
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -31,7 +31,14 @@ class AppendResult(Struct, frozen=True):
 
 
 class OffsetConflict(RecordsRejected):
-    """A condition of a batch does not hold at the end of the log. That is final once the end is committed."""
+    """A condition of a batch does not hold at the end of the log. That is final once the end is committed.
+
+    ``equal_offset`` is that of a stored record which may be an earlier attempt of one in the batch.
+    """
+
+    def __init__(self, errors: Sequence[RecordError], equal_offset: int | None) -> None:
+        super().__init__(ErrorCode.INVALID_RECORD, errors[0].message, errors)
+        self.equal_offset = equal_offset
 
 
 class AppendRules:

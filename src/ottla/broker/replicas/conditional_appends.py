@@ -9,8 +9,7 @@ from typing import Final, NamedTuple
 from ottla.broker.replicas.append_rules import Headers, OffsetConflict
 from ottla.broker.replicas.indexed_log import IndexedLog
 from ottla.keys.conditional_batch import Condition, read_conditions, without_conditions
-from ottla.keys.conditions import find_conflicts, find_first_attempt, find_misplaced
-from ottla.keys.first_sequences import FirstSequences
+from ottla.keys.conditions import find_conflicts, find_equal_record, find_first_attempt, find_misplaced
 from ottla.keys.latest import LatestRecords
 from ottla.records.batch import BatchHeader, read_header
 from ottla.records.compression import compress
@@ -30,6 +29,7 @@ logger = get_logger(__name__)
 TRY_AGAIN: Final = ErrorCode.NOT_ENOUGH_REPLICAS
 """All clients retry it and know that nothing was appended. Apache Kafka uses it so for unverified transactions."""
 WARNING_INTERVAL_MS: Final = 60_000
+POSTPONED_PRODUCERS_MAX: Final = 1000
 
 
 class Admitted(NamedTuple):
@@ -47,28 +47,24 @@ class ConditionalAppends:
     def __init__(self, partition_count: Callable[[], int]) -> None:
         self._partition_count = partition_count
         self._latest = LatestRecords()
-        self._first_sequences = FirstSequences()
-        self._postponed = PostponedBatches()
+        self._postponed = PostponedBatches(POSTPONED_PRODUCERS_MAX)
         self._next_warning_ms = 0
 
     def check_order(self, log: Log, headers: Headers) -> None:
-        """Raise a retriable error for a batch behind a postponed one. Call this before the sequence check."""
+        """Raise ``KafkaError`` for a batch behind a refused one. Call this before the sequence check."""
         for _, header in headers:
             self._postponed.check(log.topic_partition, header, log.producers)
 
     def admit(self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int) -> Admitted | Duplicate:
         """Check a batch for the end of ``log``. Raises ``KafkaError``, and ``OffsetConflict`` for a conflict."""
         [(_, header)] = validated.headers
-        is_unknown = _is_unknown_producer(log, header)
-        if is_unknown:
-            self._first_sequences.check(header)
         try:
             return self._admit(log, validated, rules, now_ms)
         except KafkaError as error:
             if error.code is TRY_AGAIN:
                 self._postponed.record(log.topic_partition, header)
-            elif is_unknown:
-                self._first_sequences.record_rejected(header)
+            elif _is_unknown_producer(log, header):
+                self._postponed.record_rejected(log.topic_partition, header)
             raise
 
     def _admit(self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int) -> Admitted | Duplicate:
@@ -112,7 +108,7 @@ class ConditionalAppends:
             stored = find_first_attempt(indexed, header, conditions[0])
             if stored is not None:
                 return Duplicate(stored.base_offset, stored.last_offset, stored.max_timestamp)
-        raise OffsetConflict(ErrorCode.INVALID_RECORD, errors[0].message, errors)
+        raise OffsetConflict(errors, find_equal_record(indexed, header, conditions))
 
 
 def _rewritten(header: BatchHeader, body: bytes, rules: ProduceRules) -> Admitted:

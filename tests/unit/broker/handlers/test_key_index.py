@@ -48,9 +48,9 @@ def event(key, expected=None, value=b"v"):
     return key, value, () if expected is None else (condition(expected),)
 
 
-def batch(*records, producer=-1, sequence=0, **options):
+def batch(*records, producer=-1, epoch=0, sequence=0, **options):
     if producer >= 0:
-        options |= {"producer_id": producer, "producer_epoch": 0, "base_sequence": sequence}
+        options |= {"producer_id": producer, "producer_epoch": epoch, "base_sequence": sequence}
     builder = BatchBuilder(**options)
     for index, record in enumerate(records):
         builder.append(NOW + index, *record)
@@ -350,6 +350,24 @@ async def test_the_retry_of_an_accepted_batch_succeeds(make_topic, one_led, requ
         topic.configure(key_index=change == "index rebuilt")
     result = await topic.produce(raw, tags=((REQUIRES_INDEX_TAG, b""),))
     assert (result.error_code, result.base_offset, topic.partition.log.log_end_offset) == (0, 0, 4)
+
+
+async def test_a_record_that_is_sent_again_in_a_new_epoch_is_not_called_a_conflict(make_topic):
+    topic = make_topic()
+    records = [event(b"other"), event(b"a", -1)]
+    await topic.produce(batch(*records, producer=7))
+    resent = batch(event(b"new", -1), records[1], producer=7, epoch=1)
+    result = await topic.produce(resent)
+    assert (result.error_code, result.record_errors) == (ErrorCode.UNKNOWN_SERVER_ERROR, [])
+    assert "at offset 1" in result.error_message
+    assert conflicts_of(await topic.produce(resent, tags=((REQUIRES_INDEX_TAG, b""),)))
+    for different in (
+        batch(*records, producer=7, sequence=2),
+        batch(*records, producer=8, epoch=1),
+        batch(records[1], producer=7, epoch=1),  # It has another timestamp.
+        batch(records[0], event(b"a", -1, b"changed"), producer=7, epoch=1),
+    ):
+        assert conflicts_of(await topic.produce(different))
 
 
 async def test_the_same_batch_of_another_producer_conflicts(make_topic):
