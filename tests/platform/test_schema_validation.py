@@ -23,6 +23,9 @@ from harness.started import started
 from harness.validated import KEYS, PAYLOADS, VALUES, Writer, batch, number, reasons, record
 from ottla.client import KafkaError, NewTopic
 from ottla.client.sync import Admin
+from ottla.connect.connectors.mirror.flow import Flow
+from ottla.connect.connectors.mirror.remote_topics import RemoteTopics
+from ottla.connect.connectors.mirror.settings import SETTINGS as MIRROR_SETTINGS
 from ottla.formats import RegistryClient
 from ottla.formats.framing import frame, header_value
 from ottla.records.batch import Codec
@@ -41,13 +44,13 @@ AVRO_PRICE = {"type": "record", "name": "Price", "fields": [{"name": "cents", "t
 AVRO_SALE = {"type": "record", "name": "Sale", "fields": [{"name": "price", "type": "Price"}]}
 JSON_PRICE = {"type": "object", "properties": {"cents": {"type": "integer"}}}
 JSON_SALE = {"title": "JsonSale", "type": "object", "properties": {"price": {"$ref": "price.json"}}}
+PATIENT = {"ottla.schema.registry.max.wait.ms": "60000", "ottla.schema.registry.timeout.ms": "60000"}
 SALE = {"price": {"cents": 1250}}
 
 
 @pytest.fixture(scope="module")
 def broker() -> Iterator[KafkaBroker]:
-    patient = {"ottla.schema.registry.max.wait.ms": "60000", "ottla.schema.registry.timeout.ms": "60000"}
-    with KafkaBroker(config=patient) as running:
+    with KafkaBroker(config=PATIENT) as running:
         yield running
 
 
@@ -249,7 +252,7 @@ def test_a_batch_beyond_the_budget_is_rejected_and_the_next_one_passes(limit: st
         kind, text, cheap, expensive = "AVRO", '{"type": "array", "items": "null"}', b"\0", b"\xfe" * 8 + b"\1\0"
     else:
         kind, text, cheap, expensive = "JSON", "{}", b"[]", b"[" + b"{}," * 4_000_000 + b"{}]"
-    with KafkaBroker(config={limit: value}) as broker, Writer(broker.bootstrap_servers) as writer:
+    with KafkaBroker(config=PATIENT | {limit: value}) as broker, Writer(broker.bootstrap_servers) as writer:
         topic = broker.topic(config=PAYLOADS)
         schema_id = RegistryClient(broker.schema_registry_url).register(f"{topic}-value", text, kind)
         result = writer.write(topic, batch(frame(schema_id, expensive), codec=Codec.ZSTD))
@@ -269,6 +272,16 @@ def test_the_broker_starts_the_registry_of_a_test_and_counts_refusals() -> None:
     assert [line.split()[-1] for line in lines if f'topic="{topic}",reason="invalid"' in line] == ["1"]
     page = (Path(__file__).parents[2] / "docs" / "schema-validation.md").read_text()
     assert [line for line in lines if line.partition("{")[0] not in page] == []
+
+
+def test_a_mirror_copies_no_setting_that_apache_kafka_would_refuse(broker: KafkaBroker) -> None:
+    topic = broker.topic(config=PAYLOADS | {"ottla.key.index": "true", "retention.ms": "-1"})
+    flow = Flow(MIRROR_SETTINGS.parse({"source.cluster.alias": "A", "target.cluster.alias": "B"}), {})
+    with Admin(broker.bootstrap_servers) as admin:
+        assert RemoteTopics(flow, admin, admin).create({topic: 1}) == {}
+        copied = {entry.name: entry.value for entry in admin.describe_config(f"A.{topic}")}
+    assert copied["retention.ms"] == "-1"
+    assert [name for name in copied if name.startswith(("confluent.", "ottla."))] == []
 
 
 def test_settings_that_cannot_work_are_refused_by_name() -> None:

@@ -33,6 +33,7 @@ class Setup:
         self.responds = Event()
         self.responds.set()
         self.failure: Reply | None = None
+        self._is_greeted = False
         self._forward = forwarding_to(registry_url)
         self.gateway = cleanup.enter_context(http_stub(self._respond))
         cleanup.callback(self.responds.set)
@@ -44,6 +45,7 @@ class Setup:
         self.broker.create_topic("orders", config=VALUES)
         self.broker.create_topic("plain")
         until(lambda: self.code(number(self.known)) == 0)
+        until(lambda: self._is_greeted)
 
     def code(self, *values: bytes, **options: int) -> int:
         return self.writer.write("orders", batch(*values, **options)).error_code
@@ -57,6 +59,7 @@ class Setup:
 
     def _respond(self, request: Request) -> Reply:
         self.responds.wait()
+        self._is_greeted |= request.target == "/schemas/types"
         return self.failure or self._forward(request)
 
 
@@ -149,7 +152,6 @@ def test_a_lookup_that_began_before_a_batch_does_not_reject_it(start: Start) -> 
         setup.responds.wait()
         return Reply(404, {"error_code": 40403, "message": "not yet"})
 
-    until(lambda: any(request.target == "/schemas/types" for request in setup.gateway.requests))
     setup.gateway.default = deny_once
     setup.writer.submit({"orders": batch(number(setup.cold, 1))})
     assert asked.wait(60)

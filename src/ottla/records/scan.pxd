@@ -48,3 +48,8 @@ cpdef tuple gather(object body, object starts, object sizes)
     data="const unsigned char*", size=Py_ssize_t, start=Py_ssize_t, index=Py_ssize_t, parts=list,
     starts_="int[::1]", sizes_="int[::1]")
 cpdef list slices(bytes body, object starts, object sizes)
+
+@cython.locals(
+    data="const unsigned char[::1]", starts_="int[::1]", sizes_="int[::1]", found=set, end=Py_ssize_t, index=Py_ssize_t,
+    start=Py_ssize_t, position=Py_ssize_t, prefix="long long", last="long long")
+cpdef object distinct_prefixes(object body, object starts, object sizes, int width, Py_ssize_t count_max)

@@ -20,6 +20,7 @@ __all__ = [
     "RECORD_BYTES_MIN",
     "Fields",
     "FieldsOfOne",
+    "distinct_prefixes",
     "gather",
     "make_records",
     "scan",
@@ -213,6 +214,36 @@ def slices(body: bytes, starts: "array[int]", sizes: "array[int]") -> list[bytes
         start, size = starts_[index], sizes_[index]
         parts.append(data[start : start + size] if size >= 0 else None)
     return parts
+
+
+def distinct_prefixes(
+    body: bytes | memoryview, starts: "array[int]", sizes: "array[int]", width: int, count_max: int
+) -> set[int] | None:
+    """Return the first ``width`` bytes, at most 7, of the fields that are not null, as big-endian numbers.
+
+    Return None if a field is shorter, or if there are more than ``count_max`` different ones.
+    """
+    data = body
+    end = len(body)
+    starts_ = starts
+    sizes_ = sizes
+    found = set()
+    last = -1
+    for index in range(min(len(starts_), len(sizes_))):
+        if sizes_[index] < 0:
+            continue
+        start = starts_[index]
+        if sizes_[index] < width or not 0 <= start <= end - width:
+            return None
+        prefix = 0
+        for position in range(start, start + width):
+            prefix = prefix << 8 | data[position]
+        if prefix != last:
+            last = prefix
+            found.add(prefix)
+            if len(found) > count_max:
+                return None
+    return found
 
 
 def _varint(data: bytes | memoryview, position: int, end: int) -> tuple[int, int]:

@@ -174,3 +174,14 @@ def test_gathers_nothing_from_outside(
 @pytest.mark.parametrize("name", ["scan", "columns"])
 def test_the_extension_in_place_is_of_this_source(name: str) -> None:
     assert_not_stale(import_module(f"ottla.records.{name}"))
+
+
+@given(st.binary(max_size=8), st.lists(st.tuples(st.integers(-1, 8), st.sampled_from((-1, 1, 2, 2, 9))), max_size=4))
+def test_distinct_prefixes(pure: ModuleType, compiled: ModuleType, body: bytes, places: list[tuple[int, int]]) -> None:
+    prefixes = {body[start : start + size][:2] if start >= 0 else b"" for start, size in places if size >= 0}
+    are_found = len(prefixes) <= 2 and all(len(prefix) == 2 for prefix in prefixes)
+    expected = set(map(int.from_bytes, prefixes)) if are_found else None
+    starts = array("i", [start for start, _ in places])
+    sizes = array("i", [size for _, size in places])
+    for module in (pure, compiled):
+        assert module.distinct_prefixes(body, starts, sizes, 2, 2) == expected

@@ -10,7 +10,7 @@ from ottla.broker.schemas.registry import Scope
 from ottla.broker.schemas.verdicts import Question, Verdicts
 from ottla.formats.framing import Part
 from ottla.formats.validation.labels import LabelledColumn, Schema, Verdict
-from ottla.records.batch import read_header, verify_crc
+from ottla.records.batch import BATCH_OVERHEAD, Codec, read_header, verify_crc
 from ottla.records.errors import CorruptRecord
 from ottla.records.reader import read_body
 from ottla.records.scan import scan
@@ -46,6 +46,9 @@ class BatchCheck:
             self._unknown += [(scope, label) for label in findings.unknown]
             if findings.schemas:
                 self._schemas[scope.part] = findings.schemas
+        if errors or not self.is_complete:
+            # Damage in transit is retriable, and must not count as an invalid record. The append checks the others.
+            verify_crc(batch, 0, read_header(batch))
         if errors:
             raise rejection(errors)
 
@@ -69,13 +72,14 @@ class BatchCheck:
         if not self._scopes:
             return []
         header = read_header(batch)
-        # Damage in transit is retriable, and must not count as an invalid record.
-        verify_crc(batch, 0, header)
+        body: bytes | memoryview = batch[BATCH_OVERHEAD : header.size]
         try:
-            body = read_body(batch, header, limit=self._decompressed_bytes_max)
+            if header.codec is not Codec.NONE:
+                body = read_body(batch, header, limit=self._decompressed_bytes_max)
             fields = scan(header, body)
             return [LabelledColumn(scope.part, body, fields) for scope in self._scopes]
         except CorruptRecord as error:
+            verify_crc(batch, 0, header)
             raise KafkaError(ErrorCode.INVALID_RECORD, error.message) from None
 
     def _verdict(self, scope: Scope, label: bytes) -> Verdict | None:

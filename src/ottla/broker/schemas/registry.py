@@ -61,7 +61,6 @@ class Registry:
         """Make the first contact before a producer needs it. Then repeat a slow request until it is fast."""
         with suppress(Undecided):
             await self._call(self._ping)
-        self._starts_until = 0.0
         while True:
             await asyncio.sleep(PROBE_SECONDS)
             if self._slow_request is not None:
@@ -92,6 +91,7 @@ class Registry:
                 raise self._failed(_reason(error), str(error)) from None
             finally:
                 timer.cancel()
+                self._starts_until = 0.0
                 if self._loop.time() < slow_at:
                     self._slow_request = None
         if not self.is_up:

@@ -1,11 +1,12 @@
 """Finds how each record of a batch names its schema, and judges the batch by the registry's verdicts. Pure.
 
 A label is the bytes that name a schema: the prefix with its id, or the header with its GUID (``formats.framing``). The
-header comes first, as in Confluent's deserializers. Most batches have one distinct label, so the work for each record
-is to cut out its label, and all else is done once for each label.
+header comes first, as in Confluent's deserializers. Most batches have a few distinct labels, which are known and
+accepted. Only for other batches is the label of each record cut out.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cached_property
 from itertools import islice
 from typing import Final
 from uuid import UUID
@@ -14,7 +15,7 @@ from msgspec import Struct
 
 from ottla.formats.framing import FRAME_BYTES, GUID_BYTES, HEADERS, Part, read_indexes, write_indexes
 from ottla.records.columns import header_values
-from ottla.records.scan import Fields
+from ottla.records.scan import Fields, distinct_prefixes
 from ottla.records.validate import RecordError
 
 ERRORS_MAX: Final = 100
@@ -67,37 +68,22 @@ class Findings(Struct, frozen=True, kw_only=True):
 class LabelledColumn:
     """The keys or the values of one batch. Raises ``CorruptRecord`` for malformed headers."""
 
-    def __init__(self, part: Part, body: bytes, fields: Fields) -> None:
+    def __init__(self, part: Part, body: bytes | memoryview, fields: Fields) -> None:
         _, _, key_starts, key_sizes, value_starts, value_sizes, header_spans = fields
         self.part: Part = part
-        self._body = body
+        self._view = body
         self._starts = key_starts if part == "key" else value_starts
         self._sizes = key_sizes if part == "key" else value_sizes
-        self._headers = header_values(body, header_spans, HEADERS[part].encode())
-        self.labels = self._read_labels()
-        """One for each record; None if its key or value is null."""
+        self._headers = header_values(self._body, header_spans, HEADERS[part].encode()) if header_spans else {}
 
     def judge(self, verdict_of: Callable[[bytes], Verdict | None]) -> Findings:
         """Apply the verdicts that are known. ``verdict_of`` returns None for the others."""
-        labels = self.labels
-        verdicts = self._verdicts(labels, verdict_of)
-        ambiguous = {label for label, verdict in verdicts.items() if isinstance(verdict, DependsOnMessage)}
-        if ambiguous:
-            labels = self._with_messages(ambiguous)
-            verdicts = self._verdicts(labels, verdict_of)
-        findings = Findings(errors=[], unknown=[], schemas={})
-        reasons: dict[bytes | None, str] = {}
-        for label, verdict in verdicts.items():
-            if isinstance(verdict, Rejected):
-                reasons[label] = verdict.reason
-            elif not isinstance(verdict, Accepted):
-                findings.unknown.append(label)
-            elif verdict.schema is not None:
-                findings.schemas[label[: _name_size(label)]] = verdict.schema
-        if reasons:
-            findings.errors.extend(islice(self._errors(labels, reasons), ERRORS_MAX))
-        del findings.unknown[UNKNOWN_MAX:]
-        return findings
+        distinct = self._distinct_labels()
+        if distinct is not None:
+            verdicts = self._verdicts(distinct, verdict_of)
+            if all(isinstance(verdict, Accepted) for verdict in verdicts.values()):
+                return Findings(errors=[], unknown=[], schemas=_schemas(verdicts))
+        return self._judge_each(verdict_of)
 
     def payload(self, index: int) -> bytes:
         """Return a key or value without its prefix."""
@@ -111,7 +97,9 @@ class LabelledColumn:
             return read_indexes(self._headers[index][GUID_BYTES:])[0], self.payload(index)
         return read_indexes(self.payload(index))
 
-    def _read_labels(self) -> list[bytes | None]:
+    @cached_property
+    def labels(self) -> list[bytes | None]:
+        """One for each record; None if its key or value is null."""
         body = self._body
         sizes = self._sizes
         labels = [
@@ -123,6 +111,31 @@ class LabelledColumn:
             if labels[index] is not None:
                 labels[index] = of_header[content]
         return labels
+
+    @cached_property
+    def _body(self) -> bytes:
+        return bytes(self._view)
+
+    def _distinct_labels(self) -> list[bytes] | None:
+        """Return at least the labels of all records, or None if that takes a look at each of them."""
+        if len(self._headers) == len(self._sizes):
+            return [_header_label(content) for content in set(self._headers.values())]
+        if self._headers:
+            return None
+        prefixes = distinct_prefixes(self._view, self._starts, self._sizes, FRAME_BYTES, ERRORS_MAX)
+        return None if prefixes is None else [prefix.to_bytes(FRAME_BYTES) for prefix in prefixes]
+
+    def _judge_each(self, verdict_of: Callable[[bytes], Verdict | None]) -> Findings:
+        labels = self.labels
+        verdicts = self._verdicts(labels, verdict_of)
+        ambiguous = {label for label, verdict in verdicts.items() if isinstance(verdict, DependsOnMessage)}
+        if ambiguous:
+            labels = self._with_messages(ambiguous)
+            verdicts = self._verdicts(labels, verdict_of)
+        reasons = {label: verdict.reason for label, verdict in verdicts.items() if isinstance(verdict, Rejected)}
+        unknown = [label for label, verdict in verdicts.items() if not isinstance(verdict, Accepted | Rejected)]
+        errors = list(islice(self._errors(labels, reasons), ERRORS_MAX)) if reasons else []
+        return Findings(errors=errors, unknown=unknown[:UNKNOWN_MAX], schemas=_schemas(verdicts))
 
     def _with_messages(self, ambiguous: set[bytes]) -> list[bytes | None]:
         """Return the labels, the ambiguous ones with their message indexes. Equal neighbours are parsed once."""
@@ -148,7 +161,7 @@ class LabelledColumn:
         return label + write_indexes(indexes) if min(indexes) >= 0 else _MALFORMED_INDEXES
 
     def _verdicts(
-        self, labels: list[bytes | None], verdict_of: Callable[[bytes], Verdict | None]
+        self, labels: Iterable[bytes | None], verdict_of: Callable[[bytes], Verdict | None]
     ) -> dict[bytes, Verdict | None]:
         """Return the verdicts on the distinct labels, up to as many failures as a response can name."""
         verdicts: dict[bytes, Verdict | None] = {}
@@ -170,7 +183,7 @@ class LabelledColumn:
             return Rejected("has no valid Protobuf message index")
         return None
 
-    def _errors(self, labels: list[bytes | None], reasons: Mapping[bytes | None, str]) -> Iterator[RecordError]:
+    def _errors(self, labels: list[bytes | None], reasons: Mapping[bytes, str]) -> Iterator[RecordError]:
         for index, label in enumerate(labels):
             if label in reasons:
                 yield RecordError(index, f"The {self.part} {reasons[label]}")
@@ -181,6 +194,14 @@ def read_label(label: bytes) -> tuple[int | UUID, tuple[int, ...]]:
     size = _name_size(label)
     name = int.from_bytes(label[1:size]) if size == FRAME_BYTES else UUID(bytes=label[1:size])
     return name, read_indexes(label[size:])[0] if len(label) > size else ()
+
+
+def _schemas(verdicts: Mapping[bytes, Verdict | None]) -> dict[bytes, Schema]:
+    return {
+        label[: _name_size(label)]: verdict.schema
+        for label, verdict in verdicts.items()
+        if isinstance(verdict, Accepted) and verdict.schema is not None
+    }
 
 
 def _name_size(label: bytes) -> int:
