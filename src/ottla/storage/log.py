@@ -44,7 +44,7 @@ from ottla.transactions.producer_state import CompletedTransaction, ProducerStat
 from ottla.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
-    from ottla.storage.compaction.cleanable_range import Cleaning
+    from ottla.storage.compaction.cleaner_protocol import Cleaning
     from ottla.storage.keys.index import KeyIndex
 
 _log = get_logger("ottla.storage.log")

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from msgspec.structs import replace
 
 from ottla.model import TopicPartition
-from ottla.storage.compaction.cleanable_range import Cleaning
+from ottla.storage.compaction.cleaner_protocol import Cleaning
 from ottla.storage.log import Log
 from ottla.storage.retention import expired_segments
 

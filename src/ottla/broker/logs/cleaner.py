@@ -32,8 +32,8 @@ from ottla.model import TopicPartition
 from ottla.runtime.clock import Clock
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
-from ottla.storage.compaction.cleanable_range import Cleanable, Cleaning, cleanable, cleaning_job, swap_in
-from ottla.storage.compaction.cleaner_protocol import Cleaned, CleaningOrder, Failed, Finished
+from ottla.storage.compaction.cleanable_range import Cleanable, cleanable, cleaning_job, swap_in
+from ottla.storage.compaction.cleaner_protocol import Cleaned, Cleaning, CleaningOrder, Failed, Finished
 from ottla.storage.errors import SHORTAGES
 from ottla.storage.log import Log
 from ottla.storage.log_store import LogStore

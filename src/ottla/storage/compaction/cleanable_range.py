@@ -9,7 +9,6 @@ segments are cleaned, up to the first one that
 """
 
 from bisect import bisect_right
-from collections.abc import Callable
 from typing import Final
 
 from msgspec import Struct
@@ -44,19 +43,6 @@ class Cleanable(Struct, frozen=True, kw_only=True):
     def due(self, min_ratio: float) -> bool:
         """Return True if the log should be cleaned now."""
         return self.cleanable_bytes > 0 and (self.ratio > min_ratio or self.overdue_ms > 0)
-
-
-class Cleaning:
-    """A cleaning (compaction) of a log that has begun. It is aborted if the log is truncated, moved or closed."""
-
-    def __init__(self, on_aborted: Callable[[], None]) -> None:
-        self.aborted = False
-        self._on_aborted = on_aborted
-
-    def abort(self) -> None:
-        if not self.aborted:
-            self.aborted = True
-            self._on_aborted()
 
 
 def cleanable(log: Log, clean_point: int | None, last_stable_offset: int, now_ms: int) -> Cleanable:

@@ -3,6 +3,7 @@
 They are in a module of their own, so that the broker does not have to import the code that cleans logs.
 """
 
+from collections.abc import Callable
 from typing import Final
 
 from msgspec import Struct
@@ -12,6 +13,19 @@ from ottla.storage.segments.txn_index import AbortedTransaction
 
 GO: Final = b"go"
 STOP: Final = b"stop"
+
+
+class Cleaning:
+    """A cleaning (compaction) of a log that has begun. It is aborted if the log is truncated, moved or closed."""
+
+    def __init__(self, on_aborted: Callable[[], None]) -> None:
+        self.aborted = False
+        self._on_aborted = on_aborted
+
+    def abort(self) -> None:
+        if not self.aborted:
+            self.aborted = True
+            self._on_aborted()
 
 
 class CleaningJob(Struct, frozen=True, kw_only=True):

@@ -210,6 +210,23 @@ def test_a_log_that_was_rewritten_with_the_same_sizes_and_last_records_is_indexe
     assert offsets(log, b"b") == [merge.FAN_IN - 2]
 
 
+def test_records_that_another_program_put_into_a_gap_of_offsets_are_found(broker: Broker) -> None:
+    log = broker.start()
+    append(log, b"a")
+    log.roll(0, base_offset=3)
+    log.log_end_offset = 3
+    broker.settle()
+    [path] = broker.files()
+    stale = path.read_bytes()
+    log = broker.start(replace(INDEXED, key_index=False))
+    log.truncate_to(1)
+    append(log, b"b", b"b")
+    path.write_bytes(stale)
+    log = broker.start()
+    broker.settle()
+    assert offsets(log, b"b") == [1, 2]
+
+
 def test_files_go_with_their_records_and_large_ones_are_purged(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(files, "UNLINK_BYTES_MAX", 1000)
     log = broker.start(memory_bytes=0)

@@ -254,8 +254,7 @@ class History:
         """Do all pending work. Each damaged file may fail one lookup."""
         for _ in range(10 if self.is_damaged else 1):
             self.store.key_indexes.retry()
-            while self.store.key_indexes.work():
-                pass
+            assert not all(self.store.key_indexes.work() for _ in range(10_000)), "the work does not end"
             with suppress(KeyIndexNotReady):
                 self.compare([*KEYS, b"absent"])
                 self.may_be_behind = False
