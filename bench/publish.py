@@ -30,6 +30,7 @@ class Part:
     command: str
     smoke_options: str
     """The options that make the run as short as possible."""
+    takes_earlier: bool = False
 
 
 BROKER_SMOKE = "--seconds 0.3 --warm-up-max 0 --scale 0.05"
@@ -42,6 +43,7 @@ PARTS = {
     "start": Part("compare.py --line start", BROKER_SMOKE),
     "partitions": Part("compare.py --line partitions --warm-up-max 15", BROKER_SMOKE),
     "shares": Part("shares.py --warm-up-max 90", "--seconds 0.3 --warm-up 0 --warm-up-max 0 --records 3000000"),
+    "events": Part("events.py", "--seconds 0.3 --scale 0.01", takes_earlier=True),
     "sql": Part(
         "sql.py --workloads filter group-by group-by-6 window join --seconds 10 --warm-up 4 --warm-up-max 40",
         "--scale 0.1 --seconds 0.5 --warm-up-max 0 --commit-interval-ms 200",
@@ -67,21 +69,27 @@ def main() -> int:
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"default: {' '.join(PARTS)}")
     parser.add_argument("--rounds", type=int, default=ROUNDS_MIN)
     parser.add_argument("--smoke", type=Path, metavar="DIR", help="try the parts at a tiny scale, and write to DIR")
+    parser.add_argument("--earlier", metavar="DIR", help="the baseline of `events`: see `bench/events.py --help`")
     options = parser.parse_args()
     if unknown := options.parts - PARTS.keys():
         parser.error(f"unknown parts: {' '.join(sorted(unknown))}")
     if options.rounds < ROUNDS_MIN and not options.smoke:
         parser.error(f"published results need at least {ROUNDS_MIN} rounds")
-    failed = [name for name in options.parts or PARTS if not run_part(name, options.rounds, options.smoke)]
+    names = options.parts or list(PARTS)
+    if options.earlier and not any(PARTS[name].takes_earlier for name in names):
+        parser.error("none of these parts takes --earlier")
+    failed = [name for name in names if not run_part(name, options.rounds, options.smoke, options.earlier)]
     if failed:
         print(f"failed: {' '.join(failed)}", file=sys.stderr)
     return len(failed)
 
 
-def run_part(name: str, rounds: int, smoke: Path | None) -> bool:
+def run_part(name: str, rounds: int, smoke: Path | None, earlier: str | None) -> bool:
     """Return True if the part has succeeded."""
     program, *arguments = shlex.split(PARTS[name].command)
     arguments += ["--rounds", str(rounds)]
+    if earlier and PARTS[name].takes_earlier:
+        arguments += ["--earlier", earlier]
     print(f"== {name}", flush=True)
     if smoke:
         arguments += shlex.split(PARTS[name].smoke_options)

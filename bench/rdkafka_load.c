@@ -8,8 +8,10 @@
  *   rdkafka_load latency BOOTSTRAP TOPIC RATE       COUNT SIZE [key=value ...]
  *   rdkafka_load first   BOOTSTRAP TOPIC                       [key=value ...]
  *   rdkafka_load commit  BOOTSTRAP TOPIC PARTITIONS COUNT SIZE RECORDS [key=value ...]
+ *   rdkafka_load events  BOOTSTRAP TOPIC KEYS       COUNT SIZE FILE    [key=value ...]
  *
- * produce: a COUNT such as 10s is a duration.
+ * produce, events: a COUNT such as 10s is a duration.
+ * events: KEYS keys take turns, and so do the values in FILE, which have SIZE bytes each.
  * commit: transactions of RECORDS records each, COUNT of them; transactional.id has to be among the options.
  */
 #include <pthread.h>
@@ -60,6 +62,7 @@ void rd_kafka_message_destroy(rd_kafka_message_t *);
 
 /* Not OFFSET_BEGINNING: librdkafka delays its lookup by 500 ms when it does not know the leader yet. */
 enum { PRODUCER = 0, CONSUMER = 1, COPY = 2, QUEUE_FULL = -184, PARTITION_EOF = -191, FIRST_OFFSET = 0, FROM_END = -1 };
+enum { BY_KEY = -1 };
 
 static int64_t delivered, failed;
 static int first_error;
@@ -115,14 +118,18 @@ static rd_kafka_t *client(int type, const char *bootstrap, int count, char **opt
     return rk;
 }
 
-static void send_one(rd_kafka_t *rk, rd_kafka_topic_t *topic, int32_t partition, char *payload, size_t size) {
-    while (rd_kafka_produce(topic, partition, COPY, payload, size, NULL, 0, NULL)) {
+static void send_keyed(rd_kafka_t *rk, rd_kafka_topic_t *topic, int32_t partition, char *key, char *payload, size_t size) {
+    while (rd_kafka_produce(topic, partition, COPY, payload, size, key, key ? strlen(key) : 0, NULL)) {
         if (rd_kafka_last_error() != QUEUE_FULL) {
             fprintf(stderr, "%s\n", rd_kafka_err2str(rd_kafka_last_error()));
             exit(1);
         }
         rd_kafka_poll(rk, 1);
     }
+}
+
+static void send_one(rd_kafka_t *rk, rd_kafka_topic_t *topic, int32_t partition, char *payload, size_t size) {
+    send_keyed(rk, topic, partition, NULL, payload, size);
 }
 
 static void finish(rd_kafka_t *rk) {
@@ -157,6 +164,36 @@ static int produce(int argc, char **argv) {
     }
     finish(rk);
     printf("{\"records\": %lld, \"seconds\": %.6f, \"client_cpu\": %.3f}\n", (long long)count, now() - begin, cpu() - used);
+    return 0;
+}
+
+static int events(int argc, char **argv) {
+    static char values[4 << 20];
+    int64_t keys = atoll(argv[4]);
+    double seconds = strchr(argv[5], 's') ? atof(argv[5]) : 0;
+    int64_t count = seconds ? INT64_MAX : atoll(argv[5]);
+    size_t size = (size_t)atoll(argv[6]);
+    FILE *file = fopen(argv[7], "rb");
+    size_t distinct = file ? fread(values, size, sizeof values / size, file) : 0;
+    if (!distinct) {
+        fprintf(stderr, "%s has no values\n", argv[7]);
+        return 2;
+    }
+    rd_kafka_t *rk = client(PRODUCER, argv[2], argc - 8, argv + 8);
+    rd_kafka_topic_t *topic = rd_kafka_topic_new(rk, argv[3], NULL);
+    send_one(rk, topic, 0, values, size); /* metadata, connection */
+    finish(rk);
+    double begin = now();
+    for (int64_t i = 0; i < count; i++) {
+        char key[32];
+        snprintf(key, sizeof key, "account-%08lld", (long long)(i % keys));
+        send_keyed(rk, topic, BY_KEY, key, values + (size_t)i % distinct * size, size);
+        if (i & 1023) continue;
+        rd_kafka_poll(rk, 0);
+        if (seconds && now() - begin >= seconds) count = i + 1;
+    }
+    finish(rk);
+    printf("{\"records\": %lld, \"seconds\": %.6f}\n", (long long)count, now() - begin);
     return 0;
 }
 
@@ -303,6 +340,7 @@ int main(int argc, char **argv) {
     if (!strcmp(mode, "consume") && argc > 5) return consume(argc, argv);
     if (!strcmp(mode, "latency") && argc > 6) return latency(argc, argv);
     if (!strcmp(mode, "commit") && argc > 7) return commit(argc, argv);
+    if (!strcmp(mode, "events") && argc > 7) return events(argc, argv);
     if (!strcmp(mode, "first")) return first(argc, argv);
     fprintf(stderr, "usage: see the top of rdkafka_load.c\n");
     return 2;

@@ -7,8 +7,10 @@ import sys
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 import bench_results
+import generate_performance_docs
 
 BENCHES = Path(__file__).parents[2] / "bench"
 COMMANDS = sorted(path.name for path in BENCHES.glob("*.py") if "__main__" in path.read_text())
@@ -43,3 +45,12 @@ def test_the_analytics_bench_measures_both_contenders(workloads: str, tmp_path: 
     samples = bench_results.load(tmp_path)["analytics"].samples
     for workload in workloads.split():
         assert len(samples[workload]["per_cpu_second"]) == 2
+
+
+@pytest.mark.soak
+def test_the_results_of_the_events_bench_fit_on_the_page(tmp_path: Path) -> None:
+    command = [sys.executable, BENCHES / "publish.py", "events", "--smoke", tmp_path, "--earlier", BENCHES.parent]
+    subprocess.run(command, check=True)
+    published = bench_results.load(bench_results.PUBLISHED)
+    events = replace(published["broker"], samples=bench_results.load(tmp_path)["events"].samples)
+    assert "`--earlier`" in generate_performance_docs.page(published | {"events": events})

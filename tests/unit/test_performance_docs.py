@@ -29,7 +29,7 @@ RESULTS = partitions([1100] * 3, [900, 400, 500], [2000] * 3)
 def test_a_row_has_the_medians_and_the_ratio_of_each_pairing() -> None:
     page = generator.page({"partitions": RESULTS})
     assert "| 200 B to 100 partitions | 500 | 3,000 | 1,000 | 100 | **0.50x** | 5.00x | 3.00x |" in page
-    assert "at least 7 s, and were within 80% of" in page
+    assert "Shortest round: 7 s. Spread: 80%. JIT share: 2%." in page
 
 
 def test_the_readme_has_the_weakest_and_the_strongest_case() -> None:

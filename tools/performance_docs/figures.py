@@ -62,7 +62,7 @@ def conditions(results: Results) -> str:
     shortest = min(map(min, series("measured_seconds")))
     rates = series("per_second", "records_per_second")
     deviation = max(abs(rate / statistics.median(rounds) - 1) for rounds in rates for rate in rounds)
-    text = f"Rounds lasted at least {int(shortest)} s, and were within {deviation:.0%} of their median rate."
-    if jit_share := max(map(statistics.median, series("jit_share"))):
-        text += f" The highest median JIT share was {jit_share:.0%}."
+    text = f"Shortest round: {int(shortest)} s. Spread: {deviation:.0%}."
+    if jit_share := max(map(statistics.median, series("jit_share")), default=0):
+        text += f" JIT share: {jit_share:.0%}."
     return text

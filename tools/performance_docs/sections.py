@@ -28,6 +28,8 @@ QUERIES = {
     "join": "stream-stream join",
 }
 APPLICATIONS = {"count": "`count`", "aggregate": "`aggregate`", "join": "stream-table join"}
+TOPIC_SETTINGS = {"ids": "id validation", "payload": "payload validation", "index": "key index"}
+BATCHES = {f"load: {name}": name for name in ("16 KB", "16 KB, zstd", "1 MB, zstd")}
 COPY = "COPY and merge"
 BROKERS = {
     "ottla-default": "Ottla",
@@ -57,12 +59,13 @@ def workloads(results: Results, labels: Mapping[str, str]) -> list[Workload]:
 
 
 def _broker(results: Results) -> Iterator[str]:
-    yield "Producers write to six partitions. A single record has 100 B, and is timed until its acknowledgement."
+    yield "Producers write to six partitions. Single records (100 B) are timed until acknowledged."
     rows = [_broker_row(f"{load.label}: records/s", load, RATE) for load in workloads(results, PRODUCERS)]
     single = Workload(results, ONE_BY_ONE)
     rows += [_broker_row(f"single record: {rank} ms", single, f"{rank}_ms") for rank in ("p50", "p99")]
     yield table(["produce", *BROKERS.values(), *PAIRINGS], rows)
-    yield table(DEFAULTS_HEADER, [consume_row(results)])
+    _, ours, theirs, ratio = consume_row(results)
+    yield f"With default settings, librdkafka consumes {ours} records/s of 1 KB: {ratio} Kafka's {theirs}."
     yield conditions(results)
 
 
@@ -109,6 +112,30 @@ def _shares(results: Results) -> Iterator[str]:
     yield conditions(results)
 
 
+def _events(results: Results) -> Iterator[str]:
+    produce = Workload(results, "produce")
+
+    def ratios(ours: str, theirs: str) -> str:
+        rate = times(produce.ratio("per_second", ours, theirs))
+        return f"{rate} ({times(produce.ratio('per_cpu_second', ours, theirs))})"
+
+    text = (
+        f"librdkafka produces {produce.figure('per_second', 'plain')} Avro records/s of 100 B. "
+        "Relative throughput (and per broker CPU second): "
+        + ", ".join(f"{label} {ratios(name, 'plain')}" for name, label in TOPIC_SETTINGS.items())
+    )
+    if "earlier" in results.samples["produce"]["per_second"]:
+        text += f"; plain topics, against Ottla before these features (`--earlier`), {ratios('plain', 'earlier')}"
+    few, many = (Workload(results, "memory").figure("peak_megabytes", keys) for keys in ("few", "many"))
+    yield f"{text}. {conditions(results)} With 1 and 10 million keys, the broker peaks at {few} and {many} MB."
+    yield "Loading one key's 100 events, scattered among 10 million records, against one decoded fetch:"
+    rows = []
+    for load in workloads(results, BATCHES):
+        fetches = (times(load.ratio("ms", "load", fetch), lower_is_better=True) for fetch in ("fetch", "one batch"))
+        rows.append([load.label, load.figure("ms", "load"), *fetches])
+    yield table(["batches", "ms", "1 MiB fetch", "one-batch fetch"], rows)
+
+
 def _broker_row(label: str, load: Workload, metric: str) -> list[str]:
     ratios = (times(load.ratio(metric, *pair), lower_is_better=metric != RATE) for pair in PAIRINGS.values())
     return [label, *(load.figure(metric, broker) for broker in BROKERS), *ratios]
@@ -116,8 +143,8 @@ def _broker_row(label: str, load: Workload, metric: str) -> list[str]:
 
 def _sql(results: Results) -> Iterator[str]:
     yield (
-        "Queries read JSON, and commit every second. Ottla runs exactly once, with its state on disk. Flink runs at "
-        "least once, with one slot and its state on a heap of 1 GB. All output is verified."
+        "Queries read JSON, and commit every second. Ottla runs exactly once, with state on disk; Flink at "
+        "least once, with one slot and state on a 1 GB heap. Output is verified."
     )
     yield _engines(workloads(results, QUERIES), "flink", "Flink")
     yield conditions(results)
@@ -126,20 +153,20 @@ def _sql(results: Results) -> Iterator[str]:
 def _streams(results: Results) -> Iterator[str]:
     yield (
         "One thread reads JSON with 10,000 keys, exactly once, and commits every second. `aggregate` calls a function "
-        "for each record. Kafka Streams has a heap of 256 MB. All output is verified."
+        "per record. Kafka Streams has a 256 MB heap. Output is verified."
     )
     yield _engines(workloads(results, APPLICATIONS), "kafka-streams", "Kafka Streams")
     yield conditions(results)
 
 
 def _engines(loads: list[Workload], other: str, name: str) -> str:
-    header = ["records/s", "Ottla", name, "ratio", "ratio per CPU second", "peak MB: Ottla", f"peak MB: {name}"]
+    header = ["records/s", "Ottla", name, "ratio", "ratio per CPU second", f"peak MB: Ottla/{name}"]
     rows = [
         [
             load.label,
             *(load.figure("per_second", engine) for engine in ("ottla", other)),
             *(times(load.ratio(metric, "ottla", other)) for metric in ("per_second", "per_cpu_second")),
-            *(load.figure("peak_megabytes", engine) for engine in ("ottla", other)),
+            "/".join(load.figure("peak_megabytes", engine) for engine in ("ottla", other)),
         ]
         for load in loads
     ]
@@ -212,7 +239,7 @@ def _protobuf(results: Results) -> Iterator[str]:
     }
     messages = [Workload(results, name) for name in results.samples]
     rows = [[message.name, *(message.figure("microseconds", column) for column in columns)] for message in messages]
-    yield "Microseconds of CPU time per message. Ottla writes and reads dictionaries."
+    yield "CPU microseconds per message. Ottla writes and reads dictionaries."
     yield table(["message", *columns.values()], rows)
 
 
@@ -227,6 +254,7 @@ SECTIONS = {
     "broker": Section("One broker", "throughput and latency, compared with Apache Kafka", _broker),
     "partitions": Section("Many partitions", "producing to many partitions", _partitions),
     "shares": Section("Share groups", "share groups, compared with Apache Kafka", _shares),
+    "events": Section("Event sourcing", "schema validation and the key index", _events),
     "failover": Section("Three brokers", "the failover of a partition's leader", _failover),
     "streams": Section("Streams", "applications, compared with Kafka Streams", _streams),
     "sql": Section("SQL", "queries, compared with Flink SQL", _sql),
