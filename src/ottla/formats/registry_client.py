@@ -174,11 +174,14 @@ class RegistryClient:
             raise RegistryClientError(f"the schema registry returns the latest version of {subject} without an id")
         return self._resolved(response, response.id, subject)
 
-    def versions(self, subject: str) -> list[RegisteredSchema]:
-        """Return a subject's schemas from old to new; none if it does not exist. Raises ``RegistryClientError``."""
+    def versions(self, subject: str, *, deleted: bool = False) -> list[RegisteredSchema]:
+        """Return a subject's schemas from old to new; none if it does not exist. Raises ``RegistryClientError``.
+
+        ``deleted`` includes the soft-deleted ones, which records may still have.
+        """
         path = f"{_subject_path(subject)}/versions"
         try:
-            numbers = self._call(list[int], "GET", path)
+            numbers = self._call(list[int], "GET", f"{path}?deleted=true" if deleted else path)
         except RegistryClientError as error:
             if error.missing:
                 return []

@@ -4,7 +4,8 @@ The schema is the record's own, not the latest of a subject: the same id or GUID
 in the same place, the prefix or a header. Functions block while they ask the registry.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from uuid import UUID
 
@@ -77,6 +78,34 @@ def json_writer(registry: RegistryClient, choice: SchemaChoice) -> Callable[[byt
     if isinstance(choice.name, int):
         prefix = frame(choice.name, write_indexes(choice.message) if choice.message else b"")
     return lambda document: prefix + encode(decode_decimals(document))
+
+
+def subject_encodings(registry: RegistryClient, subject: str, document: bytes) -> Iterator[bytes]:
+    """Yield the bytes of JSON with each schema of a subject that it fits: with the id as a prefix, and without a prefix
+    as for a GUID in a header. Raises ``RegistryClientError``."""
+    for schema in registry.versions(subject, deleted=True):
+        for indexes, payload in _payloads(schema, document):
+            yield frame(schema.id, indexes + payload)
+            yield payload
+
+
+def _payloads(schema: RegisteredSchema, document: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the message indexes, which only Protobuf has, and the payload of each type that the JSON fits."""
+    if schema.type == "JSON":
+        yield b"", document
+        return
+    for indexes, name in _messages(schema) if schema.type == "PROTOBUF" else [(b"", None)]:
+        with suppress(ValueError, TypeError):
+            declared = declared_for_json(schema.type, schema.text, schema.references, name)
+            yield indexes, declared.encode(decode_decimals(document))
+
+
+def _messages(schema: RegisteredSchema) -> list[tuple[bytes, str | None]]:
+    from ottla.formats.proto.indexes import message_indexes, message_names  # noqa: PLC0415 - only where it is used
+    from ottla.formats.protobuf import proto_names  # noqa: PLC0415
+
+    file = proto_names(schema.text, schema.references).file
+    return [(write_indexes(message_indexes(file, name)), name) for name in message_names(file)]
 
 
 def _message_name(schema: RegisteredSchema, choice: SchemaChoice) -> str | None:

@@ -17,6 +17,11 @@ def message_indexes(file: ProtoFile, name: str) -> tuple[int, ...]:
     return tuple(index for index, _ in _path(file, name))
 
 
+def message_names(file: ProtoFile) -> list[str]:
+    """Return the full names of all messages of a file, including nested ones."""
+    return [declared.name for declared in declared_types(file, "") if isinstance(declared.type, Message)]
+
+
 def depends_on_form(file: ProtoFile, name: str) -> bool:
     """Return True if a message is nested beside a map, so that its indexes differ between forms of its schema."""
     return any(
@@ -51,8 +56,7 @@ def _path(file: ProtoFile, name: str) -> list[tuple[int, Message]]:
     for part in name.removeprefix(f"{file.package}.").split("."):
         step = next(((index, message) for index, message in enumerate(messages) if message.name == part), None)
         if step is None:
-            known = (declared.name for declared in declared_types(file, "") if isinstance(declared.type, Message))
-            raise ProtoError(f"the schema has no message {name!r}; available: {', '.join(known)}")
+            raise ProtoError(f"the schema has no message {name!r}; available: {', '.join(message_names(file))}")
         path.append(step)
         messages = list(step[1].inner)
     return path
