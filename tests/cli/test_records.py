@@ -110,6 +110,9 @@ def test_filters(ottla: Ottla) -> None:
     assert found("--header", "kind", "--value", "a?e") == b"axe\n"
     assert found("--key", "*", "-n", "1") == b"apple\n"
     assert b"regular expression" in ottla("consume", topic, "--key", "~(", code=2).stderr
+    latest = ottla("consume", topic, "--key", "user-1", "--latest")
+    assert latest.stdout == b"apple\n"
+    assert f"scanning for the key: {topic} has no key index" in latest.stderr.decode()
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])

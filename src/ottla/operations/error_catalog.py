@@ -320,8 +320,9 @@ MEANINGS: Final = {
         "offsets cannot be deleted while the group is subscribed to the topic", "stop the group's members first."
     ),
     ErrorCode.INVALID_RECORD: Explanation(
-        "the broker rejected a record, such as one without a key for a compacted topic",
-        "a compacted topic requires a key: pass -k or -K.",
+        "the broker rejected a record, such as one without a key for a compacted topic, or without a valid schema",
+        "a compacted topic requires a key (-k or -K), and one with schema validation --schema or --key-schema. "
+        "A conditional append needs the offset of its key's latest record, and the key's default partition.",
     ),
     ErrorCode.UNSTABLE_OFFSET_COMMIT: Explanation(
         "the group has offsets pending in an open transaction",

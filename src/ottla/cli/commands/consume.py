@@ -2,22 +2,23 @@
 
 import sys
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final, cast
+from collections.abc import Iterable, Sequence
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 from msgspec import Struct
 
 from ottla.cli.connection import Connection, run_client
 from ottla.cli.options import HELP_NAMES, Number, complete_group, complete_topic, connection_options
-from ottla.cli.output.printing import Progress, emit, say
-from ottla.cli.records.filters import Matches, compile_filters
+from ottla.cli.output.printing import Progress, say
+from ottla.cli.records.filters import Matches, compile_filters, literal_of
 from ottla.cli.records.schema_values import registry_option
 from ottla.model import TopicPartition
 from ottla.operations.positions import SYNTAX, Position, offset_in, parse_range
 
 if TYPE_CHECKING:
-    from ottla.cli.records.display import Readable
+    from ottla.cli.records.record_output import PrintOptions, RecordOutput, Show
     from ottla.client import Consumer, ConsumerRecord, RecordBatch
 
 POLL_SECONDS: Final = 1.0
@@ -32,6 +33,8 @@ Examples:
   ottla consume greetings -g billing           # in a consumer group
   ottla consume jobs --share-group workers     # as a work queue
   ottla consume greetings -e --search hello    # as the console searches
+  ottla consume accounts -e --key ann          # the history of one key
+  ottla consume accounts --key ann --latest    # only its latest record
 """
 DECODINGS: Final = ("auto", "text", "hex", "integer", "float", "msgpack", "protobuf")
 """``formats.display.decodings.Decoding``, which `--help` does not import."""
@@ -45,16 +48,12 @@ NOT_FOR_SHARE_GROUPS: Final = {
     **dict.fromkeys(("search", "key_filter", "value_filter", "headers"), _FILTER_REASON),
 }
 """The reason for each parameter that is refused with --share-group."""
+NOT_FOR_LATEST: Final = {
+    "group": "the group would commit records that were not printed",
+    **dict.fromkeys(("search", "value_filter", "headers"), "the latest match may not be the key's latest record"),
+}
 
-Show = Callable[["ConsumerRecord"], bytes]
-
-
-class _PrintOptions(Struct, frozen=True):
-    """Which records are printed, and how."""
-
-    print: Show
-    matches: Matches | None
-    readable: "Readable"
+Offsets = dict[TopicPartition, int]
 
 
 class ConsumeOptions(Struct, frozen=True, kw_only=True):
@@ -68,7 +67,11 @@ class ConsumeOptions(Struct, frozen=True, kw_only=True):
     group: str | None
     share_group: str | None
     group_protocol: str
-    isolation: str
+    isolation: str | None
+    key: bytes | None
+    """The key as it is printed, if --key has no wildcards."""
+    latest: bool
+    no_index: bool
     commit: bool
     rate: bool
 
@@ -122,6 +125,8 @@ class ConsumeOptions(Struct, frozen=True, kw_only=True):
     "--search-in", type=click.Choice(["all", "key", "value", "headers"]), help="Where to search.  [default: all]"
 )
 @click.option("--key", "key_filter", metavar="GLOB", help="Only records whose key matches: * and ?, or ~REGEX.")
+@click.option("--latest", is_flag=True, help="Print only the latest record of the --key, and exit.")
+@click.option("--no-index", is_flag=True, help="Scan for the --key even if the topic has a key index.")
 @click.option("--value", "value_filter", metavar="GLOB", help="Only records whose value matches.")
 @click.option(
     "--header", "headers", metavar="NAME[=GLOB]", multiple=True, help="Only records with this header; repeatable."
@@ -129,9 +134,8 @@ class ConsumeOptions(Struct, frozen=True, kw_only=True):
 @click.option(
     "--isolation",
     type=click.Choice(["read_uncommitted", "read_committed"]),
-    default="read_uncommitted",
-    show_default=True,
-    help="Isolation level: whether to show records of open and aborted transactions.",
+    help="Isolation level: whether to show records of open and aborted transactions.  [default: read_uncommitted; "
+    "read_committed with --latest or from a key index]",
 )
 @click.option(
     "--schema/--no-schema",
@@ -171,17 +175,21 @@ def command(form: str, connection: Connection, **options: Any) -> None:
     consumption resumes at the group's committed offsets, and -o (start or end) applies only where it has none. Only
     printed records are committed.
 
+    --key is compared with the key as it is printed. Without wildcards ([*], [?] and [[] are those characters), it is
+    looked up in the topic's key index (ottla.key.index=true). If that is not possible, the command scans, and says why.
+
     With --share-group, a record is accepted after it has been written. A pipe gets one record at a time, which is
     accepted once the reader has taken it (on Linux). If the reader leaves, that record is released, which counts as a
     delivery. A new share group starts at the end; -o start or -o end changes the group's share.auto.offset.reset.
     -e waits until the whole group has reached the end.
     """
     from ottla.cli.records.display import DisplayOptions, Readable
+    from ottla.cli.records.record_output import PrintOptions
 
     display = DisplayOptions(**{name: options.pop(name) for name in DisplayOptions.__struct_fields__})
     chosen = _options(**options)
     readable = Readable(display, connection.config, form)
-    shown = _PrintOptions(_printer(form), _filter(options), readable)
+    shown = PrintOptions(_printer(form), _filter(options), readable)
     if chosen.count == 0:
         return
     progress = Progress("read", shown=not sys.stdout.isatty(), total=chosen.count)
@@ -203,20 +211,31 @@ def _options(*, offset: str, exit_at_end: bool, no_commit: bool, **rest: Any) ->
         raise click.UsageError(
             "with -g, -o must be start or end, and -p is not allowed: the group assigns the partitions"
         )
-    if exit_at_end and end is None:
+    key = None if rest["key_filter"] is None else literal_of(rest["key_filter"])
+    if rest["no_index"] and rest["key_filter"] is None:
+        raise click.UsageError("--no-index needs --key")
+    if rest["latest"]:
+        if key is None:
+            raise click.UsageError("--latest needs a --key without wildcards; write *, ? and [ as [*], [?] and [[]")
+        _refuse_with("--latest", NOT_FOR_LATEST)
+    if (exit_at_end or rest["latest"]) and end is None:
         end = Position(kind="end")
     for name in ("key_filter", "value_filter", "headers"):
         rest.pop(name)
-    return ConsumeOptions(begin=begin, end=end, commit=not no_commit, **rest)
+    return ConsumeOptions(begin=begin, end=end, commit=not no_commit, key=key, **rest)
 
 
 def _check_share_options(begin: Position, end: Position | None) -> None:
-    for parameter in command.params:
-        name = parameter.name or ""
-        if name in NOT_FOR_SHARE_GROUPS and _is_given(name):
-            raise click.UsageError(f"{parameter.opts[-1]} conflicts with --share-group: {NOT_FOR_SHARE_GROUPS[name]}")
+    _refuse_with("--share-group", NOT_FOR_SHARE_GROUPS)
     if begin.kind not in ("start", "end") or end is not None:
         raise click.UsageError("with --share-group, -o must be start or end; `ottla group seek` sets other positions")
+
+
+def _refuse_with(option: str, reasons: dict[str, str]) -> None:
+    for parameter in command.params:
+        name = parameter.name or ""
+        if name in reasons and _is_given(name):
+            raise click.UsageError(f"{parameter.opts[-1]} conflicts with {option}: {reasons[name]}")
 
 
 def _is_given(parameter: str) -> bool:
@@ -230,7 +249,7 @@ def _filter(options: dict[str, Any]) -> Matches | None:
         raise click.UsageError(str(error)) from None
 
 
-def _printer(form: str) -> Show:
+def _printer(form: str) -> "Show":
     if form == "json":
         from ottla.cli.records.ndjson import encode_line
 
@@ -243,11 +262,67 @@ def _printer(form: str) -> Show:
         raise click.BadParameter(str(error), param_hint="-f") from None
 
 
-async def _consume(connection: Connection, shown: _PrintOptions, options: ConsumeOptions, progress: Progress) -> None:
+async def _consume(connection: Connection, shown: "PrintOptions", options: ConsumeOptions, progress: Progress) -> None:
+    from ottla.cli.records.record_output import RecordOutput
+    from ottla.formats.display.key_encodings import ScanNeeded
+
+    output = RecordOutput(shown, progress, options.count, latest_only=options.latest)
+    if options.key is None or options.no_index:
+        await _scan(connection, output, options)
+    else:
+        try:
+            await _look_up(connection, output, options, options.key)
+        except ScanNeeded as reason:
+            say(f"note: scanning for the key: {reason}")
+            await _scan(connection, output, options)
+    output.finish()
+    if options.key is not None and output.last is None:
+        say("note: no record matches; --key is compared with the key as it is printed, including quotes and spaces")
+
+
+async def _scan(connection: Connection, output: "RecordOutput", options: ConsumeOptions) -> None:
+    isolation = options.isolation or ("read_committed" if options.latest else "read_uncommitted")
+    async with _consumer(connection, options, isolation) as consumer:
+        if options.group is None:
+            begin, stop = await _bounds(consumer, options)
+            targets = await _seek(consumer, begin, stop)
+        else:
+            targets = await _targets(consumer, options)
+        output.progress.total = _expected(consumer, options, targets)
+        await _RecordPrinter(consumer, output, options, targets).run()
+
+
+async def _look_up(connection: Connection, output: "RecordOutput", options: ConsumeOptions, key: bytes) -> None:
+    """Print the key's records from the index, and consume later ones. Raises ``ScanNeeded`` before any output."""
+    from ottla.cli.records.key_history import IndexedKey
+    from ottla.formats.display.key_encodings import ScanNeeded
+
+    if options.group is not None:
+        raise ScanNeeded("a consumer group reads every record")
+    if options.isolation == "read_uncommitted":
+        raise ScanNeeded("a key index returns only committed records")
+    async with _consumer(connection, options, "read_committed") as consumer, connection.admin() as admin:
+        begin, stop = await _bounds(consumer, options)
+        stable = await consumer.end_offsets()
+        ends = stable if stop is None else {partition: min(end, stable[partition]) for partition, end in stop.items()}
+        ranges = {partition: range(start, max(start, ends[partition])) for partition, start in begin.items()}
+        indexed = IndexedKey(key, output.shown.readable)
+        await indexed.look_up(admin, stable, options.partitions)
+        async with aclosing(indexed.records(ranges, latest_suffices=options.latest)) as pages:
+            async for records in pages:
+                await output.add(records)
+                if output.is_full:
+                    return
+        sys.stdout.buffer.flush()
+        targets = await _seek(consumer, {partition: offsets.stop for partition, offsets in ranges.items()}, stop)
+        await _RecordPrinter(consumer, output, options, targets).run()
+
+
+def _consumer(connection: Connection, options: ConsumeOptions, isolation: str) -> "Consumer":
     arguments: dict[str, Any] = {
         "topics": list(options.topics),
         "auto_offset_reset": "latest" if options.begin.kind == "end" else "earliest",
-        "isolation_level": cast(Any, options.isolation),
+        "isolation_level": isolation,
     }
     if options.group is not None:
         arguments |= {
@@ -255,15 +330,11 @@ async def _consume(connection: Connection, shown: _PrintOptions, options: Consum
             "group_protocol": options.group_protocol,
             "enable_auto_commit": options.commit,
         }
-    async with connection.consumer(**arguments) as consumer:
-        targets = await (_seek_to_begin(consumer, options) if options.group is None else _targets(consumer, options))
-        progress.total = _expected(consumer, options, targets)
-        if targets is None or targets:
-            await _RecordPrinter(consumer, shown, options, targets, progress).run()
+    return connection.consumer(**arguments)
 
 
 async def _consume_shared(
-    connection: Connection, shown: _PrintOptions, options: ConsumeOptions, progress: Progress
+    connection: Connection, shown: "PrintOptions", options: ConsumeOptions, progress: Progress
 ) -> None:
     from ottla.cli.records.share_printer import Backlog, SharePrinter
     from ottla.operations.groups import type_of
@@ -291,8 +362,8 @@ async def _consume_shared(
             await SharePrinter(consumer, render, progress).run(options.count, backlog)
 
 
-async def _seek_to_begin(consumer: "Consumer", options: ConsumeOptions) -> dict[TopicPartition, int] | None:
-    """Move the consumer to its start. Return the end offset of each partition, or ``None`` to read without an end."""
+async def _bounds(consumer: "Consumer", options: ConsumeOptions) -> tuple[Offsets, Offsets | None]:
+    """Return the first offset of each partition, and its end offset unless the command reads without an end."""
     partitions = await consumer.partitions()
     known = {partition.partition for partition in partitions}
     missing = [number for number in options.partitions if number not in known]
@@ -303,19 +374,25 @@ async def _seek_to_begin(consumer: "Consumer", options: ConsumeOptions) -> dict[
     ]
     starts, ends = await consumer.start_offsets(), await consumer.end_offsets()
     begin = await _resolve(consumer, options.begin, partitions, (starts, ends))
-    await consumer.assign(begin)
     if options.end is None:
+        return begin, None
+    return begin, await _resolve(consumer, options.end, partitions, (starts, ends))
+
+
+async def _seek(consumer: "Consumer", begin: Offsets, stop: Offsets | None) -> Offsets | None:
+    """Move the consumer to ``begin``. Return the offsets of ``stop`` that it has yet to reach."""
+    await consumer.assign(begin)
+    if stop is None:
         return None
-    stop = await _resolve(consumer, options.end, partitions, (starts, ends))
-    return {partition: stop[partition] for partition in partitions if begin[partition] < stop[partition]}
+    return {partition: stop[partition] for partition in begin if begin[partition] < stop[partition]}
 
 
 async def _resolve(
     consumer: "Consumer",
     position: Position,
     partitions: Iterable[TopicPartition],
-    limits: tuple[dict[TopicPartition, int], dict[TopicPartition, int]],
-) -> dict[TopicPartition, int]:
+    limits: tuple[Offsets, Offsets],
+) -> Offsets:
     starts, ends = limits
     if position.kind != "time":
         return {partition: offset_in(position, starts[partition], ends[partition]) for partition in partitions}
@@ -323,7 +400,7 @@ async def _resolve(
     return {partition: offset if offset >= 0 else ends[partition] for partition, offset in offsets.items()}
 
 
-def _expected(consumer: "Consumer", options: ConsumeOptions, targets: dict[TopicPartition, int] | None) -> int | None:
+def _expected(consumer: "Consumer", options: ConsumeOptions, targets: Offsets | None) -> int | None:
     """Return the number of offsets to read; ``None`` for a group, which has not assigned its partitions yet."""
     if options.count is not None:
         return options.count
@@ -332,7 +409,7 @@ def _expected(consumer: "Consumer", options: ConsumeOptions, targets: dict[Topic
     return sum(end - consumer.position(partition) for partition, end in targets.items())
 
 
-async def _targets(consumer: "Consumer", options: ConsumeOptions) -> dict[TopicPartition, int] | None:
+async def _targets(consumer: "Consumer", options: ConsumeOptions) -> Offsets | None:
     """Return the end offsets of all partitions of a group's topics; the consumer stops at the ends of its own ones."""
     return None if options.end is None else await consumer.end_offsets()
 
@@ -341,27 +418,20 @@ class _RecordPrinter:
     """Prints records until their number or all end offsets are reached."""
 
     def __init__(
-        self,
-        consumer: "Consumer",
-        shown: _PrintOptions,
-        options: ConsumeOptions,
-        targets: dict[TopicPartition, int] | None,
-        progress: Progress,
+        self, consumer: "Consumer", output: "RecordOutput", options: ConsumeOptions, targets: Offsets | None
     ) -> None:
         self._consumer = consumer
-        self._show = shown.print
-        self._matches = shown.matches
-        self._readable = shown.readable
-        self._left = options.count
+        self._output = output
         self._targets = targets
         self._grouped = options.group is not None
-        self._progress = progress
 
     async def run(self) -> None:
         import asyncio
 
         from ottla.cli.output.pipe import check_reader
 
+        if self._targets == {}:
+            return
         flush = sys.stdout.buffer.flush
         loop = asyncio.get_running_loop()
         deadline = loop.time() + SETTLE_SECONDS
@@ -369,9 +439,8 @@ class _RecordPrinter:
             # Each batch contains records of one partition.
             for batch in await self._consumer.poll(POLL_SECONDS):
                 first_left = batch[0]
-                if self._left != 0:
-                    data, seen = await self._take(batch)
-                    emit(data)
+                if not self._output.is_full:
+                    seen = await self._take(batch)
                     if seen == len(batch):
                         continue
                     first_left = batch[seen]
@@ -379,28 +448,21 @@ class _RecordPrinter:
                 break
             flush()
             check_reader()
-            if self._left == 0 or self._reached(late=loop.time() >= deadline):
+            if self._output.is_full or self._reached(late=loop.time() >= deadline):
                 return
             await asyncio.sleep(0)
 
-    async def _take(self, batch: "RecordBatch") -> tuple[bytes, int]:
-        """Return the text of the records to print, and the number of records read, including filtered ones."""
+    async def _take(self, batch: "RecordBatch") -> int:
+        """Print records of the batch. Return the number of records read, including filtered ones."""
         seen = len(batch)
         if self._targets is not None:
             end = self._targets.get(TopicPartition(batch.topic, batch.partition), 0)
             seen = bisect_left(batch.offsets, end)
-        shown = await self._readable.records(batch.records if seen == len(batch) else batch[:seen])
-        if self._matches is not None:
-            shown = list(filter(self._matches, shown))
-        if self._left is not None:
-            if len(shown) >= self._left:
-                shown = shown[: self._left]
-                seen = bisect_right(batch.offsets, shown[-1].offset)
-            self._left -= len(shown)
-        data = b"".join([self._show(record) for record in shown])
-        # Filtered records count as progress towards an end offset, but not towards a number of records.
-        self._progress.add(len(shown), len(data), len(shown) if self._left is not None else len(batch))
-        return data, seen
+        await self._output.add(batch.records if seen == len(batch) else batch[:seen])
+        if self._output.is_full:
+            assert self._output.last is not None
+            return bisect_right(batch.offsets, self._output.last.offset)
+        return seen
 
     def _stop_at(self, record: "ConsumerRecord") -> None:
         """Stop reading the partition at this record, which was not printed and therefore is not committed."""

@@ -2,7 +2,7 @@
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -15,6 +15,7 @@ from ottla.cli.records.csv.options import CsvOptions, csv_options
 from ottla.cli.records.input_detection import quoted_csv_line
 from ottla.cli.records.lines import Chunk, Input, LineSplitter, Splitter
 from ottla.cli.records.parsers import (
+    FIX_LINE,
     JSON_FORMATS,
     VALUE_FORMATS,
     Parse,
@@ -115,6 +116,9 @@ def command(
 
     The line ending (LF or CRLF) is removed. UTF-16 with a byte-order mark is converted to UTF-8; other encodings, such
     as Latin-1, are sent unchanged. A missing topic is created if the broker allows auto-creation.
+
+    A record with the header ottla.expected.offset is a conditional append. The command waits for its result, and stops
+    at a conflict.
     """
     given = {name: rest.pop(name) for name in ("registry", "key_schema", "schema", "message")}
     schemas = SchemaOptions(connection=connection, **given) if given["schema"] or given["key_schema"] else None
@@ -264,14 +268,14 @@ class _InputSender:
     def __init__(self, producer: "Producer", source: Input, options: ProduceOptions, progress: Progress) -> None:
         import asyncio
 
-        from ottla.client import Delivery
+        from ottla.cli.records.deliveries import InputDeliveries
 
         self.records = 0
         """The number of records that were passed to the producer."""
         self._producer = producer
         self._source = source
         self._options = options
-        self._delivery: Delivery = Delivery()
+        self._deliveries = InputDeliveries()
         self._progress = progress
         self._began = asyncio.get_running_loop().time()
 
@@ -298,14 +302,14 @@ class _InputSender:
             await self._send_csv(reading.csv, schemas or Schemas(self._options.topic, {}))
         else:
             await self._send_chunks(reading, schemas)
-        await self._delivery.wait()
+        await self._deliveries.wait()
 
     async def _send_csv(self, csv: CsvOptions, schemas: Schemas) -> None:
         from ottla.cli.records.csv.records import csv_records
 
-        async for records, size in csv_records(self._source, csv, self._options, schemas):
+        async for name, records, size in csv_records(self._source, csv, self._options, schemas):
             before = self.records
-            await self._send_records(records)
+            await self._send_records(f"{name}, line", records)
             self._advance(self.records - before, size)
 
     async def _send_chunks(self, reading: _InputFormat, schemas: Schemas | None) -> None:
@@ -322,20 +326,22 @@ class _InputSender:
                 )
                 separator = None
             before = self.records
-            await (self._send_lines(chunk) if parse is None else self._send_records(read_chunk(chunk, parse)))
+            if parse is None:
+                await self._send_lines(chunk)
+            else:
+                await self._send_records(chunk.place, read_chunk(chunk, parse))
             self._advance(self.records - before, chunk.size)
 
     def _advance(self, records: int, size: int) -> None:
         self._progress.add(records, size, size)
-        if self._delivery.error is not None:
-            raise self._delivery.error
+        self._deliveries.check()
 
     def outcome(self) -> str:
         """Return a text with the number of acknowledged records, after which another attempt must continue."""
         if not self.records:
             return "nothing was sent"
-        text = f"{self._delivery.acknowledged:,} of {self.records:,} records were acknowledged"
-        pending = self._delivery.pending
+        text = f"{self._deliveries.acknowledged:,} of {self.records:,} records were acknowledged"
+        pending = self._deliveries.pending
         return text + (f"; the outcome of {pending:,} more is unknown" if pending else "")
 
     async def _send_lines(self, chunk: Chunk) -> None:
@@ -344,27 +350,54 @@ class _InputSender:
         records: Sequence[Any]
         if options.separator is None:
             records = chunk.lines if options.key is None else [(options.key, line) for line in chunk.lines]
+            lines = ((number, options.key, line) for number, line in enumerate(chunk.lines, chunk.number + 1))
         else:
-            records = read_chunk(chunk, partial(split, separator=options.separator))
+            pairs = read_chunk(chunk, partial(split, separator=options.separator))
+            records = list(pairs.values())
+            lines = ((number, key, value) for number, (key, value) in pairs.items())
         self.records += len(records)
-        await self._producer.send_many(options.topic, records, partition=options.partition, delivery=self._delivery)
+        delivery = self._deliveries.add(chunk.place, lines)
+        await self._producer.send_many(options.topic, records, partition=options.partition, delivery=delivery)
 
-    async def _send_records(self, records: Sequence[Parsed]) -> None:
-        """Send single records, because each can have its own headers and timestamp."""
-        for key, value, headers, partition, timestamp in records:
+    async def _send_records(self, place: str, records: Mapping[int, Parsed]) -> None:
+        """Send records, given by their line numbers, and wait for the result of each conditional one.
+
+        After a conflict, the condition of the next line could hold for the record of another writer.
+        """
+        from ottla.client import EXPECTED_OFFSET
+
+        unconditional: dict[int, Parsed] = {}
+        for number, record in records.items():
+            _, _, headers, _, _ = record
+            if not headers or EXPECTED_OFFSET not in dict(headers):
+                unconditional[number] = record
+                continue
+            await self._queue(place, unconditional)
+            unconditional = {}
+            await self._queue(place, {number: record})
+            await self._deliveries.wait()
+        await self._queue(place, unconditional)
+
+    async def _queue(self, place: str, records: Mapping[int, Parsed]) -> None:
+        """Queue single records, because each can have its own headers and timestamp."""
+        delivery = self._deliveries.add(place, ((number, key, value) for number, (key, value, *_) in records.items()))
+        for number, (key, value, headers, partition, timestamp) in records.items():
             await self._keep_pace()
             if self._source.stopped:
                 return
+            try:
+                await self._producer.send_counted(
+                    self._options.topic,
+                    value,
+                    key=key,
+                    partition=partition,
+                    headers=headers,
+                    timestamp_ms=timestamp,
+                    delivery=delivery,
+                )
+            except ValueError as error:
+                raise Failure(f"{place} {number}: {error}", FIX_LINE) from None
             self.records += 1
-            await self._producer.send_counted(
-                self._options.topic,
-                value,
-                key=key,
-                partition=partition,
-                headers=headers,
-                timestamp_ms=timestamp,
-                delivery=self._delivery,
-            )
 
     async def _keep_pace(self) -> None:
         import asyncio

@@ -17,6 +17,7 @@ from ottla.cli.output.printing import say
 from ottla.cli.records.ndjson import JsonText
 from ottla.cli.records.schema_values import known_registry, registry_client
 from ottla.formats.display.decodings import Decoder, Decoding, decoder_for
+from ottla.formats.display.key_encodings import KeyEncodings, key_encodings
 from ottla.formats.display.records import Record, RecordDisplay, may_name_schemas
 from ottla.formats.display.search import Scope, TextSearch
 from ottla.formats.framing import Part
@@ -88,6 +89,14 @@ class Readable:
         if decodes and (self._decodings or display.may_have_schemas):
             records = [self._decoded(record, display) for record in records]
         return records
+
+    def key_encodings(self, topic: str, printed: bytes) -> KeyEncodings:
+        """Return the bytes that a key may have if it is printed like this. Blocks. Raises ``ScanNeeded``."""
+        decoding = self._decodings.get("key")
+        registry = None
+        if self._url is not None and (self._prints_schemas or decoding == "auto"):
+            registry = registry_client(self._url, self._config)
+        return key_encodings(printed, decoding, topic, registry)
 
     @cached_property
     def _registered(self) -> "RegisteredValues | None":

@@ -3,12 +3,13 @@
 import fnmatch
 import re
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from ottla.client import ConsumerRecord
 
 Matches = Callable[["ConsumerRecord"], bool]
+_ESCAPED: Final = re.compile(r"\[([][*?~])\]")
 
 
 def compile_filters(key: str | None, value: str | None, headers: Sequence[str]) -> Matches | None:
@@ -29,6 +30,13 @@ def compile_filters(key: str | None, value: str | None, headers: Sequence[str]) 
     if not tests:
         return None
     return tests[0] if len(tests) == 1 else lambda record: all(test(record) for test in tests)
+
+
+def literal_of(pattern: str) -> bytes | None:
+    """Return the only text that a pattern matches, such as ``a*`` for ``a[*]``; ``None`` if it has wildcards."""
+    if pattern.startswith("~") or re.search(r"[*?[]", _ESCAPED.sub("", pattern)):
+        return None
+    return _ESCAPED.sub(r"\1", pattern).encode(errors="surrogateescape")
 
 
 def _pattern(text: str) -> Callable[[bytes | None], bool]:

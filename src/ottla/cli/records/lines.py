@@ -39,6 +39,11 @@ class Chunk(NamedTuple):
     unit: str = "line"
     """What messages call one of ``lines``."""
 
+    @property
+    def place(self) -> str:
+        """The words before the number of a line in a message."""
+        return f"{self.source}{self.unit}"
+
 
 class Splitter(Protocol):
     """Splits the bytes of one file into records. Its methods raise ``Failure``, and leave ``Chunk.size`` 0."""

@@ -41,17 +41,17 @@ Parse = Callable[[bytes], Parsed | None]
 """Parses a line; returns ``None`` for a blank line without a record. Raises ``ValueError`` for a wrong format."""
 
 
-def read_chunk(chunk: Chunk, parse: Callable[[bytes], T | None]) -> list[T]:
-    """Return the results of ``parse`` for all lines but blank ones. Raises ``Failure`` that names a wrong line."""
-    records = []
+def read_chunk(chunk: Chunk, parse: Callable[[bytes], T | None]) -> dict[int, T]:
+    """Return the results of ``parse`` by line number, without blank lines. Raises ``Failure`` for a wrong line."""
+    records = {}
     for number, line in enumerate(chunk.lines, chunk.number + 1):
         try:
             record = parse(line)
         except ValueError as error:
             fix = PLAIN_JSON if isinstance(error, NotARecord) else FIX_LINE
-            raise Failure(f"{chunk.source}{chunk.unit} {number}: {error}", fix) from None
+            raise Failure(f"{chunk.place} {number}: {error}", fix) from None
         if record is not None:
-            records.append(record)
+            records[number] = record
     return records
 
 

@@ -52,11 +52,13 @@ def records(
     schemas = Schemas("t", {part: TextSerializer(registry, text) for part, text in given_schemas.items() if text})
     file = CsvFile("a.csv", CsvOptions(**options), ProduceOptions(topic="t", empty_is_null=empty_is_null), schemas)
     data = data.encode() if isinstance(data, str) else data
-    found = [record for at in range(0, len(data), piece_size) for record in file.feed(data[at : at + piece_size])]
+    found = [
+        record for at in range(0, len(data), piece_size) for record in file.feed(data[at : at + piece_size]).values()
+    ]
     read = SchemaDeserializer(registry)
     return [
         (read(key) if key and key_schema else key, value and (read if schema else json.loads)(value))
-        for key, value, *_ in [*found, *file.feed(b"", final=True)]
+        for key, value, *_ in [*found, *file.feed(b"", final=True).values()]
     ]
 
 
@@ -106,7 +108,7 @@ def test_what_a_csv_writer_wrote_comes_back(rows: list[list[str]], delimiter: st
 
 def test_rows_of_an_open_pipe_are_not_held_back() -> None:
     file = CsvFile("stdin", CsvOptions(), ProduceOptions(topic="t"), Schemas("t", {}))
-    assert [record[1] for record in file.feed(b"a,b\n1,2\n")] == [b'{"a":"1","b":"2"}']
+    assert [record[1] for record in file.feed(b"a,b\n1,2\n").values()] == [b'{"a":"1","b":"2"}']
 
 
 def test_what_is_assumed_is_reported(capfd: pytest.CaptureFixture[str]) -> None:

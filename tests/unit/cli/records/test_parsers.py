@@ -51,13 +51,13 @@ def test_keys_end_at_the_first_separator_and_blank_lines_hold_no_record() -> Non
 
 @pytest.mark.parametrize("form", ["%k:%v", "json", "JSON"])
 def test_blank_lines_are_left_out_where_a_line_has_several_fields(form: str) -> None:
-    assert read_chunk(Chunk([b"", b"  "], 3, "", 0), make(form)) == []
-    assert read_chunk(Chunk([b"", b" "], 3, "", 0), make("lines", separator=b":")) == []
+    assert read_chunk(Chunk([b"", b"  "], 3, "", 0), make(form)) == {}
+    assert read_chunk(Chunk([b"", b" "], 3, "", 0), make("lines", separator=b":")) == {}
 
 
 def test_a_blank_line_is_an_empty_record_where_a_line_is_a_value() -> None:
     for form in ("lines", "%v"):
-        assert [record[1] for record in read_chunk(Chunk([b"", b"x"], 3, "", 0), make(form))] == [b"", b"x"]
+        assert [record[1] for record in read_chunk(Chunk([b"", b"x"], 3, "", 0), make(form)).values()] == [b"", b"x"]
 
 
 def test_a_wrong_line_is_named_with_its_file_and_number() -> None:

@@ -84,7 +84,8 @@ CASES = {
 def by_produce(data: bytes, delimiter: str, _directory: Path) -> Rows:
     options = CsvOptions(delimiter=delimiter, columns=("a", "b"))
     file = CsvFile("a.csv", options, ProduceOptions(topic="t"), Schemas("t", {}))
-    return [list(json.loads(value).values()) for _, value, *_ in file.feed(data) + file.feed(b"", final=True)]
+    records = file.feed(data) | file.feed(b"", final=True)
+    return [list(json.loads(value).values()) for _, value, *_ in records.values()]
 
 
 def by_spooldir(data: bytes, delimiter: str, directory: Path) -> Rows:

@@ -95,7 +95,7 @@ def csv_cell(case: Case) -> Decimal:
     schemas = Schemas("t", {"value": TextSerializer(registry, ("AVRO", case.avro()))})
     file = CsvFile("a.csv", CsvOptions(), ProduceOptions(topic="t"), schemas)
     try:
-        ((_, data, *_),) = file.feed(f"price\n{case.number}\n".encode(), final=True)
+        ((_, data, *_),) = file.feed(f"price\n{case.number}\n".encode(), final=True).values()
     except Failure as failure:
         raise ValueError(failure.message) from None
     return Decimal(SchemaDeserializer(registry)(data or b"")["price"])

@@ -31,14 +31,14 @@ Columns = Mapping[str, tuple[int, Convert]]
 
 async def csv_records(
     source: Input, csv: CsvOptions, options: ProduceOptions, schemas: Schemas
-) -> AsyncIterator[tuple[list[Parsed], int]]:
-    """Yield the records of each piece of the input, and its size in bytes. Raises ``Failure``."""
+) -> AsyncIterator[tuple[str, dict[int, Parsed], int]]:
+    """Yield for each piece of the input its file's name, its records, and its size in bytes. Raises ``Failure``."""
     async for name, pieces in source.files():
         file = CsvFile(name, csv, options, schemas)
         async for piece in pieces:
-            yield file.feed(piece), len(piece)
+            yield name, file.feed(piece), len(piece)
         if not source.stopped:
-            yield file.feed(b"", final=True), 0
+            yield name, file.feed(b"", final=True), 0
 
 
 class CsvFile:
@@ -54,8 +54,8 @@ class CsvFile:
         self._rows = RowReader(name, csv, fields if csv.key_column is None else [*fields, csv.key_column], COMMAND_LINE)
         self._table: _Table | None = None
 
-    def feed(self, piece: bytes, *, final: bool = False) -> list[Parsed]:
-        """Return the records that ``piece`` completes. Raises ``Failure`` that names line and column."""
+    def feed(self, piece: bytes, *, final: bool = False) -> dict[int, Parsed]:
+        """Return the records that ``piece`` completes, by line. Raises ``Failure`` that names line and column."""
         rows = self._rows.feed(self._decoder.decode(piece, final=final), final=final)
         for row in rows:
             if row.fault is not None:
@@ -63,7 +63,7 @@ class CsvFile:
         if self._table is None and rows:
             self._table = self._begin(rows.pop(0) if self._csv.columns is None else Row(0, list(self._csv.columns)))
         table = self._table
-        return [self._record(table, row) for row in rows if not table.is_header(row.cells)] if table else []
+        return {row.line: self._record(table, row) for row in rows if not table.is_header(row.cells)} if table else {}
 
     def _begin(self, header: Row) -> "_Table":
         assert self._rows.layout is not None
