@@ -12,7 +12,7 @@ import msgspec
 
 from harness import names
 from harness.browser import ConsolePage, expect
-from ottla.client import ConsumerRecord, TopicPartition
+from ottla.client import ConfigResource, ConsumerRecord, TopicPartition
 from ottla.client.sync import Admin, Consumer, Producer
 from ottla.formats import AvroSerializer, SchemaDeserializer
 
@@ -243,3 +243,23 @@ def test_records_are_selected_by_start_partition_and_isolation(
     tab.page.get_by_role("link", name="Link to this record").click()
     expect(tab.page).to_have_url(f"{tab.url}/#/topics/{topic}?from=offset&at=0&partition=1")
     expect(values).to_have_text(["middle"])
+
+
+def test_a_record_links_to_the_history_of_its_key(tab: ConsolePage, admin: Admin, producer: Producer) -> None:
+    topic = names.unique("accounts")
+    admin.create_topic(topic, partitions=1)
+    for key, value in ((b"ann", b"opened"), (b"anna", b"other"), (b"ann", b"deposited")):
+        producer.send(topic, value, key=key)
+    tab.open(f"topics/{topic}")
+    search(tab, "anna", "history")
+    expect(tab.page.locator(VALUES)).to_have_text(["other"])
+    tab.shows("has no key index")
+
+    admin.alter_configs({ConfigResource("topic", topic): {"ottla.key.index": "true"}})
+    tab.open(f"topics/{topic}")
+    tab.row("deposited").click()
+    tab.page.get_by_role("link", name="History of this key").click()
+    tab.shows("from the key index")
+    expect(tab.page.locator("[name=in]")).to_have_value("history")
+    producer.send(topic, b"closed", key=b"ann")
+    expect(tab.page.locator(VALUES)).to_have_text(["closed", "deposited", "opened"])

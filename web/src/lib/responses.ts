@@ -142,6 +142,12 @@ export interface HealthRow {
   fix: string | null;
 }
 
+/** How the records of a key were found. `notes` has the reason for a scan, or the limits of the index's result. */
+export interface KeyAccess {
+  indexed: boolean;
+  notes: string[];
+}
+
 export interface LeadersElected {
   elected: number;
   warnings: string[];
@@ -275,6 +281,7 @@ export interface RecordPage {
   scanned: Long;
   remaining: Long;
   leaderless: number[];
+  key_access: KeyAccess | null;
 }
 
 /** A key or a value. `size` is that of the bytes, `cut` says whether the text is only the beginning. */

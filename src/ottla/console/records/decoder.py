@@ -67,6 +67,12 @@ class RecordDecoder:
             record = replace(record, value=value)
         return search.matches(record, self._display)
 
+    def has_key(self, text: str, record: Record) -> bool:
+        """Return True if the key of a record is displayed as ``text``."""
+        if record.key is None:
+            return False
+        return text in self._display.texts("key", record.key, record.headers, with_digits=True)
+
     def _render(self, part: Part | None, data: bytes | None, record: Record) -> Rendered | None:
         """Render a key, a value or, without ``part``, the value of a header."""
         if data is None:

@@ -18,12 +18,16 @@ from msgspec import Struct
 
 from ottla.client import Consumer, TopicPartition
 from ottla.console.records.decoder import RecordDecoder
+from ottla.formats.display.key_lookup import KeyLookup
 from ottla.formats.display.records import Record
 from ottla.services.http import HttpError
 
 Order = Literal["oldest", "newest"]
 Ranges = dict[int, range]
 """Offsets by partition number."""
+Source = Callable[[Ranges], AsyncGenerator[list[Record], None]]
+"""Yields the records of the ranges in non-empty batches. The ranges shrink accordingly, and the caller may delete
+partitions from them."""
 
 PAGE_SECONDS: Final = 0.5
 PAGE_BYTES: Final = 8 * 1024 * 1024
@@ -53,17 +57,15 @@ class _Candidate(Struct, frozen=True):
 
 
 class PageReader:
-    """Reads pages of one topic with a started consumer that has ``CONSUMER_OPTIONS``."""
+    """Reads pages of one topic."""
 
     def __init__(
         self,
-        consumer: Consumer[bytes, bytes],
-        topic: str,
+        source: Source,
         decoder: RecordDecoder,
         matches: Callable[[Record], bool] | None = None,
     ) -> None:
-        self._consumer = consumer
-        self._topic = topic
+        self._source = source
         self._decoder = decoder
         self._matches = matches
         self._held_bytes = 0
@@ -152,35 +154,52 @@ class PageReader:
         return found
 
     async def _read(self, unread: Ranges) -> AsyncGenerator[list[Record], None]:
-        """Yield the records of the ranges in non-empty batches. ``unread`` shrinks accordingly, and the caller may
-        delete partitions from it."""
-        consumer = self._consumer
-        active = {TopicPartition(self._topic, number): offsets.start for number, offsets in unread.items() if offsets}
-        await consumer.assign(active)
-        consumer.resume(*active)
-        progress_at = time.monotonic()
-        while active:
-            for batch in await consumer.poll(POLL_SECONDS):
-                offsets = unread.get(batch.partition, range(0))
-                if records := [record for record in batch if record.offset in offsets]:
-                    await self._decoder.prepare(records)
-                    unread[batch.partition] = range(records[-1].offset + 1, offsets.stop)
-                    yield records
-            for partition, before in list(active.items()):
-                # The position also passes transaction markers, and offsets that compaction or retention has removed.
-                if (position := consumer.position(partition)) > before:
-                    active[partition], progress_at = position, time.monotonic()
-                if offsets := unread.get(partition.partition, range(0)):
-                    unread[partition.partition] = range(min(active[partition], offsets.stop), offsets.stop)
-                if not unread.get(partition.partition):
-                    consumer.pause(partition)
-                    del active[partition]
-            if time.monotonic() - progress_at > STALL_SECONDS:
-                raise HttpError(504, f"no records arrived from {', '.join(map(str, active))} for {STALL_SECONDS:.0f} s")
-            await asyncio.sleep(0)
+        async with aclosing(self._source(unread)) as batches:
+            async for records in batches:
+                await self._decoder.prepare(records)
+                yield records
 
     def _candidate(self, record: Record) -> _Candidate:
         size = len(record.key or b"") + len(record.value or b"") + sum(len(data or b"") for _, data in record.headers)
         self._held_bytes += size
         held = record if self._held_bytes <= HELD_BYTES_MAX else None
         return _Candidate(record.partition, record.offset, record.timestamp, size, held)
+
+
+async def consumed(consumer: Consumer[bytes, bytes], topic: str, unread: Ranges) -> AsyncGenerator[list[Record], None]:
+    """Yield all records as a ``Source``, from a started consumer that has ``CONSUMER_OPTIONS``."""
+    active = {TopicPartition(topic, number): offsets.start for number, offsets in unread.items() if offsets}
+    await consumer.assign(active)
+    consumer.resume(*active)
+    progress_at = time.monotonic()
+    while active:
+        for batch in await consumer.poll(POLL_SECONDS):
+            offsets = unread.get(batch.partition, range(0))
+            if records := [record for record in batch if record.offset in offsets]:
+                unread[batch.partition] = range(records[-1].offset + 1, offsets.stop)
+                yield records
+        for partition, before in list(active.items()):
+            # The position also passes transaction markers, and offsets that compaction or retention has removed.
+            if (position := consumer.position(partition)) > before:
+                active[partition], progress_at = position, time.monotonic()
+            if offsets := unread.get(partition.partition, range(0)):
+                unread[partition.partition] = range(min(active[partition], offsets.stop), offsets.stop)
+            if not unread.get(partition.partition):
+                consumer.pause(partition)
+                del active[partition]
+        if time.monotonic() - progress_at > STALL_SECONDS:
+            raise HttpError(504, f"no records arrived from {', '.join(map(str, active))} for {STALL_SECONDS:.0f} s")
+        await asyncio.sleep(0)
+
+
+async def looked_up(lookup: KeyLookup, unread: Ranges) -> AsyncGenerator[list[Record], None]:
+    """Yield the records of one key as a ``Source``, from the key index."""
+    for partition, offsets in list(unread.items()):
+        async with aclosing(lookup.records(partition, offsets)) as batches:
+            async for records in batches:
+                unread[partition] = range(records[-1].offset + 1, offsets.stop)
+                yield records
+                if partition not in unread:
+                    break
+            else:
+                unread[partition] = range(offsets.stop, offsets.stop)

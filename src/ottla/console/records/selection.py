@@ -19,6 +19,7 @@ from ottla.operations import groups
 from ottla.operations.positions import parse_position, resolve
 from ottla.services.http import HttpError
 
+Isolation = Literal["read_uncommitted", "read_committed"]
 _CURSOR_ENTRY = re.compile(r"(\d{1,10}):(\d{1,19})", re.ASCII)
 
 
@@ -34,7 +35,9 @@ class Selection(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     partition: Annotated[int, Meta(ge=0)] | None = None
     contains: str = ""
     scope: Scope = field(default="all", name="in")
-    isolation: Literal["read_uncommitted", "read_committed"] = "read_uncommitted"
+    key: str | None = None
+    """Only the records whose key is displayed as exactly this text."""
+    isolation: Isolation | None = None
     encoding: Encoding = "text"
     key_as: Decoding = "auto"
     value_as: Decoding = "auto"
@@ -43,8 +46,16 @@ class Selection(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     key_message: str = ""
     value_message: str = ""
 
+    @property
+    def isolation_level(self) -> Isolation:
+        return self.isolation or ("read_uncommitted" if self.key is None else "read_committed")
+
+    @property
+    def is_search(self) -> bool:
+        return bool(self.contains) or self.key is not None
+
     def __post_init__(self) -> None:
-        if self.encoding == "base64" and (self.key_as, self.value_as) != ("auto", "auto") and not self.contains:
+        if self.encoding == "base64" and (self.key_as, self.value_as) != ("auto", "auto") and not self.is_search:
             raise ValueError("key_as and value_as cannot be combined with encoding=base64, except for a search")
         if bool(self.proto) != ("protobuf" in (self.key_as, self.value_as)):
             raise ValueError("key_as=protobuf or value_as=protobuf and proto need each other")
@@ -68,7 +79,7 @@ async def select(admin: Admin, topic: str, selection: Selection) -> Selected:
     if selection.partition is not None and selection.partition not in metadata.partitions:
         raise HttpError(400, f"topic {topic} has no partition {selection.partition}")
     numbers = sorted(metadata.partitions) if selection.partition is None else [selection.partition]
-    known = await known_offsets(admin, [metadata], read_committed=selection.isolation == "read_committed")
+    known = await known_offsets(admin, [metadata], read_committed=selection.isolation_level == "read_committed")
     bounds = {partition: offsets for partition, offsets in known.items() if partition.partition in numbers}
     begin, until = await _beginning(admin, topic, selection, bounds), parse_cursor(selection.until)
     if selection.order == "oldest":

@@ -6,6 +6,7 @@ Besides the matches, the query selects every ``CHECKPOINT_OFFSETS``-th record. T
 import asyncio
 import re
 from collections.abc import AsyncGenerator, AsyncIterator
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -13,7 +14,7 @@ from msgspec import Struct
 
 from ottla.console.backends import Backends
 from ottla.console.records.decoder import DecodedRecord, RecordDecoder
-from ottla.console.records.pages import CONSUMER_OPTIONS, PageReader
+from ottla.console.records.pages import CONSUMER_OPTIONS, PageReader, consumed
 from ottla.console.records.selection import Selection, select
 from ottla.services.http import HttpError
 
@@ -43,7 +44,8 @@ async def search(
         backends.sql.stream("/query-stream?keepalive=true", {"sql": _query(topic, condition)}, DELIMITED) as lines,
         backends.consumer(**CONSUMER_OPTIONS) as consumer,
     ):
-        reader, clock = PageReader(consumer, topic, decoder), asyncio.get_running_loop().time
+        reader = PageReader(partial(consumed, consumer, topic), decoder)
+        clock = asyncio.get_running_loop().time
 
         async def report() -> SearchProgress:
             records = [decoder.decode(record) async for record in reader.records_at(hits)]

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing
 from functools import partial
 from typing import Annotated, Any, Final, Literal
 
@@ -16,14 +16,14 @@ from ottla.console.records import export, sql_search
 from ottla.console.records.decoder import RecordDecoder
 from ottla.console.records.drafts import RecordDraft, draft_of
 from ottla.console.records.encoder import ProduceRequest, encode_records
-from ottla.console.records.pages import CONSUMER_OPTIONS, Page, PageReader
+from ottla.console.records.pages import CONSUMER_OPTIONS, Page, PageReader, consumed
 from ottla.console.records.proto_uploads import parse_upload
+from ottla.console.records.reading import open_reader
 from ottla.console.records.selection import Selection, format_cursor, next_cursor, parse_cursor, select
 from ottla.console.routes.endpoint import Endpoint, Input, StreamEndpoint, body, decode, parameters
 from ottla.console.routes.responses import RecordPage
 from ottla.console.routes.topics import existing_topic
 from ottla.formats.display.decodings import Decoder, Decoding, decoder_for
-from ottla.formats.display.search import TextSearch
 from ottla.formats.framing import Part
 from ottla.services.http import HttpError, json_response
 
@@ -82,8 +82,9 @@ async def consume(request: Request, backends: Backends) -> RecordPage:
         wanted = structs.replace(wanted, cursor=next_cursor(wanted, selected.ranges), position="", group="")
         selected = await select(backends.admin, topic, wanted)
     page = Page([], selected.ranges)
+    key_access = None
     if any(selected.ranges.values()):
-        async with _reader(backends, topic, wanted, decoder) as reader:
+        async with open_reader(backends, topic, wanted, selected, decoder) as (reader, key_access):
             page = await reader.page(selected.ranges, wanted.order, wanted.limit)
     remaining = sum(map(len, page.remaining.values()))
     return RecordPage(
@@ -93,6 +94,7 @@ async def consume(request: Request, backends: Backends) -> RecordPage:
         scanned=sum(map(len, selected.ranges.values())) - remaining,
         remaining=remaining,
         leaderless=selected.leaderless,
+        key_access=key_access,
     )
 
 
@@ -109,7 +111,7 @@ async def download(request: Request, backends: Backends) -> Any:
     async def chunks() -> AsyncIterator[bytes]:
         ranges, left = selected.ranges, wanted.limit
         yield export.CSV_HEADER if is_csv else b""
-        async with _reader(backends, topic, wanted, decoder) as reader:
+        async with open_reader(backends, topic, wanted, selected, decoder) as (reader, _):
             while left and any(ranges.values()):
                 page = await reader.page(ranges, wanted.order, min(left, 10 * PAGE_RECORDS_MAX))
                 ranges, left = page.remaining, left - len(page.records)
@@ -154,7 +156,7 @@ async def draft(request: Request, backends: Backends) -> RecordDraft:
     records = []
     if wanted.offset in selected.ranges[wanted.partition]:
         async with backends.consumer(**CONSUMER_OPTIONS, isolation_level="read_uncommitted") as consumer:
-            reader = PageReader(consumer, topic, RecordDecoder(topic, None, "base64"))
+            reader = PageReader(partial(consumed, consumer, topic), RecordDecoder(topic, None, "base64"))
             records = [record async for record in reader.records_at([(wanted.partition, wanted.offset)])]
     if not records:
         raise HttpError(404, f"{topic}-{wanted.partition} has no record at offset {wanted.offset}")
@@ -214,15 +216,6 @@ def _decoder(backends: Backends, topic: str, wanted: Selection) -> RecordDecoder
         if decoder is not None:
             decoders[part] = decoder
     return RecordDecoder(topic, backends.registered_values, wanted.encoding, decoders)
-
-
-@asynccontextmanager
-async def _reader(
-    backends: Backends, topic: str, wanted: Selection, decoder: RecordDecoder
-) -> AsyncIterator[PageReader]:
-    matches = partial(decoder.matches, TextSearch(wanted.contains, wanted.scope)) if wanted.contains else None
-    async with backends.consumer(**CONSUMER_OPTIONS, isolation_level=wanted.isolation) as consumer:
-        yield PageReader(consumer, topic, decoder, matches)
 
 
 ENDPOINTS: Final = (

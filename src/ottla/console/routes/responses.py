@@ -12,6 +12,7 @@ from ottla.console.monitor.groups import GroupSummary
 from ottla.console.monitor.history import Series
 from ottla.console.monitor.topics import PartitionSummary, TopicSummary
 from ottla.console.records.decoder import DecodedRecord
+from ottla.console.records.reading import KeyAccess
 from ottla.operations.rows import BrokerRow, ClusterInfo, ConfigEntry, GroupDescription, LogDirRow, SeekRow
 
 
@@ -81,6 +82,7 @@ class RecordPage(Struct, frozen=True, kw_only=True):
     scanned: int
     remaining: int
     leaderless: list[int]
+    key_access: KeyAccess | None
 
 
 class GroupDetail(Struct, frozen=True, kw_only=True):

@@ -4,14 +4,20 @@ import { Card, Notice } from "../../components/layout";
 import { AboutContext } from "../../lib/about";
 import { apiUrl, type Params, path, withParams } from "../../lib/api";
 import { count, counted, time, ZONE } from "../../lib/format";
-import type { PartitionSummary } from "../../lib/responses";
+import type { KeyAccess, PartitionSummary } from "../../lib/responses";
 import { type Route, setParams, useRoute } from "../../lib/router";
 import { decodingOf, DecodingSelect } from "./decoding";
 import { type Reading, useReading } from "./reading";
 import { RecordRow } from "./row";
 
 const ORIGINS = { "": "Newest first", start: "Oldest first", time: "From a time", offset: "From an offset" };
-const SCOPES = { all: "Text anywhere", key: "Text in key", value: "Text in value", headers: "Text in headers" };
+const SCOPES = {
+  all: "Text anywhere",
+  key: "Text in key",
+  value: "Text in value",
+  headers: "Text in headers",
+  history: "History of key",
+};
 
 /** Translates the state of the page to parameters of the API. In both, a time is in milliseconds. */
 function selectionOf(params: Route["params"]): Params {
@@ -20,7 +26,7 @@ function selectionOf(params: Route["params"]): Params {
     order: from ? "oldest" : "newest",
     from: at && (from === "time" ? `@${at}` : from === "offset" ? at : ""),
     partition,
-    ...(scope !== "sql" && { contains: q, in: scope }),
+    ...(scope === "history" ? { key: q } : scope !== "sql" && { contains: q, in: scope }),
     isolation: committed && "read_committed",
   };
 }
@@ -51,7 +57,7 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
           ]}
         />
         <Search />
-        {!where && <ParamCheckbox label="Committed only" param="committed" />}
+        {!where && !selection.key && <ParamCheckbox label="Committed only" param="committed" />}
         {canFollow && (
           <button class={isLive ? "live" : undefined} onClick={() => setParams({ paused: isLive })}>
             {isLive ? "Pause" : "Resume"}
@@ -61,7 +67,7 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
       <div class="toolbar status">
         <span class="grow">
           {counted(records.length, "record")} shown
-          {params.q && total > 0 && (
+          {params.q && total > 0 && !reading.key_access?.indexed && (
             <>
               {" "}
               · searched {count(scanned)} of {counted(total, "offset")}{" "}
@@ -94,6 +100,7 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
           </span>
         )}
       </div>
+      {reading.key_access && <div class="toolbar status">{accessText(reading.key_access)}</div>}
       <Notice>{reading.error}</Notice>
       <Notice tone="warning">
         {leaderless.length > 0 && `These partitions have no leader: ${leaderless.join(", ")}.`}
@@ -135,6 +142,10 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
       )}
     </Card>
   );
+}
+
+function accessText({ indexed, notes }: KeyAccess): string {
+  return [indexed ? "Committed records, from the key index" : "Committed records, from a scan", ...notes].join(" · ");
 }
 
 function emptyText({ isBusy, isStopped }: Reading, isSearch: boolean, isLive: boolean): string {

@@ -26,6 +26,7 @@ const START: Reading = {
   cursor: "",
   end: "",
   leaderless: [],
+  key_access: null,
   isBusy: true,
   isStopped: false,
   skipped: 0,

@@ -10,6 +10,8 @@ import { Produce } from "./produce";
 import { withProto } from "./proto";
 
 const SUMMARY_CHARACTERS = 240;
+/** A longer key may not fit into a URL. */
+const LINKED_KEY_CHARACTERS = 2000;
 const FORMS = {
   json: "JSON",
   text: "text",
@@ -86,6 +88,9 @@ function RecordActions({ topic, record, decoding }: RecordProps) {
       <a href={href(["topics", topic], { ...decoding, from: "offset", at: String(offset), partition })}>
         Link to this record
       </a>
+      {record.key?.text && record.key.text.length <= LINKED_KEY_CHARACTERS && (
+        <a href={href(["topics", topic], { ...decoding, in: "history", q: record.key.text })}>History of this key</a>
+      )}
       <a href={apiUrl(download)} download>
         Download
       </a>
