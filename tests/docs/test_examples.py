@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
@@ -16,4 +17,8 @@ def test_the_readme_runs_every_example(cluster: Cluster, tmp_path: Path) -> None
     for program in EXAMPLES.glob("*.py"):
         assert f"python {program.name} " in readme.read_text(encoding="utf-8")
         shutil.copy(program, tmp_path)
+    if cluster.kind == "apache":  # It has no conditional append.
+        text = re.sub(r"## Event sourcing.*?(?=\n## )", "", readme.read_text(encoding="utf-8"), flags=re.DOTALL)
+        readme = tmp_path / readme.name
+        readme.write_text(text, encoding="utf-8")
     execute(readme, tmp_path, {"bootstrap": cluster.bootstrap})
