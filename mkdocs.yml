@@ -17,9 +17,11 @@ nav:
   - index.md
   - tutorial.md
   - client.md
+  - event-sourcing.md
   - work-queues.md
   - streams-groups.md
   - schemas.md
+  - schema-validation.md
   - csv.md
   - Analytics:
       - analytics.md
@@ -114,6 +116,7 @@ nav:
       - connector-settings.md
       - differences.md
       - durability.md
+      - event-sourcing/reference.md
       - tiered-storage.md
       - backup.md
       - performance.md

@@ -19,6 +19,7 @@ import pytest
 from harness import clusters
 from harness.secured import AUTHORIZER
 from harness.services import serving
+from harness.started import started
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "```bash" in path.read_text(encoding="utf-8"))
@@ -46,6 +47,8 @@ ANALYTICS_TUTORIAL = DOCS / "analytics" / "tutorial.md"
 """The page that needs a gateway and psql: `test_analytics_tutorial`."""
 ORDINARY_PAGES = [page for page in PAGES if page.name not in OWN_TESTS and page != ANALYTICS_TUTORIAL]
 """The pages that need only `ottla start`."""
+EVENT_SOURCING = "event-sourcing.md"
+"""The ordinary page that needs Ottla's broker and its registry."""
 BLOCK = re.compile(r"^```(\w+)(?: title=\"([\w.]+)\")?\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
@@ -68,7 +71,7 @@ def test_pages_are_found() -> None:
     named |= {"migrating.md", "operations.md", "writing-connectors.md", "statements.md"}
     named |= {"aggregations.md", "joins.md", "queries.md", "transforms.md", "state.md", "windows.md"}
     named |= {"values.md", "extensions.md", "processors.md", "monitoring.md", "quotas.md", "tls.md", *OWN_TESTS}
-    named |= {"testcontainers.md", "work-queues.md"}
+    named |= {"testcontainers.md", "work-queues.md", EVENT_SOURCING}
     assert named == {page.name for page in PAGES}
 
 
@@ -91,11 +94,11 @@ def service(request: pytest.FixtureRequest, cluster_kind: str, tmp_path: Path) -
     node.stop()
 
 
-# `test_pages_in_sequence` runs the same pages. These two tests show that each also works by itself.
+# `test_pages_in_sequence` runs the same pages. These tests show that each also works by itself.
 @pytest.mark.soak
 @pytest.mark.parametrize(
     "page",
-    [page for page in ORDINARY_PAGES if page not in {DOCS / name for name in SERVICES}],
+    [page for page in ORDINARY_PAGES if page not in {DOCS / name for name in (*SERVICES, EVENT_SOURCING)}],
     ids=lambda page: page.stem,
 )
 def test_page(page: Path, fresh: clusters.Cluster, tmp_path: Path) -> None:
@@ -106,6 +109,12 @@ def test_page(page: Path, fresh: clusters.Cluster, tmp_path: Path) -> None:
 @pytest.mark.parametrize(("page", "service"), SERVICES.items(), indirect=["service"], ids=SERVICES)
 def test_page_of_a_service(page: str, service: dict[str, str], tmp_path: Path) -> None:
     execute(DOCS / page, tmp_path, service)
+
+
+@pytest.mark.soak
+def test_page_of_event_sourcing(tmp_path: Path) -> None:
+    with started(tmp_path, "--services", "registry", lines=2) as (_, addresses):
+        execute(DOCS / EVENT_SOURCING, tmp_path, addresses)
 
 
 def test_page_of_acls(cluster_kind: str, tmp_path: Path) -> None:
