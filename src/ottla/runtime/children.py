@@ -4,9 +4,6 @@ Settings can hold passwords, and other users can read a command line. So a child
 standard input.
 """
 
-import asyncio
-import socket
-import subprocess
 import sys
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, TypeVar
@@ -14,7 +11,9 @@ from typing import TYPE_CHECKING, TypeVar
 import msgspec
 
 if TYPE_CHECKING:
+    from asyncio import StreamReader, StreamWriter
     from asyncio.subprocess import Process
+    from subprocess import Popen
 
 T = TypeVar("T")
 
@@ -30,9 +29,9 @@ def module_command(module: str, *arguments: str) -> list[str]:
 class ConnectedChild(msgspec.Struct, frozen=True):
     """A process, and the streams to its standard input and output."""
 
-    process: "subprocess.Popen[bytes]"
-    reader: asyncio.StreamReader
-    writer: asyncio.StreamWriter
+    process: "Popen[bytes]"
+    reader: "StreamReader"
+    writer: "StreamWriter"
 
     def kill(self) -> int:
         """End the process unless it has ended, and return its status."""
@@ -43,6 +42,10 @@ class ConnectedChild(msgspec.Struct, frozen=True):
 
 async def start_connected(module: str, *arguments: str, line_bytes_max: int = 2**16) -> ConnectedChild:
     """Start a process that runs ``module``. Raises ``OSError``."""
+    import asyncio  # noqa: PLC0415 - the help of commands imports this module
+    import socket  # noqa: PLC0415
+    import subprocess  # noqa: PLC0415
+
     # Not pipes: uvloop closes their descriptors twice, and so can close a file that another thread has just opened.
     own_end, child_end = socket.socketpair()
     with child_end, ExitStack() as cleanup:
