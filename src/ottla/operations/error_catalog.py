@@ -99,7 +99,8 @@ MEANINGS: Final = {
     ),
     ErrorCode.NOT_ENOUGH_REPLICAS: Explanation(
         "there are fewer in-sync replicas than the topic's min.insync.replicas: nothing was written",
-        "start more brokers, or lower the topic's min.insync.replicas.",
+        "start more brokers, or lower the topic's min.insync.replicas. If the message names schema validation or the "
+        "key index instead, the broker's log has the cause.",
     ),
     ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND: Explanation(
         "the records were written, but the ISR then shrank below min.insync.replicas",

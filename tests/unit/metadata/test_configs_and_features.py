@@ -207,3 +207,5 @@ def test_the_key_index_is_switched_on_only_if_all_brokers_have_it(cluster: Any) 
     assert alter(cluster, TOPIC, ("retention.ms", ConfigOperation.SET, "-1")) is None
     assert alter(cluster, TOPIC, ("ottla.key.index", ConfigOperation.DELETE, None)) is None
     assert "brokers [2]" in alter(cluster, TOPIC, INDEX_ON).message
+    validated = alter(cluster, TOPIC, ("confluent.key.schema.validation", ConfigOperation.SET, "true"))
+    assert "validation=true is not supported by the brokers [2]" in validated.message

@@ -19,7 +19,7 @@ from ottla.config.definitions import (
 )
 from ottla.config.groups.checks import check_group_settings
 from ottla.config.key import ConfigError, ConfigType, parse_value
-from ottla.config.log import LogConfig, check_validated_topic, topic_default
+from ottla.config.log import KEY_VALIDATION, VALUE_VALIDATION, LogConfig, check_validated_topic, topic_default
 from ottla.config.remote_storage import check_tiered_topic
 from ottla.metadata.controller.state import ControllerState, MetadataDecision, Problem
 from ottla.metadata.features import KEY_INDEX
@@ -258,6 +258,8 @@ def _validate(state: ControllerState, resource: ConfigResource, after: Mapping[s
             before, _ = LogConfig.in_force(state.image.config(resource), broker)
             if config.key_index:
                 _check_key_index(state, resource.name, before, config)
+            if config.validates_schemas and not before.validates_schemas:
+                _require_checking_brokers(state, VALUE_VALIDATION if config.value_schema_validation else KEY_VALIDATION)
             check_validated_topic(resource.name, config, was_enabled=before.validates_schemas, broker=broker)
             check_tiered_topic(config, was_enabled=before.remote_storage_enable, broker=broker)
         case ResourceType.BROKER:
@@ -276,19 +278,26 @@ def _validate(state: ControllerState, resource: ConfigResource, after: Mapping[s
 
 def _check_key_index(state: ControllerState, topic: str, before: LogConfig, after: LogConfig) -> None:
     """Refuse ``ottla.key.index=true`` where a history would be incomplete or a condition unchecked."""
-    lacking = sorted(broker.broker_id for broker in state.image.brokers.values() if KEY_INDEX not in broker.features)
     if topic in INTERNAL_TOPICS or topic == REMOTE_LOG_METADATA:
         problem = f"is not allowed for the internal topic {topic}"
     elif after.remote_storage_enable:
         problem = "cannot be combined with remote.storage.enable=true: the index covers only local records"
-    elif lacking and not before.key_index:
-        problem = (
-            f"is not supported by the brokers {lacking}, which run Apache Kafka or an earlier release of Ottla. "
-            "Upgrade or unregister them first"
-        )
     else:
+        if not before.key_index:
+            _require_checking_brokers(state, "ottla.key.index")
         return
     raise KafkaError(ErrorCode.INVALID_CONFIG, f"ottla.key.index=true {problem}.")
+
+
+def _require_checking_brokers(state: ControllerState, key: str) -> None:
+    """Refuse a check of writes that some leader would skip. Brokers with the key index also validate schemas."""
+    lacking = sorted(broker.broker_id for broker in state.image.brokers.values() if KEY_INDEX not in broker.features)
+    if lacking:
+        raise KafkaError(
+            ErrorCode.INVALID_CONFIG,
+            f"{key}=true is not supported by the brokers {lacking}, which run Apache Kafka or an earlier release of "
+            "Ottla. Upgrade or unregister them first.",
+        )
 
 
 def _validate_broker(name: str) -> None:
