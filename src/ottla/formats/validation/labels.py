@@ -185,7 +185,7 @@ class LabelledColumn:
 
     def _errors(self, labels: list[bytes | None], reasons: Mapping[bytes, str]) -> Iterator[RecordError]:
         for index, label in enumerate(labels):
-            if label in reasons:
+            if label is not None and label in reasons:
                 yield RecordError(index, f"The {self.part} {reasons[label]}")
 
 
