@@ -236,7 +236,8 @@ def running(client: NativeClient, checkout: Path | None = None) -> Iterator[Brok
         try:
             yield Broker(node, first_line(node.process, seconds=30).partition("=")[2], client)
         finally:
-            node.stop()
+            if status := node.stop():
+                raise RuntimeError(f"the broker exited with {status}:\n{node.log_text()[-3000:]}")
 
 
 def values(registry: str) -> Iterator[bytes]:
