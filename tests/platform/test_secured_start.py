@@ -336,12 +336,12 @@ def test_the_console_acts_as_its_user(platform: Platform) -> None:
 def test_the_history_of_a_key_needs_read_permission(platform: Platform) -> None:
     async def create() -> None:
         async with Admin.from_config(platform.client("admin")) as admin:
-            await create_acls(admin, on_topics("bob", "bonuses", Operation.DESCRIBE))
-            await admin.create_topic("bonuses", config={"ottla.key.index": "true"})
+            await create_acls(admin, on_topics("bob", "pensions", Operation.DESCRIBE))
+            await admin.create_topic("pensions", config={"ottla.key.index": "true"})
 
     asyncio.run(create())
     url = platform.urls["console"]
-    path = "/api/v1/topics/bonuses/records"
+    path = "/api/v1/topics/pensions/records"
     platform.user("admin").ask(url, path, {"records": [{"key": "ann", "value": "987654"}]})
     assert "987654" in platform.user("admin").ask(url, f"{path}?key=ann").text
     assert platform.user("bob").ask(url, f"{path}?key=ann").status == 403
