@@ -176,7 +176,7 @@ async def produce(request: Request, backends: Backends) -> Any:
             raise HttpError(503, f"records[{index}]: partition {record.partition} has no leader; nothing was written")
     encoded = await backends.in_thread(partial(encode_records, wanted, topic.name, lambda: backends.registry))
     producer = await backends.producer()
-    receipts: list[Receipt | KafkaError] = []
+    receipts: list[Receipt | Exception] = []
     for record, data in zip(wanted.records, encoded, strict=True):
         options: dict[str, Any] = {
             "headers": data.headers,
@@ -185,14 +185,14 @@ async def produce(request: Request, backends: Backends) -> Any:
         }
         try:
             receipts.append(await producer.send_soon(topic.name, data.value, key=data.key, **options))
-        except KafkaError as error:
+        except (KafkaError, ValueError) as error:  # The producer refuses a malformed condition with ValueError.
             receipts.append(error)
     results = [await _result(receipt) for receipt in receipts]
     return json_response({"records": results}, status=207 if any("error" in result for result in results) else 200)
 
 
-async def _result(receipt: Receipt | KafkaError) -> dict[str, Any]:
-    if isinstance(receipt, KafkaError):
+async def _result(receipt: Receipt | Exception) -> dict[str, Any]:
+    if isinstance(receipt, Exception):
         return {"error": str(receipt)}
     try:
         written = await receipt

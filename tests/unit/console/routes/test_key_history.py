@@ -39,3 +39,10 @@ def test_secrets_in_a_history_are_masked(api: ConsoleApi, broker: KafkaBroker) -
     (record,) = api.get(path, key="connector-a")["records"]
     assert record["value"]["text"] == '{"properties":{"password":"[hidden]"}}'
     assert api.get(path, key="connector-a", contains="hunter")["records"] == []
+
+
+def test_a_conflict_or_a_malformed_condition_fails_only_its_record(api: ConsoleApi, broker: KafkaBroker) -> None:
+    cases = [("a", "-1"), ("a", "-1"), ("a", "x"), (None, "-1"), ("b", "-1")]
+    records = [{"key": key, "headers": {"ottla.expected.offset": expected}} for key, expected in cases]
+    status, body = api.ask("POST", f"topics/{broker.topic(config=INDEXED)}/records", {"records": records})
+    assert (status, [result.get("offset") for result in body["records"]]) == (207, [0, None, None, None, 1])
