@@ -5,6 +5,7 @@ from other invalid records. Clients parse that message, so its text is a release
 """
 
 import re
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec import Struct
@@ -56,3 +57,12 @@ def parse_expected_offset(value: bytes | None) -> int | None:
         return None
     offset = int(value)
     return offset if offset <= _OFFSET_MAX else None
+
+
+def rename_unchecked(headers: Iterable[tuple[str, bytes | None]]) -> tuple[tuple[str, bytes | None], ...]:
+    """Return stored headers, with ``ottla.expected.offset`` renamed (decision 0121).
+
+    A broker that checks this header removes it, so a stored one was never checked. Under its own name it would become a
+    condition on another topic in every program that forwards records with their headers.
+    """
+    return tuple((UNCHECKED_HEADER if name == EXPECTED_OFFSET_HEADER else name, value) for name, value in headers)

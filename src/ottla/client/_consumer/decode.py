@@ -33,7 +33,7 @@ from ottla.records.batch import (
 from ottla.records.errors import CorruptRecord
 from ottla.records.reader import Header, read_body, read_header_fields, records_of
 from ottla.records.scan import COMPILED, Fields, FieldsOfOne, gather, make_records, scan, scan_one, slices
-from ottla.wire.conditions import EXPECTED_OFFSET_HEADER, UNCHECKED_HEADER
+from ottla.wire.conditions import EXPECTED_OFFSET_HEADER, rename_unchecked
 from ottla.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
 DECOMPRESSED_BYTES_MAX: Final = 256 * 1024 * 1024
 """The largest size of a decompressed batch; a larger one is an error."""
 
-_CONDITION: Final = EXPECTED_OFFSET_HEADER.encode()
 _CONTROL_KEY: Final = Packer(">hh")
 _ABORT: Final = 0
 _HIDEABLE: Final = CONTROL_FLAG | TRANSACTIONAL_FLAG
@@ -313,13 +312,12 @@ class RecordBatch(Sequence[ConsumerRecord]):
         kind = 1 if header.attributes & LOG_APPEND_TIME_FLAG else 0
         body = self._body = bytes(self._body)
         if one is None:
-            read_headers = _header_reader(body) if self._fields[6] else read_header_fields
-            names = (self.topic, self.partition, kind, header.partition_leader_epoch, read_headers)
+            names = (self.topic, self.partition, kind, header.partition_leader_epoch, _read_headers)
             return make_records(self._make, names, body, self._fields)
         offset, timestamp, key_start, key_size, value_start, value_size, headers_start = one
         key = body[key_start : key_start + key_size] if key_size >= 0 else None
         value = body[value_start : value_start + value_size] if value_size >= 0 else None
-        headers = _header_reader(body)(body, (headers_start, len(body))) if headers_start >= 0 else ()
+        headers = _read_headers(body, (headers_start, len(body))) if headers_start >= 0 else ()
         partition, epoch = (self.topic, self.partition), header.partition_leader_epoch
         return [self._make(*partition, offset, timestamp, key, value, headers, kind, epoch)]
 
@@ -518,33 +516,24 @@ def _is_abort(data: memoryview, position: int, header: BatchHeader) -> bool:
     )
 
 
-def without_condition(headers: Iterable[Header]) -> tuple[Header, ...]:
-    """Return stored headers, with ``ottla.expected.offset`` renamed (decision 0121).
-
-    A broker that checks this header removes it, so a stored one was never checked. Under its own name it would become a
-    condition on another topic in every program that forwards records with their headers.
-    """
-    return tuple((UNCHECKED_HEADER if name == EXPECTED_OFFSET_HEADER else name, value) for name, value in headers)
-
-
-def _header_reader(body: bytes) -> Callable[[bytes, tuple[int, int]], tuple[Header, ...]]:
-    """Return the function that reads the headers of a batch's records. One search spares a test of each header."""
-    if _CONDITION in body:
-        return lambda data, where: without_condition(read_header_fields(data, where))
-    return read_header_fields
+def _read_headers(body: bytes, where: tuple[int, int]) -> tuple[Header, ...]:
+    headers = read_header_fields(body, where)
+    for name, _ in headers:
+        if name == EXPECTED_OFFSET_HEADER:
+            return rename_unchecked(headers)
+    return headers
 
 
 def _header_column(body: bytes, where: Mapping[int, tuple[int, int]], count: int) -> list[tuple[Header, ...]]:
     """Return the headers of records. ``where`` has the start and the end of those that have any, by index."""
     column: list[tuple[Header, ...]] = [()] * count
-    read_headers = _header_reader(body)
     previous = b""
     headers: tuple[Header, ...] = ()
     for index, (start, end) in where.items():
         # Neighbouring records often have the same headers, which are parsed once.
         if (encoded := body[start:end]) != previous:
             previous = encoded
-            headers = read_headers(body, (start, end))
+            headers = _read_headers(body, (start, end))
         column[index] = headers
     return column
 

@@ -14,12 +14,13 @@ from msgspec.structs import replace
 
 from ottla.client._cluster.cluster import Cluster, TopicMetadata, topic_error
 from ottla.client._cluster.retry import Retries
-from ottla.client._consumer.decode import ConsumerRecord, without_condition
+from ottla.client._consumer.decode import ConsumerRecord
 from ottla.client._errors import ClientClosedError, IncompleteHistoryError, KafkaTimeoutError, error_of
 from ottla.client._producer.conditions import no_index_error, recreated_error, unsupported_error
 from ottla.model import TopicPartition
 from ottla.records.reader import Header
 from ottla.wire.apis import ApiKey
+from ottla.wire.conditions import rename_unchecked
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.fetch_by_key_request import FetchByKeyRequest, KeyPartition
 from ottla.wire.messages.fetch_by_key_response import FetchByKeyResponse, KeyPartitionData, KeyRecord
@@ -217,4 +218,4 @@ def _page_of(topic: str, key: bytes, data: KeyPartitionData) -> KeyPage:
 
 
 def _headers_of(record: KeyRecord) -> tuple[Header, ...]:
-    return without_condition((header.key.decode("utf-8", "surrogateescape"), header.value) for header in record.headers)
+    return rename_unchecked((header.key.decode("utf-8", "surrogateescape"), header.value) for header in record.headers)

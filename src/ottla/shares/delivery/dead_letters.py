@@ -12,7 +12,7 @@ from ottla.records.batch import BATCH_OVERHEAD
 from ottla.records.builder import BatchBuilder, record_size_max
 from ottla.records.reader import Header, Record
 from ottla.shares.delivery.ledger import Undeliverable
-from ottla.wire.conditions import EXPECTED_OFFSET_HEADER, UNCHECKED_HEADER
+from ottla.wire.conditions import rename_unchecked
 from ottla.wire.errors import ErrorCode, KafkaError
 
 TOPIC_ENABLE: Final = "errors.deadletterqueue.group.enable"
@@ -79,12 +79,7 @@ class DeadLetterBatch(Struct, kw_only=True):
         record = originals.get(offset)
         if record is None:
             return None, None, [*context.items(), (COPY_OMITTED, b"The record is deleted or cannot be decoded.")]
-        # A stored condition would conflict for ever in a dead-letter topic with a key index.
-        headers = [
-            (UNCHECKED_HEADER if name == EXPECTED_OFFSET_HEADER else name, value)
-            for name, value in record.headers
-            if name not in context
-        ]
+        headers = [(name, value) for name, value in rename_unchecked(record.headers) if name not in context]
         headers += context.items()
         if BATCH_OVERHEAD + record_size_max(record.key, record.value, headers) > self.bytes_max:
             return None, None, [*context.items(), (COPY_OMITTED, b"The record exceeds max.message.bytes.")]
