@@ -21,7 +21,8 @@ from ottla.broker.logs.directory_assignments import directory_assignments
 from ottla.broker.logs.log_dir_moves import append_region
 from ottla.broker.replicas.fetch import FetchTarget
 from ottla.broker.replicas.hosted_partitions import Partitions
-from ottla.broker.replicas.partition import Isolation, PartitionSettings
+from ottla.broker.replicas.isolation import Isolation
+from ottla.broker.replicas.partition import PartitionSettings
 from ottla.broker.server.dispatch import Dispatch, Route
 from ottla.config.broker import BrokerConfig
 from ottla.config.log import LogConfig

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from ottla.broker.replicas.partition import Isolation
+from ottla.broker.replicas.isolation import Isolation
 from ottla.model import TopicPartition
 from ottla.records.batch import iter_headers
 from ottla.transactions.commands import AddPartitions, EndTransaction, InitProducerId

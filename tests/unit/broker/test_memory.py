@@ -7,7 +7,7 @@ import weakref
 import pytest
 
 from ottla.broker.replicas.fetch import DelayedFetch, FetchLimits, FetchTarget, read_once
-from ottla.broker.replicas.partition import Isolation
+from ottla.broker.replicas.isolation import Isolation
 from ottla.broker.replicas.timeouts import Timeouts
 from ottla.model import Uuid
 from ottla.records.origin import Origin

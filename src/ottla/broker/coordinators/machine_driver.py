@@ -27,7 +27,7 @@ from typing import Generic, NamedTuple, Protocol, TypeVar
 from ottla.broker.coordinators.command_batch import ADAPTIVE_LINGER, CommandBatch
 from ottla.broker.coordinators.pending_responses import Answers, PendingResponses
 from ottla.broker.coordinators.record_times import move_record, move_times
-from ottla.broker.replicas.partition import Isolation
+from ottla.broker.replicas.isolation import Isolation
 from ottla.model import Decision, Reply, TopicPartition
 from ottla.net.deferred import Deferred
 from ottla.records.batch import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, BatchHeader, Codec, iter_headers

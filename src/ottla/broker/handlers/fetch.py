@@ -38,8 +38,8 @@ from ottla.broker.replicas.fetch import (
 )
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.idle_partitions import skip_if_idle
+from ottla.broker.replicas.isolation import Isolation
 from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
-from ottla.broker.replicas.partition import Isolation
 from ottla.broker.replicas.preferred_read_replica import ReadReplicas
 from ottla.broker.replicas.throttles import ReplicationThrottles
 from ottla.broker.replicas.timeouts import Timeouts

@@ -32,7 +32,8 @@ from msgspec import Struct, field
 
 from ottla.broker.logs.missing_bucket import RemoteReadRefusals
 from ottla.broker.replicas.hosted_partitions import FLUSH_SECONDS, Partitions, flushes_of
-from ottla.broker.replicas.partition import Isolation, Partition
+from ottla.broker.replicas.isolation import Isolation
+from ottla.broker.replicas.partition import Partition
 from ottla.broker.server.request_context import RequestContext
 from ottla.storage.segments.lookup import TimestampOffset
 from ottla.wire.errors import ErrorCode, KafkaError

@@ -9,7 +9,8 @@ from collections.abc import Callable, Sequence
 from msgspec import Struct, field
 
 from ottla.broker.replicas.hosted_partitions import Partitions
-from ottla.broker.replicas.partition import LAST_STABLE, Isolation, Partition
+from ottla.broker.replicas.isolation import LAST_STABLE, Isolation
+from ottla.broker.replicas.partition import Partition
 from ottla.broker.replicas.timeouts import Timeouts
 from ottla.model import Uuid
 from ottla.net.deferred import Deferred

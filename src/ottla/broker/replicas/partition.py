@@ -16,13 +16,13 @@ waiting fetches and producers, and starts the next flush for the records appende
 
 import asyncio
 from collections.abc import Callable
-from enum import Enum
 from functools import partial
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from ottla.broker.replicas.append_rules import AppendResult, AppendRules, Headers, duplicate_result
+from ottla.broker.replicas.isolation import HIGH_WATERMARK, LOG_END, Isolation
 from ottla.broker.replicas.partition_protocols import Flushes, FollowerFetch, Marker
 from ottla.broker.replicas.partition_state import state_of
 from ottla.broker.replicas.purgatory import DataWaiters, IdleWatchers, InvisibleAppends, OffsetWaiters, Resolve
@@ -50,18 +50,6 @@ log = get_logger(__name__)
 
 NO_EPOCH = -1
 CUT_OFF = "this broker is cut off from the controller and the in-sync followers"
-
-
-class Isolation(Enum):
-    """The end of the records that a fetch may read."""
-
-    LOG_END = "log_end"
-    HIGH_WATERMARK = "high_watermark"
-    LAST_STABLE = "last_stable"
-
-
-# In Python 3.11 reading a member from its enum costs as much as a call, and a fetch does it for each partition.
-LOG_END, HIGH_WATERMARK, LAST_STABLE = Isolation.LOG_END, Isolation.HIGH_WATERMARK, Isolation.LAST_STABLE
 
 
 class PartitionSettings(Struct, frozen=True, kw_only=True):

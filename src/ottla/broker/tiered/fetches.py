@@ -13,7 +13,8 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct
 
-from ottla.broker.replicas.partition import Isolation, Partition
+from ottla.broker.replicas.isolation import Isolation
+from ottla.broker.replicas.partition import Partition
 from ottla.broker.tiered.downloads import DamagedObjectError, Downloads
 from ottla.broker.tiered.parts import FAILURES, TieredParts, id_of, lineage_of, reason_of
 from ottla.broker.tiered.segment_reader import RemoteBatches, SegmentReader

@@ -12,7 +12,8 @@ from msgspec import Struct, field
 
 from ottla.broker.cluster.broker_channel import BrokerChannel
 from ottla.broker.replicas.hosted_partitions import Partitions
-from ottla.broker.replicas.partition import Isolation, Partition
+from ottla.broker.replicas.isolation import Isolation
+from ottla.broker.replicas.partition import Partition
 from ottla.metadata.image import TopicImage
 from ottla.model import TopicIdPartition, Uuid
 from ottla.model.internal_topics import REMOTE_LOG_METADATA

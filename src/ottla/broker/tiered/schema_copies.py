@@ -7,7 +7,8 @@ import asyncio
 from typing import Final
 
 from ottla.broker.replicas.hosted_partitions import Partitions
-from ottla.broker.replicas.partition import Isolation, Partition
+from ottla.broker.replicas.isolation import Isolation
+from ottla.broker.replicas.partition import Partition
 from ottla.broker.tiered.owner import BucketOwner
 from ottla.records.batch import iter_headers
 from ottla.records.documents import encode_document

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from ottla.broker.coordinators.command_batch import ADAPTIVE_LINGER
 from ottla.broker.coordinators.machine_driver import DriverState, MachineDriver, ProducerMarker
-from ottla.broker.replicas.partition import Isolation
+from ottla.broker.replicas.isolation import Isolation
 from ottla.model import Decision, Reply
 from ottla.records.batch import Codec, iter_headers
 from ottla.records.control import EndTransaction, end_transaction_batch

@@ -6,7 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from ottla.broker.replicas.fetch import DelayedFetch, FetchLimits, FetchTarget, read_once
-from ottla.broker.replicas.partition import Isolation, Partition
+from ottla.broker.replicas.isolation import Isolation
+from ottla.broker.replicas.partition import Partition
 from ottla.broker.replicas.timeouts import Timeouts
 from ottla.model import Uuid
 from ottla.records.origin import Origin

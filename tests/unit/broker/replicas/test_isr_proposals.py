@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from ottla.broker.cluster import controller_reports
 from ottla.broker.node import Node
+from ottla.broker.replicas.isolation import Isolation
 from ottla.broker.replicas.isr_proposals import isr_proposals
-from ottla.broker.replicas.partition import Isolation
 from ottla.config.broker import BrokerConfig
 from ottla.metadata.controller.isr import IsrOutcome, IsrProposal
 from ottla.metadata.controller.topics import CreateTopics, NewTopic

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from ottla.broker.coordinators.machine_driver import ProducerMarker
-from ottla.broker.replicas.partition import Isolation
+from ottla.broker.replicas.isolation import Isolation
 from ottla.records.control import EndTransaction
 from ottla.records.validate import Origin
 from ottla.replication.durability import FlushPolicy

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from ottla.broker.cluster.broker_channel import BrokerChannel
 from ottla.broker.replicas.hosted_partitions import FLUSH_SECONDS, Partitions, flushes_of
-from ottla.broker.replicas.partition import Isolation
+from ottla.broker.replicas.isolation import Isolation
 from ottla.model import TopicPartition
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError

@@ -9,7 +9,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from ottla.broker.replicas.partition import HIGH_WATERMARK, Partition
+from ottla.broker.replicas.isolation import HIGH_WATERMARK
+from ottla.broker.replicas.partition import Partition
 from ottla.broker.shares.delivery.log_reader import LogReader
 from ottla.broker.shares.delivery.parts import DeliveryParts
 from ottla.broker.shares.delivery.stored_ledger import StoredLedger

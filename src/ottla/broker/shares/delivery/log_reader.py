@@ -12,7 +12,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 from ottla.broker.logs.missing_bucket import RemoteReadRefusals
 from ottla.broker.replicas.fetch import ReadRemote
-from ottla.broker.replicas.partition import LAST_STABLE, Isolation, Partition
+from ottla.broker.replicas.isolation import LAST_STABLE, Isolation
+from ottla.broker.replicas.partition import Partition
 from ottla.records.batch import BatchHeader, iter_headers
 from ottla.shares.delivery.batches import AbortedTransactions, BatchCursor
 from ottla.storage.segments.file_region import FileRegion

@@ -8,7 +8,8 @@ import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
-from ottla.broker.replicas.partition import HIGH_WATERMARK, LAST_STABLE, Isolation, Partition
+from ottla.broker.replicas.isolation import HIGH_WATERMARK, LAST_STABLE, Isolation
+from ottla.broker.replicas.partition import Partition
 from ottla.broker.shares.delivery.archiver import Archiver
 from ottla.broker.shares.delivery.log_reader import LogReader, Records
 from ottla.broker.shares.delivery.parts import DeliveryParts

@@ -18,8 +18,8 @@ from ottla.broker.handlers.init_producer_id import InitProducerIdHandler
 from ottla.broker.handlers.list_transactions import ListTransactionsHandler
 from ottla.broker.handlers.produce import ProduceHandler
 from ottla.broker.handlers.write_txn_markers import WriteTxnMarkersHandler
+from ottla.broker.replicas.isolation import Isolation
 from ottla.broker.replicas.leader_hints import LeaderHints
-from ottla.broker.replicas.partition import Isolation
 from ottla.broker.server.dispatch import Dispatch, Route
 from ottla.broker.server.request_context import RequestContext
 from ottla.config.broker import BrokerConfig

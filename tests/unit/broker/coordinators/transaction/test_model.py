@@ -21,7 +21,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec import Struct, field
 
-from ottla.broker.replicas.partition import Isolation, Partition, PartitionSettings
+from ottla.broker.replicas.isolation import Isolation
+from ottla.broker.replicas.partition import Partition, PartitionSettings
 from ottla.config.log import LogConfig
 from ottla.metadata.image import PartitionImage
 from ottla.model import TopicPartition, Uuid
