@@ -9,6 +9,8 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.records.builder import pack_headers
+from ottla.records.columns import header_values
+from ottla.records.outline import record_ends
 from ottla.records.reader import Header, Record, read_header_fields
 from ottla.records.scan import Fields, slices
 from ottla.records.validate import RecordError, RecordsRejected
@@ -35,6 +37,8 @@ class Condition(Struct, frozen=True, kw_only=True):
 def read_conditions(body: bytes, fields: Fields) -> list[Condition]:
     """Return the conditions in a batch's decompressed records. Raises ``RecordsRejected`` and ``CorruptRecord``."""
     _, timestamps, key_starts, key_sizes, value_starts, value_sizes, header_spans = fields
+    # This parses all headers, which ``scan`` skips. A corrupt one would fail every later read of its key.
+    header_values(body, header_spans, _HEADER_NAME)
     if not header_spans or _HEADER_NAME not in body:
         return []
     values = slices(body, value_starts, value_sizes)
@@ -84,10 +88,11 @@ def _invalid(index: int, problem: str) -> RecordsRejected:
 def without_conditions(body: bytes, fields: Fields, conditions: list[Condition]) -> bytes:
     """Return the records without the headers of ``conditions``. All other fields stay as they are."""
     header_spans = fields[-1]
+    starts = [0, *record_ends(fields)]
     records = bytearray()
     copied = 0
     for condition in conditions:
-        start = _record_start(fields, condition.index)
+        start = starts[condition.index]
         _, content_start = read_varint(body, start)
         headers_start, end = header_spans[condition.index]
         content = body[content_start:headers_start] + pack_headers(condition.other_headers)
@@ -96,16 +101,3 @@ def without_conditions(body: bytes, fields: Fields, conditions: list[Condition])
         copied = end
     records += body[copied:]
     return bytes(records)
-
-
-def _record_start(fields: Fields, index: int) -> int:
-    """Return the position of a record, which is the end of the previous one."""
-    if index == 0:
-        return 0
-    _, _, _, _, value_starts, value_sizes, header_spans = fields
-    previous = index - 1
-    if previous in header_spans:
-        _, end = header_spans[previous]
-        return end
-    # Only the header count, a zero byte, follows the value.
-    return value_starts[previous] + max(value_sizes[previous], 0) + 1

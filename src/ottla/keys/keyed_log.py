@@ -1,4 +1,4 @@
-"""A partition's log as the rules see it through the key index, and the limit on the work of one request."""
+"""A partition's log as the rules see it through the key index, and the limit on the work of one search."""
 
 from collections.abc import Iterator
 from enum import Enum
@@ -52,7 +52,7 @@ class KeyedLog(Protocol):
 
 
 class ReadBudget:
-    """The reads that one request may do on the event loop. It always allows the first, so that retries progress."""
+    """The reads for one response or one batch of conditions. It always allows the first, so that retries progress."""
 
     def __init__(self) -> None:
         self._bytes = READ_BYTES_MAX

@@ -45,12 +45,15 @@ class _Search(Struct, kw_only=True):
                 break
         return True
 
-    def is_outdated(self, log: KeyedLog) -> bool:
+    def is_outdated(self, log: KeyedLog, budget: ReadBudget) -> bool:
         """Return True if the key has a new record, or if the found one was deleted or its transaction has ended."""
         found = self.found
         if found is not None and (found.offset < log.start_offset or log.outcome(found.batch) is not found.outcome):
             return True
-        return next(log.oldest_first(self.key, self.end_offset), None) is not None
+        newer = next(log.oldest_first(self.key, self.end_offset), None)
+        if newer is not None:
+            budget.charge(newer)
+        return newer is not None
 
 
 class LatestRecords:
@@ -69,7 +72,7 @@ class LatestRecords:
         searches: dict[bytes, _Search] = {}
         for key in keys:
             search = earlier.get(key)
-            if search is None or search.is_outdated(log):
+            if search is None or search.is_outdated(log, budget):
                 search = _Search(key=key, end_offset=log.end_offset, offset=log.end_offset)
             searches[key] = search
             if not search.advance(log, budget):

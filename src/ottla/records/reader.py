@@ -196,7 +196,7 @@ def read_header_fields(body: bytes, where: tuple[int, int]) -> tuple[Header, ...
 
 
 def _read_headers(body: bytes, position: int, end: int, count: int) -> tuple[tuple[Header, ...], int]:
-    if not 0 < count <= (end - position) // 2:
+    if not 0 <= count <= (end - position) // 2:
         raise CorruptRecord(f"record announces {count} headers in {end - position} bytes")
     headers: list[Header] = []
     for _ in range(count):

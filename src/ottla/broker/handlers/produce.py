@@ -38,7 +38,7 @@ from ottla.broker.coordinators.transaction.produce_verification import (
     Verdicts,
 )
 from ottla.broker.metrics.counters import BrokerCounters
-from ottla.broker.replicas.append_rules import OffsetConflict, require_key_index
+from ottla.broker.replicas.append_rules import IndexReads, OffsetConflict, require_key_index
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
 from ottla.broker.replicas.partition import Partition
@@ -99,6 +99,7 @@ class AppendRun(Struct, frozen=True, kw_only=True):
     context: RequestContext
     request: ProduceRequest
     verdicts: Verdicts
+    reads: IndexReads = field(default_factory=IndexReads)
     waiting: list[Unacknowledged] = field(default_factory=list)
     errors: list[ErrorCode] = field(default_factory=list)
     validating: list[Deferred[ProduceResponse]] = field(default_factory=list)
@@ -254,6 +255,7 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
                 now_ms=context.now_ms,
                 headers=((0, header),),
                 guard=guard,
+                reads=run.reads,
             )
         except OffsetConflict as conflict:
             self._report_conflict(run, partition, conflict_error(conflict, part), result)

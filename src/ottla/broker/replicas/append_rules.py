@@ -1,7 +1,7 @@
 """The rules that a log's configuration sets for appended batches, and the result of an append."""
 
 from collections.abc import Sequence
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from msgspec import Struct
 
@@ -16,6 +16,23 @@ from ottla.wire.errors import ErrorCode, KafkaError
 
 Headers: TypeAlias = Sequence[tuple[int, BatchHeader]]
 """The position and the header of each batch in a buffer."""
+REQUEST_READS_MAX: Final = 4000
+REQUEST_READ_BYTES_MAX: Final = 64 * 1024 * 1024
+
+
+class IndexReads(Struct):
+    """The lookups and records that one request has read through key indexes, and their bytes.
+
+    A Produce request is one step of the event loop, and may have any number of batches. After the limit, those with
+    conditions get a retriable error.
+    """
+
+    count: int = 0
+    size: int = 0
+
+    @property
+    def is_over_limit(self) -> bool:
+        return self.count > REQUEST_READS_MAX or self.size > REQUEST_READ_BYTES_MAX
 
 
 class AppendResult(Struct, frozen=True):

@@ -6,7 +6,7 @@ The rules are in ``keys``. This module is imported with the first such batch.
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from ottla.broker.replicas.append_rules import Headers, OffsetConflict
+from ottla.broker.replicas.append_rules import Headers, IndexReads, OffsetConflict
 from ottla.broker.replicas.indexed_log import IndexedLog
 from ottla.keys.conditional_batch import Condition, read_conditions, without_conditions
 from ottla.keys.conditions import find_conflicts, find_equal_record, find_first_attempt, find_misplaced
@@ -55,11 +55,13 @@ class ConditionalAppends:
         for _, header in headers:
             self._postponed.check(log.topic_partition, header, log.producers)
 
-    def admit(self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int) -> Admitted | Duplicate:
+    def admit(
+        self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int, reads: IndexReads
+    ) -> Admitted | Duplicate:
         """Check a batch for the end of ``log``. Raises ``KafkaError``, and ``OffsetConflict`` for a conflict."""
         [(_, header)] = validated.headers
         try:
-            return self._admit(log, validated, rules, now_ms)
+            return self._admit(log, validated, rules, now_ms, reads)
         except KafkaError as error:
             if error.code is TRY_AGAIN:
                 self._postponed.record(log.topic_partition, header)
@@ -67,7 +69,9 @@ class ConditionalAppends:
                 self._postponed.record_rejected(log.topic_partition, header)
             raise
 
-    def _admit(self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int) -> Admitted | Duplicate:
+    def _admit(
+        self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int, reads: IndexReads
+    ) -> Admitted | Duplicate:
         [(_, header)] = validated.headers
         try:
             body = validated.body or read_body(validated.batches, header, limit=rules.decompressed_bytes_max)
@@ -78,8 +82,10 @@ class ConditionalAppends:
             raise KafkaError(ErrorCode.INVALID_RECORD, error.message) from error
         if not conditions:
             return Admitted(validated.batches, validated.headers, body, is_conditional=False)
+        if reads.is_over_limit:
+            raise KafkaError(TRY_AGAIN, "The conditions of this request need more reads; a retry continues them")
         self._check_partition(log, conditions, now_ms)
-        duplicate = self._check_offsets(log, header, conditions)
+        duplicate = self._check_offsets(log, header, conditions, reads)
         if duplicate is not None:
             return duplicate
         return _rewritten(header, without_conditions(body, fields, conditions), rules)
@@ -95,8 +101,10 @@ class ConditionalAppends:
             logger.warning("a conditional append was rejected", partition=log.topic_partition, reason=reason)
         raise RecordsRejected(ErrorCode.INVALID_RECORD, reason, errors)
 
-    def _check_offsets(self, log: Log, header: BatchHeader, conditions: list[Condition]) -> Duplicate | None:
-        indexed = IndexedLog(log, TRY_AGAIN)
+    def _check_offsets(
+        self, log: Log, header: BatchHeader, conditions: list[Condition], reads: IndexReads
+    ) -> Duplicate | None:
+        indexed = IndexedLog(log, TRY_AGAIN, reads)
         keys = [condition.key for condition in conditions if condition.previous_index is None]
         latest = self._latest.find(indexed, keys)
         if latest is None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from ottla.broker.replicas.append_rules import IndexReads
 from ottla.keys.keyed_log import Hit, Outcome
 from ottla.records.batch import BatchHeader
 from ottla.storage.errors import KeyIndexNotReady
@@ -12,7 +13,7 @@ from ottla.wire.errors import ErrorCode, KafkaError
 class IndexedLog:
     """A ``KeyedLog`` for one synchronous block. ``not_ready`` is the error code while the index is being built."""
 
-    def __init__(self, log: Log, not_ready: ErrorCode) -> None:
+    def __init__(self, log: Log, not_ready: ErrorCode, reads: IndexReads | None = None) -> None:
         assert log.key_index is not None
         self.start_offset = log.log_start_offset
         self.end_offset = log.log_end_offset
@@ -20,19 +21,14 @@ class IndexedLog:
         self._index = log.key_index
         self._reader = log.key_index.reader()
         self._not_ready = not_ready
+        self._reads = reads or IndexReads()
         self._outcomes: dict[int, Outcome] = {}
 
     def oldest_first(self, key: bytes, start: int) -> Iterator[Hit]:
-        try:
-            yield from self._index.oldest_first(key, start)
-        except KeyIndexNotReady as error:
-            raise KafkaError(self._not_ready, str(error)) from error
+        return self._read(self._index.oldest_first(key, start))
 
     def newest_first(self, key: bytes, end: int) -> Iterator[Hit]:
-        try:
-            yield from self._index.newest_first(key, end, reader=self._reader)
-        except KeyIndexNotReady as error:
-            raise KafkaError(self._not_ready, str(error)) from error
+        return self._read(self._index.newest_first(key, end, reader=self._reader))
 
     def outcome(self, batch: BatchHeader) -> Outcome:
         if not batch.is_transactional:
@@ -40,6 +36,16 @@ class IndexedLog:
         if batch.base_offset not in self._outcomes:
             self._outcomes[batch.base_offset] = self._transaction_outcome(batch)
         return self._outcomes[batch.base_offset]
+
+    def _read(self, hits: Iterator[Hit]) -> Iterator[Hit]:
+        self._reads.count += 1
+        try:
+            for hit in hits:
+                self._reads.count += 1
+                self._reads.size += hit.bytes_read
+                yield hit
+        except KeyIndexNotReady as error:
+            raise KafkaError(self._not_ready, str(error)) from error
 
     def _transaction_outcome(self, batch: BatchHeader) -> Outcome:
         producer = self._log.producers.get(batch.producer_id)

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from ottla.broker.replicas.append_rules import AppendResult, AppendRules, Headers, duplicate_result
+from ottla.broker.replicas.append_rules import AppendResult, AppendRules, Headers, IndexReads, duplicate_result
 from ottla.broker.replicas.isolation import HIGH_WATERMARK, LOG_END, Isolation
 from ottla.broker.replicas.partition_protocols import Flushes, FollowerFetch, Marker
 from ottla.broker.replicas.partition_state import state_of
@@ -267,11 +267,12 @@ class Partition:
         now_ms: int,
         headers: Headers | None = None,
         guard: Guard | None = None,
+        reads: IndexReads | None = None,
     ) -> AppendResult:
         """Append as leader.
 
         ``headers``: the batches of ``records``, if the caller has read them already. ``guard``: the result of
-        ``start_verification``, if these are the first records of a transaction.
+        ``start_verification``, if these are the first records of a transaction. ``reads``: those of the request.
 
         Raises ``KafkaError``; then nothing was appended.
         """
@@ -297,7 +298,7 @@ class Partition:
                     return duplicate_result(duplicate, log)
         is_conditional = False
         if log.key_index is not None and origin is Origin.CLIENT:
-            admitted = self._conditional_appends().admit(log, validated, rules, now_ms)
+            admitted = self._conditional_appends().admit(log, validated, rules, now_ms, reads or IndexReads())
             if isinstance(admitted, Duplicate):
                 return duplicate_result(admitted, log)
             batches, headers, body, is_conditional = admitted

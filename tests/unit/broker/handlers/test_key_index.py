@@ -7,6 +7,7 @@ import asyncio
 import inspect
 from collections import Counter
 from dataclasses import dataclass
+from itertools import product
 from random import Random
 from types import SimpleNamespace
 
@@ -16,8 +17,9 @@ from msgspec.structs import replace
 from ottla.broker.coordinators.machine_driver import ProducerMarker
 from ottla.broker.handlers.fetch_by_key import FetchByKeyHandler
 from ottla.broker.handlers.produce import ProduceHandler
+from ottla.broker.replicas import append_rules
+from ottla.broker.replicas.isolation import Isolation
 from ottla.broker.replicas.leader_hints import LeaderHints
-from ottla.broker.replicas.partition import Isolation
 from ottla.config.log import LogConfig
 from ottla.keys import keyed_log
 from ottla.model.murmur2 import murmur2
@@ -94,10 +96,14 @@ class Topic:
 
     async def produce(self, raw, *, acks=-1, partition=0, tags=()):
         data = PartitionProduceData(index=partition, records=memoryview(bytearray(raw)), unknown_tagged_fields=tags)
-        topic = TopicProduceData(name="accounts", partition_data=[data])
+        results = await self.request([data], acks=acks)
+        return results[0] if acks else None
+
+    async def request(self, parts, *, acks=-1):
+        topic = TopicProduceData(name="accounts", partition_data=parts)
         request = ProduceRequest(acks=acks, timeout_ms=30_000, topic_data=[topic])
         response = await resolved(self.producing.handle(CONTEXT, request))
-        return response.responses[0].partition_responses[0] if acks else None
+        return response.responses[0].partition_responses if acks else None
 
     def append(self, *records, transaction=-1, **options):
         """Append without waiting for the follower, in the transaction of that producer id if there is one."""
@@ -150,6 +156,13 @@ def make_topic(make_bench, one_led):
 def conflicts_of(result):
     assert result.error_code == ErrorCode.INVALID_RECORD
     return {error.batch_index: parse_conflict(error.batch_index_error_message) for error in result.record_errors}
+
+
+def count_decompressions(monkeypatch):
+    calls = []
+    decompress = reader.decompress
+    monkeypatch.setattr(reader, "decompress", lambda *arguments: calls.append(1) or decompress(*arguments))
+    return calls
 
 
 @dataclass
@@ -284,9 +297,7 @@ async def test_a_batch_is_stored_as_if_it_had_no_conditions(make_topic, codec, c
 @pytest.mark.parametrize("policy", ["delete", "compact"])
 async def test_a_batch_without_conditions_is_decompressed_once_and_not_rewritten(make_topic, monkeypatch, policy):
     topic = make_topic(cleanup_policy=(policy,))
-    calls = []
-    decompress = reader.decompress
-    monkeypatch.setattr(reader, "decompress", lambda *arguments: calls.append(1) or decompress(*arguments))
+    calls = count_decompressions(monkeypatch)
     raw = batch(event(b"a", value=bytes(999)), codec=Codec.GZIP, level=1, leader_epoch=0)
     await topic.produce(raw)
     assert (len(calls), topic.stored()) == (1, raw)
@@ -492,3 +503,51 @@ async def test_no_batch_is_written_behind_a_first_one_that_conflicts(make_topic)
     behind = await topic.produce(batch(event(b"b"), producer=7, sequence=1))
     assert behind.error_code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
     assert (await topic.produce(batch(event(b"b"), producer=7))).base_offset == 0
+
+
+async def test_every_record_that_is_accepted_can_be_read_by_its_key(make_topic):
+    topic = make_topic()
+    header = read_header(batch(event(b"a")))
+    accepted = 0
+    for size in range(1, 5):
+        for headers in product(b"\x00\x01\x02\x04\x80", repeat=size):
+            content = b"\0\0\0\x02a\x02v" + bytes(headers)
+            result = await topic.produce(rewrite_batch(header, bytes([2 * len(content)]) + content, Codec.NONE))
+            assert result.error_code in (ErrorCode.NONE, ErrorCode.INVALID_RECORD)
+            accepted += result.error_code == ErrorCode.NONE
+    assert len(await topic.history(b"a")) == accepted > 5
+
+
+@pytest.mark.parametrize("work", ["bytes", "absent keys"])
+async def test_the_batches_of_a_request_share_a_limit_and_retries_finish_them(make_topic, monkeypatch, work):
+    monkeypatch.setattr(append_rules, "REQUEST_READ_BYTES_MAX", 15_000)
+    monkeypatch.setattr(append_rules, "REQUEST_READS_MAX", 15)
+    topic = make_topic()
+    if work == "bytes":
+        topic.append(*(event(b"%d" % number, value=bytes(2000)) for number in range(5)), codec=Codec.ZSTD)
+        batches = [batch(event(b"%d" % number, number)) for number in range(5)]
+    else:
+        batches = [batch(*(event(bytes([number, key]), -1) for key in range(10))) for number in range(5)]
+    batches.append(batch(event(b"unconditional")))
+    accepted = []
+    while batches:
+        parts = [PartitionProduceData(index=0, records=memoryview(bytearray(raw))) for raw in batches]
+        codes = [result.error_code for result in await topic.request(parts)]
+        accepted.append(codes.count(ErrorCode.NONE))
+        batches = [raw for raw, code in zip(batches, codes, strict=True) if code == ErrorCode.NOT_ENOUGH_REPLICAS]
+    assert accepted == [3, 2, 1]
+
+
+async def test_a_resumed_search_keeps_its_limit_when_all_its_keys_have_changed(make_topic, monkeypatch):
+    monkeypatch.setattr(keyed_log, "READ_BYTES_MAX", 30_000)
+    topic = make_topic()
+    keys = [b"%d" % number for number in range(100)]
+    topic.append(event(b"large", value=bytes(30_000)), event(b"last"))
+    raw = batch(*(event(key, -1) for key in keys), event(b"large", 0), event(b"last", 1))
+    assert (await topic.produce(raw)).error_code == ErrorCode.NOT_ENOUGH_REPLICAS
+    topic.append(*(event(key, value=bytes(100)) for key in keys), codec=Codec.ZSTD)
+    calls = count_decompressions(monkeypatch)
+    await topic.produce(raw)
+    assert len(calls) <= 4
+    results = [await topic.produce(raw) for _ in range(2)]
+    assert len(conflicts_of(results[-1])) == len(keys)
