@@ -104,6 +104,7 @@ def read_page(
     log = readable_log(partition)
     config = partition.log.config
     data.topic_id = partition.topic_id
+    data.partition_count = partition.partition_count()
     data.log_start_offset = log.start_offset
     data.high_watermark = partition.high_watermark
     data.compacts = config.compact

@@ -94,7 +94,7 @@ class Partition:
         self._settings = settings
         self._eligible = eligible
         self._local_brokers = local_brokers
-        self._partition_count = partition_count
+        self.partition_count = partition_count
         self._rules = AppendRules(settings.decompressed_bytes_max)
         self._conditions: ConditionalAppends | None = None
         self._known_high_watermark = min(high_watermark, log.log_end_offset)
@@ -368,7 +368,7 @@ class Partition:
         if self._conditions is None:
             from ottla.broker.replicas.conditional_appends import ConditionalAppends  # noqa: PLC0415 - start time
 
-            self._conditions = ConditionalAppends(self._partition_count)
+            self._conditions = ConditionalAppends(self.partition_count)
         return self._conditions
 
     # -- acknowledgement ---------------------------------------------------------------------------------------------

@@ -106,7 +106,7 @@ class EventStore(Generic[EventT]):
         )
         self._name = topic
         self._topic: TopicMetadata | None = None
-        """The topic as it was at the start. Versions are valid only for its id."""
+        """The topic as it was at the start. Versions are valid only for its id and number of partitions."""
         self._allow_incomplete = allow_incomplete
         self._seconds = delivery_timeout_ms / 1000
         self._warned = False
@@ -226,7 +226,7 @@ class EventStore(Generic[EventT]):
     async def _own_pages(self, key: bytes, from_offset: int) -> list[KeyPage]:
         """Return the pages of the key's partition, and make sure that no other partition has the key."""
         own = self._partition_of(key)
-        starts = dict.fromkeys(range(self._partition_count()), LOG_START) | {own: from_offset}
+        starts = dict.fromkeys(self._started().partitions, LOG_START) | {own: from_offset}
         pages = []
         async for page in self._read(key, starts):
             if page.partition == own:
@@ -263,13 +263,7 @@ class EventStore(Generic[EventT]):
         return KeyReader(batcher_of(self._producer).sender.cluster, query, seconds=self._seconds).pages()
 
     def _partition_of(self, key: bytes) -> int:
-        return partition_for_key(key, self._partition_count())
-
-    def _partition_count(self) -> int:
-        # Partitions can be added while the topic's index is switched off.
-        at_start = self._started()
-        current = batcher_of(self._producer).sender.cluster.known_topic(self._name)
-        return len((current or at_start).partitions)
+        return partition_for_key(key, len(self._started().partitions))
 
     def _started(self) -> TopicMetadata:
         if self._topic is None:

@@ -153,14 +153,25 @@ class KeyReader:
         if data.error_code:
             self._handle_error(data)
             return None
-        if data.topic_id != self._query.topic.topic_id:
-            raise recreated_error(self._topic)
+        self._check_topic(data)
         self._begun.add(number)
         if data.next_offset < 0:
             del self._positions[number]
         else:
             self._positions[number] = data.next_offset
         return _page_of(self._topic, self._query.key, data)
+
+    def _check_topic(self, data: KeyPartitionData) -> None:
+        """Raise unless the topic is that of the query. Partitions can be added while its index is switched off."""
+        known = self._query.topic
+        if data.topic_id != known.topic_id:
+            raise recreated_error(self._topic)
+        if data.partition_count > len(known.partitions):
+            raise IncompleteHistoryError(
+                ErrorCode.INVALID_PARTITIONS,
+                f"topic {self._topic!r} has grown from {len(known.partitions)} to {data.partition_count} partitions, "
+                "so keys may have moved: read it with a new client",
+            )
 
     def _handle_error(self, data: KeyPartitionData) -> None:
         """Raise the error of a partition, unless another request may succeed."""

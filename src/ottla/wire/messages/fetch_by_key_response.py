@@ -24,11 +24,11 @@ from ottla.wire.codec import (
     read_tags,
 )
 
-pack_16sqqttqqB = Packer(">16sqq??qqB").pack
+pack_16siqqttqqB = Packer(">16siqq??qqB").pack
 pack_iB = Packer(">iB").pack
 pack_ihB = Packer(">ihB").pack
 pack_qiqbB = Packer(">qiqbB").pack
-unpack_16sqqttqqB = Packer(">16sqq??qqB").unpack_from
+unpack_16siqqttqqB = Packer(">16siqq??qqB").unpack_from
 unpack_iB = Packer(">iB").unpack_from
 unpack_ihB = Packer(">ihB").unpack_from
 unpack_qiqbB = Packer(">qiqbB").unpack_from
@@ -55,6 +55,7 @@ class KeyPartitionData(Struct, kw_only=True, gc=False):
     error_code: int = 0
     error_message: str | None = None
     topic_id: Uuid = ZERO_UUID
+    partition_count: int = 0
     log_start_offset: int = -1
     high_watermark: int = -1
     compacts: bool = False
@@ -133,7 +134,7 @@ def _read_key_partition_data_list(
     version: int,
     n: int,
 ) -> tuple[list[KeyPartitionData], int]:
-    if n * 59 > end - pos:
+    if n * 63 > end - pos:
         raise count_refused("KeyPartitionData", n)
     items: list[KeyPartitionData] = []
     add = items.append
@@ -151,6 +152,7 @@ def _read_key_partition_data_list(
             error_message = None
         (
             topic_id,
+            partition_count,
             log_start_offset,
             high_watermark,
             compacts,
@@ -158,8 +160,8 @@ def _read_key_partition_data_list(
             next_offset,
             pending_offset,
             n,
-        ) = unpack_16sqqttqqB(buf, pos)
-        pos += 51
+        ) = unpack_16siqqttqqB(buf, pos)
+        pos += 55
         topic_id = new_uuid(Uuid, topic_id)
         if n > 127:
             n, pos = long_length(buf, pos - 1)
@@ -181,6 +183,7 @@ def _read_key_partition_data_list(
                 error_code=error_code,
                 error_message=error_message,
                 topic_id=topic_id,
+                partition_count=partition_count,
                 log_start_offset=log_start_offset,
                 high_watermark=high_watermark,
                 compacts=compacts,
@@ -209,8 +212,9 @@ def _write_key_partition_data_list(out: bytearray, items: list[KeyPartitionData]
         out += raw
         records = item.records
         n = len(records) + 1
-        out += pack_16sqqttqqB(
+        out += pack_16siqqttqqB(
             item.topic_id,
+            item.partition_count,
             item.log_start_offset,
             item.high_watermark,
             item.compacts,
