@@ -43,6 +43,28 @@ def forget_duplicates() -> None:
 
 
 @bug
+def ignore_conditions() -> None:
+    """Every conditional append is accepted."""
+    from ottla.broker.replicas import conditional_appends
+
+    conditional_appends.find_conflicts = lambda *_, **__: []
+
+
+@bug
+def skip_the_first_record_of_a_key() -> None:
+    """The history of a key with several records begins with the second."""
+    from ottla.storage.keys.index import KeyIndex
+
+    original = KeyIndex.oldest_first
+
+    def oldest_first(*arguments: Any) -> Any:
+        hits = list(original(*arguments))
+        return iter(hits[1:] or hits)
+
+    KeyIndex.oldest_first = oldest_first
+
+
+@bug
 def forget_share_state() -> None:
     """A new leader of a share partition starts at offset 0."""
     from ottla.broker.coordinators.share.persister import Persister
