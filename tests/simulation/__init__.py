@@ -17,5 +17,5 @@ The price is speed: a seed takes about a second of CPU time for a minute of simu
 ``world`` has the time and the processes, ``loop`` the event loop of a process, ``network`` its sockets, ``disk`` its
 files, ``seams`` the places where the product gets them. ``machines`` starts and breaks nodes, ``clients`` loads them,
 ``faults`` decides what breaks, ``run`` puts a run together, and ``bugs`` has bugs that a run must find.
-``share_group`` is an optional load with its own promises.
+``share_group`` and ``accounts`` are optional loads with their own promises.
 """

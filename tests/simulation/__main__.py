@@ -13,9 +13,11 @@ for place in (HERE.parent, HERE.parent.parent / "tools"):
 
 import pytest  # noqa: E402  # the path above comes first
 
-from simulation.bugs import BUGS, SHARE_BUGS  # noqa: E402
+from simulation.bugs import ACCOUNT_BUGS, BUGS, SHARE_BUGS  # noqa: E402
 from simulation.faults import FAULTS, TARGETED_FAULTS  # noqa: E402
 from simulation.run import Plan, run  # noqa: E402
+
+ALL_BUGS = BUGS | SHARE_BUGS | ACCOUNT_BUGS
 
 
 def main() -> int:
@@ -26,7 +28,7 @@ def main() -> int:
     failed = 0
     with pytest.MonkeyPatch.context() as patch:
         if options.bug:
-            (BUGS | SHARE_BUGS)[options.bug].plant(patch)
+            ALL_BUGS[options.bug].plant(patch)
         for seed in seeds:
             plan = Plan(
                 seed=seed,
@@ -35,6 +37,7 @@ def main() -> int:
                 seconds=options.seconds,
                 one_host=options.one_host,
                 share_group=options.share_group,
+                accounts=options.accounts,
                 faults=tuple(name for name in options.faults.split(",") if name != "none"),
             )
             outcome = run(plan, options.out, log=options.log)
@@ -59,9 +62,11 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seconds", type=float, default=defaults.seconds, help="simulated seconds of load and faults")
     parser.add_argument("--faults", default=",".join(FAULTS), help="comma-separated (default: all)")
     parser.add_argument("--one-host", action="store_true", help="all nodes share a host, and lose power together")
-    parser.add_argument("--share-group", action="store_true", help="a share group consumes the topic too")
+    load = parser.add_mutually_exclusive_group()
+    load.add_argument("--accounts", action="store_true", help="the load is a race of conditional appends")
+    load.add_argument("--share-group", action="store_true", help="a share group consumes the topic too")
     parser.add_argument(
-        "--bug", choices=sorted(BUGS | SHARE_BUGS), help="plant this bug in the nodes; the verdict has to see it"
+        "--bug", choices=sorted(ALL_BUGS), help="plant this bug in the nodes; the verdict has to see it"
     )
     parser.add_argument("--log", action="store_true", help="print faults and the logs of all nodes as they happen")
     parser.add_argument("--out", type=Path, help="write the history to this file")

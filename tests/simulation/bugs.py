@@ -25,6 +25,8 @@ class Bug(Struct, frozen=True, kw_only=True):
 BUGS: dict[str, Bug] = {}
 SHARE_BUGS: dict[str, Bug] = {}
 """Bugs that only a run with a share group finds. Their ``assertion`` is that of a client."""
+ACCOUNT_BUGS: dict[str, Bug] = {}
+"""Bugs that only a run with accounts finds. Their ``assertion`` is a rule of `harness.accounts`."""
 GONE = frozenset({"wrong-answer", "went-back", "inconsistent-offsets", "lost-write"})
 """Records that were acknowledged or read, and are not there or not the same afterwards."""
 
@@ -111,3 +113,87 @@ def skip_the_first_shared_record(patch: pytest.MonkeyPatch) -> None:
     from ottla.groups.share import state_changes
 
     patch.setattr(state_changes, "NO_START_OFFSET", 1)
+
+
+@bug("slow_disk", nodes=1, assertion="unmet-condition", table=ACCOUNT_BUGS)
+def check_conditions_against_flushed_records(patch: pytest.MonkeyPatch) -> None:
+    """A condition does not see the records that are not committed yet."""
+    from ottla.storage.keys.index import KeyIndex
+
+    newest_first = KeyIndex.newest_first
+
+    def newest_flushed_first(self: Any, key: bytes, _end: int, **named: Any) -> Any:
+        return newest_first(self, key, self._log.recovery_point, **named)
+
+    patch.setattr(KeyIndex, "newest_first", newest_flushed_first)
+
+
+@bug("slow_disk", nodes=1, assertion="written-conflict", table=ACCOUNT_BUGS)
+def check_the_conditions_of_duplicates(patch: pytest.MonkeyPatch) -> None:
+    """The retry of an accepted batch conflicts with that batch."""
+    BUGS["forget-duplicates"].plant(patch)
+
+
+@bug("power", nodes=1, assertion="wrong-load", table=ACCOUNT_BUGS)
+def leave_gaps_in_the_key_index(patch: pytest.MonkeyPatch) -> None:
+    """The entries that a crash has lost are not rebuilt."""
+    from ottla.storage.keys.index import KeyIndex
+
+    patch.setattr(KeyIndex, "_gaps", lambda _: [])
+
+
+@bug("isolate", assertion="wrong-load", table=ACCOUNT_BUGS)
+def load_uncommitted_records(patch: pytest.MonkeyPatch) -> None:
+    """A history has records above the high watermark, which may be truncated."""
+    from ottla.keys import history
+
+    patch.setattr(history, "is_pending", lambda *_: False)
+
+
+@bug("isolate", assertion="wrong-load", table=ACCOUNT_BUGS)
+def keep_truncated_keys(patch: pytest.MonkeyPatch) -> None:
+    """The index does not follow a truncation: it takes the reused offsets for indexed."""
+    from ottla.storage.keys.index import KeyIndex
+    from ottla.storage.log import Log
+
+    record_append = KeyIndex.record_append
+
+    def record_new_offsets(self: KeyIndex, *arguments: Any) -> None:
+        if not self._parts or self._parts[-1].end <= self._log.log_end_offset:
+            record_append(self, *arguments)
+
+    patch.setattr(Log, "_begin_truncation", lambda self, _offset: setattr(self, "truncations", self.truncations + 1))
+    patch.setattr(KeyIndex, "record_append", record_new_offsets)
+
+
+@bug("kill", "kill_all", "lossy", assertion="stale-load", table=ACCOUNT_BUGS)
+def load_from_a_leader_that_has_not_caught_up(patch: pytest.MonkeyPatch) -> None:
+    """A new leader answers with the high watermark that it had as a follower."""
+    from ottla.replication.leader import LeaderLedger
+
+    patch.setattr(LeaderLedger, "end_is_known", property(lambda _: True))
+
+
+@bug("slow_disk", nodes=1, assertion="unseen-winner", table=ACCOUNT_BUGS)
+def report_conflicts_at_once(patch: pytest.MonkeyPatch) -> None:
+    """A conflict is answered before the record that caused it is committed."""
+    from ottla.broker.handlers import produce
+
+    def report(_self: Any, _run: Any, _partition: Any, conflict: Any, result: Any) -> None:
+        produce.record_error(result, conflict)
+
+    patch.setattr(produce.ProduceHandler, "_report_conflict", report)
+
+
+@bug("slow_disk", nodes=1, assertion="stale-load", table=ACCOUNT_BUGS)
+def acknowledge_conditional_retries_at_once(patch: pytest.MonkeyPatch) -> None:
+    """With acks=1, the retry of a conditional batch is acknowledged before that batch is committed."""
+    from ottla.broker.replicas.partition import Partition
+
+    append = Partition.append
+
+    def append_without_waiting(*arguments: Any, **named: Any) -> Any:
+        result = append(*arguments, **named)
+        return replace(result, needs_acks_all=False) if result.duplicate else result
+
+    patch.setattr(Partition, "append", append_without_waiting)

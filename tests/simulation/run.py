@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import zlib
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,7 +16,9 @@ from msgspec import Struct
 from chaos.checker import Verdict, check
 from chaos.history import RUN, Header, History
 from chaos.report import summary
+from harness.accounts import violations
 from harness.raw import CREATE_TOPICS, ProtocolFailure, create_topic_body, parse_create_topic
+from simulation.accounts import ACCOUNTS_CONFIG, ACCOUNTS_TOPIC_CONFIG, Accounts
 from simulation.clients import Client, Follower, LastReader, Lost, Producer, Stage, Wire
 from simulation.faults import FAULTS, Nemesis
 from simulation.machines import CLIENT_PORT, Machine, host_of
@@ -29,6 +32,8 @@ CLIENT_HOST = "127.0.2.1"
 START_SECONDS = 60.0
 DRAIN_SECONDS = 90.0
 """The time in which a whole cluster must answer everything."""
+PREFERRED_LEADER_SECONDS = 10.0
+"""The time in which the first leaders return. Theirs are the logs that were most likely truncated."""
 
 
 class Plan(Struct, frozen=True, kw_only=True):
@@ -47,6 +52,8 @@ class Plan(Struct, frozen=True, kw_only=True):
     """The nodes share a host, as under `ottla start --brokers`: a power cut hits all of them."""
     share_group: bool = False
     """A share group consumes the topic too."""
+    accounts: bool = False
+    """The topic has a key index, and the load is a race of conditional appends."""
 
 
 class Outcome(Struct, frozen=True, kw_only=True):
@@ -56,8 +63,10 @@ class Outcome(Struct, frozen=True, kw_only=True):
     history: History
     verdict: Verdict
     failures: tuple[str, ...]
-    """Bugs that no client had to see: failed assertions, errors that nothing handled."""
+    """Bugs outside the history: failed assertions, errors that nothing handled, broken rules of accounts."""
     steps: int
+    appends: Counter[str]
+    """The number of conditional appends by outcome."""
 
     @property
     def kept(self) -> bool:
@@ -66,12 +75,15 @@ class Outcome(Struct, frozen=True, kw_only=True):
     @property
     def report(self) -> str:
         lines = [summary(self.history, self.verdict)]
+        if self.appends:
+            lines.append("  appends      " + ", ".join(f"{name} {count}" for name, count in self.appends.items()))
         lines += [f"  BUG  {failure}" for failure in self.failures]
         if not self.kept:
             plan = self.plan
             options = f"--seed {plan.seed} --nodes {plan.nodes} --min-isr {plan.min_isr} --seconds {plan.seconds:g}"
             options += " --one-host" if plan.one_host else ""
             options += " --share-group" if plan.share_group else ""
+            options += " --accounts" if plan.accounts else ""
             faults = ",".join(plan.faults) or "none"
             lines.append(f"  again        python -m tests.simulation {options} --faults {faults}")
         return "\n".join(lines)
@@ -101,9 +113,17 @@ def run(plan: Plan, path: Path | None = None, *, log: bool = False) -> Outcome:
         _watched_log(world, echo=log),
         SimulatedHistory(world, header, path) as history,
     ):
-        _Run(plan, world, network, history).carry_out()
+        simulated = _Run(plan, world, network, history)
+        simulated.carry_out()
+        appends = simulated.accounts.journal.all_appends() if simulated.accounts else []
+        del simulated  # Its processes must be freed while the memory is quiet.
     return Outcome(
-        plan=plan, history=history, verdict=check(history), failures=tuple(world.failures), steps=world.steps
+        plan=plan,
+        history=history,
+        verdict=check(history),
+        failures=tuple(world.failures),
+        steps=world.steps,
+        appends=Counter(append.outcome for append in appends),
     )
 
 
@@ -111,6 +131,8 @@ class _Run:
     def __init__(self, plan: Plan, world: World, network: Network, history: History) -> None:
         self.plan, self.world, self.network, self.history = plan, world, network, history
         config = {**SHARE_CONFIG, **plan.config} if plan.share_group else plan.config
+        if plan.accounts:
+            config = ACCOUNTS_CONFIG | config
         self.machines = [
             Machine(world, network, node_id, voters=plan.nodes, config=dict(config))
             for node_id in range(1, plan.nodes + 1)
@@ -125,6 +147,7 @@ class _Run:
         )
         self.clients = Process(world, "clients", CLIENT_HOST)
         self.share_group = ShareGroup(self.stage) if plan.share_group else None
+        self.accounts = Accounts(self.stage) if plan.accounts else None
 
     def carry_out(self) -> None:
         """Run all phases, as far as they succeed."""
@@ -180,12 +203,10 @@ class _Run:
         async def create() -> None:
             dice = Random(self.plan.seed)
             replicas = min(3, self.plan.nodes)
-            body = create_topic_body(
-                TOPIC,
-                self.plan.partitions,
-                {"min.insync.replicas": str(min(self.plan.min_isr, replicas))},
-                replicas=replicas,
-            )
+            config = {"min.insync.replicas": str(min(self.plan.min_isr, replicas))}
+            if self.plan.accounts:
+                config |= ACCOUNTS_TOPIC_CONFIG
+            body = create_topic_body(TOPIC, self.plan.partitions, config, replicas=replicas)
             while True:
                 try:
                     wire = await Wire.open(self.stage.sockets, dice.choice(self.stage.bootstrap))
@@ -200,6 +221,9 @@ class _Run:
         return self._wait(START_SECONDS, lambda: bool(done), "the topic was not created")
 
     def _load(self) -> list[Client]:
+        if self.accounts is not None:
+            self._start_clients(self.accounts.workers)
+            return self.accounts.workers
         if self.share_group is not None and self._complete(self.share_group.setup, "the share group is not configured"):
             self._start_clients(self.share_group.consumers)
         keys = self.history.header.keys
@@ -220,9 +244,17 @@ class _Run:
             return
         self.history.mark(RUN, "end")
         self.history.mark(RUN, "caught-up")
+        if self.accounts is not None:
+            self._audit(self.accounts)
+            return
         readers = [LastReader(self.stage, f"last-reader-{key}", key) for key in self.history.header.keys]
         self._start_clients(readers)
         self._wait(DRAIN_SECONDS, lambda: all(reader.ended for reader in readers), "the last read does not end")
+
+    def _audit(self, accounts: Accounts) -> None:
+        self.world.run(PREFERRED_LEADER_SECONDS, self._broken)
+        if all(self._complete(auditor, "the audit does not end") for auditor in accounts.auditors):
+            self.world.failures += violations(accounts.journal, accounts.scanned)
 
 
 class _LogWatch(logging.Handler):
