@@ -10,7 +10,7 @@ from ottla.records.reader import read_body
 from ottla.storage.disk import Disk
 from ottla.storage.keys.entries import entries_of
 from ottla.storage.keys.runs import RunHeader
-from ottla.storage.keys.source import Anchor, open_segment
+from ottla.storage.keys.source import Anchor, Source, end_offset_of, open_segment
 from ottla.storage.segments.segment import Segment
 
 ENTRY_MEMORY_BYTES: Final = 88
@@ -64,17 +64,19 @@ class Buffer:
         self._last_header = bytes(batch[:BATCH_OVERHEAD])
         return len(body)
 
-    def read_step(self, disk: Disk, limit: int) -> None:
+    def read_step(self, log: Source, limit: int) -> None:
         """Add some of the segment's next batches below offset ``limit``. Raises ``OSError`` and ``KafkaError``."""
-        window = self._read_window(disk)
+        window = self._read_window(log.disk)
+        segment_end = end_offset_of(log, self.segment)
         cost = 0
         for position, header in iter_headers(window, partial_tail=True):
-            if header.last_offset < self.end:
+            verify_crc(window, position, header)
+            # The checksum does not cover the base offset.
+            if not self.end <= header.last_offset < segment_end:
                 raise CorruptRecord(f"a batch ends at offset {header.last_offset}")
             if header.last_offset >= limit:
                 self.end = limit
                 return
-            verify_crc(window, position, header)
             cost += self.add(window[position:], header) + BATCH_COST_BYTES + header.record_count * RECORD_COST_BYTES
             if cost >= STEP_BYTES or self.end == limit:
                 break

@@ -3,14 +3,13 @@
 The index is a list of *parts*, each with the entries of one range of offsets: buffers in memory and runs on disk. An
 append adds to the last buffer, a full buffer becomes a run, and runs are merged.
 
-There is one way to recover. A part that may differ from the log is dropped, which leaves a *gap*, and ``step`` fills
-gaps from the log. Lookups raise ``KeyIndexNotReady`` while there is one. No failure of the index fails an append.
+There is one way to recover. A part that may differ from the log is dropped, which leaves a *gap*, and ``fill_step``
+fills gaps from the log. Lookups raise ``KeyIndexNotReady`` while there is one. No failure of the index fails an append.
 
 Invariants: parts are sorted, not empty and do not overlap; a part has an entry for every keyed record of the batches
 whose last offset is in its range. All methods belong to the event loop's thread.
 """
 
-import errno
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -42,7 +41,7 @@ class Scheduler(Protocol):
     """Runs the steps of all indexes, and limits their memory."""
 
     def wake(self, index: "KeyIndex") -> None:
-        """Call ``step`` soon, until it returns False."""
+        """Call ``fill_step`` and ``write_step`` soon, each until it returns False."""
 
     def retry_later(self, index: "KeyIndex") -> None:
         """Call ``retry`` after a backoff."""
@@ -68,6 +67,7 @@ class KeyIndex:
         """Why gaps are not filled until ``retry``."""
         self._write_failure: str | None = None
         """Why no runs are written until ``retry``."""
+        self._merge_lacks_space = False
 
     # Lookups ---------------------------------------------------------------------------------------------------------
 
@@ -229,18 +229,12 @@ class KeyIndex:
 
     # Background work -------------------------------------------------------------------------------------------------
 
-    def step(self) -> bool:
-        """Do a few milliseconds of pending work. Return False if there was none."""
-        if self._spill_step():
-            return True
-        filled = self._fill_step()
-        merged = self._merge_step()
-        return filled or merged
+    def write_step(self) -> bool:
+        """Write or merge runs for a few milliseconds. Return False if there was nothing to do."""
+        return self._write_failure is None and (self._spill_step() or self._merge_step())
 
     def _spill_step(self) -> bool:
         """Spill a buffer that cannot grow any more. It would keep the runs on its two sides from being merged."""
-        if self._write_failure is not None:
-            return False
         starts = {part.start for part in self._parts}
         for buffer in self._buffers():
             if buffer.end in starts or ends_sealed_segment(self._log, buffer.end):
@@ -248,10 +242,12 @@ class KeyIndex:
                 return True
         return False
 
-    def _fill_step(self) -> bool:
+    def fill_step(self) -> bool:
+        """Index the first gap for a few milliseconds. Return False if there was nothing to do."""
         gaps = self._gaps()
         if not gaps or self._read_failure is not None:
             return False
+        self._scheduler.wake(self)  # The buffer may have to be written afterwards.
         offset = gaps[0].start
         segment = segment_at(self._log, offset)
         limit = min(gaps[0].stop, end_offset_of(self._log, segment))
@@ -259,7 +255,7 @@ class KeyIndex:
             buffer = self._buffer_ending_at(segment, offset) or Buffer(segment, offset, _position_of(segment, offset))
             count = buffer.count
             try:
-                buffer.read_step(self._log.disk, limit)
+                buffer.read_step(self._log, limit)
             finally:
                 self._record_growth(buffer, offset, count)
         except (OSError, KafkaError) as error:
@@ -269,8 +265,6 @@ class KeyIndex:
         return True
 
     def _merge_step(self) -> bool:
-        if self._write_failure is not None:
-            return False
         try:
             self._begin_merge()
             if not self._merges:
@@ -294,10 +288,13 @@ class KeyIndex:
             return
         writer = self._files.writer(merged_header(inputs))
         _, usable = self._log.disk.usage(self._log.directory)
-        if usable < 2 * writer.run.size:
-            # A merge must not take the last space from appends.
-            raise OSError(errno.ENOSPC, f"too little free space to merge {writer.run.size} bytes")
-        self._merges.append(Merge(inputs, writer))
+        if usable >= 2 * writer.run.size:
+            self._merges.append(Merge(inputs, writer))
+        elif not self._merge_lacks_space:
+            # A merge must not take the last space from appends. Buffers and smaller merges are still written.
+            self._merge_lacks_space = True
+            _log.warning("too little free space to merge key index files", path=writer.run.path, bytes=writer.run.size)
+            self._scheduler.retry_later(self)
 
     def _abort(self, merge: Merge) -> None:
         self._merges.remove(merge)
@@ -314,6 +311,7 @@ class KeyIndex:
         """Resume the work that failed."""
         self._read_failure = None
         self._write_failure = None
+        self._merge_lacks_space = False
         self._scheduler.wake(self)
 
     # Closing ---------------------------------------------------------------------------------------------------------

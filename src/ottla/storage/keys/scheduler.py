@@ -18,7 +18,7 @@ from ottla.storage.keys.source import Source
 _log = get_logger("ottla.storage.keys")
 
 ENTRIES_PER_STEP: Final = 400
-"""Each time this many entries have been appended, the next turn has one more step. So merges keep up with any load."""
+"""For this many new entries a turn has one more step of writing. So merges keep up with any load, and with a build."""
 BUILD_BUFFER_BYTES: Final = 1 << 20
 """Enough for an index that is only built, and gets no appends."""
 
@@ -33,9 +33,10 @@ class KeyIndexes:
         """Called when there may be new work."""
         self._buffer_bytes_max = buffer_bytes_max
         self._buffered: dict[KeyIndex, int] = {}
-        self._pending: dict[KeyIndex, None] = {}
+        self._filling: dict[KeyIndex, None] = {}
+        self._writing: dict[KeyIndex, None] = {}
         self._failed: dict[KeyIndex, None] = {}
-        self._appended = 0
+        self._new_entries = 0
 
     def open(self, log: Source) -> KeyIndex:
         """Open the index of a log with those of its files that are valid. ``work`` builds the rest."""
@@ -51,15 +52,11 @@ class KeyIndexes:
 
     def work(self) -> bool:
         """Do one turn of background work. Return True if more is pending."""
-        for _ in range(1 + self._appended // ENTRIES_PER_STEP):
-            if not self._pending:
-                break
-            index = next(iter(self._pending))
-            del self._pending[index]
-            if index.step():
-                self._pending[index] = None
-        self._appended = 0
-        return bool(self._pending)
+        _take_step(self._filling, KeyIndex.fill_step)
+        for _ in range(1 + self._new_entries // ENTRIES_PER_STEP):
+            _take_step(self._writing, KeyIndex.write_step)
+        self._new_entries = 0
+        return bool(self._filling or self._writing)
 
     def retry(self) -> None:
         """Resume the indexes whose work failed."""
@@ -74,7 +71,8 @@ class KeyIndexes:
     # Calls of the indexes --------------------------------------------------------------------------------------------
 
     def wake(self, index: KeyIndex) -> None:
-        self._pending[index] = None
+        self._filling[index] = None
+        self._writing[index] = None
         if self.on_work is not None:
             self.on_work()
 
@@ -86,12 +84,22 @@ class KeyIndexes:
         self.buffered_bytes += entries * ENTRY_MEMORY_BYTES
         if entries <= 0:
             return
-        if self._pending:
-            self._appended += entries
+        if self._writing:
+            self._new_entries += entries
         while self.buffered_bytes > self._buffer_bytes_max:
             max(self._buffered, key=self._buffered.__getitem__).evict()
 
     def forget(self, index: KeyIndex) -> None:
         self.buffered_bytes -= self._buffered.pop(index, 0) * ENTRY_MEMORY_BYTES
-        self._pending.pop(index, None)
-        self._failed.pop(index, None)
+        for queue in (self._filling, self._writing, self._failed):
+            queue.pop(index, None)
+
+
+def _take_step(queue: dict[KeyIndex, None], step: Callable[[KeyIndex], bool]) -> None:
+    """Let the first index that has work do one step, and move it to the end. Those before it leave the queue."""
+    while queue:
+        index = next(iter(queue))
+        del queue[index]
+        if step(index):
+            queue[index] = None
+            return

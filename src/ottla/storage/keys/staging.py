@@ -39,11 +39,13 @@ def stage_runs(disk: Disk, cleaned: Segment, end_offset: int, on_step: Callable[
     )
     scheduler = KeyIndexes(disk)
     index = KeyIndex(source, RunFiles(source, scheduler.deleted_files, STAGED_SUFFIX), (), scheduler)
+    scheduler.wake(index)
     try:
-        while index.step():
+        while scheduler.work():
             scheduler.purge()
             on_step()
     except Exception:
         index.drop(cleaned.base_offset, end_offset)
-        scheduler.purge()
         raise
+    finally:
+        scheduler.purge()

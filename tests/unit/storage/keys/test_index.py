@@ -15,7 +15,7 @@ from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import BATCH_OVERHEAD, CRC_POSITION, Codec, checksum, iter_headers
 from ottla.records.builder import BatchBuilder
 from ottla.storage.errors import CorruptLogError, KeyIndexNotReady
-from ottla.storage.keys import entries, files, merge
+from ottla.storage.keys import buffer, entries, files, merge
 from ottla.storage.log import Log
 from ottla.storage.log_store import LogStore
 from ottla.testing.crash_images import FaultyDisk, Killed
@@ -54,6 +54,10 @@ class Broker:
 
     def create(self, partition: int, config: LogConfig = INDEXED) -> Log:
         return self.store.create(TopicPartition("accounts", partition), Uuid(b"t" * 16), config, now_ms=0)
+
+    def switch_on(self, log: Log) -> None:
+        log.config = INDEXED
+        self.store.update_key_index(log)
 
     def settle(self) -> None:
         self.store.key_indexes.retry()
@@ -261,3 +265,52 @@ def test_a_kill_at_any_step_of_a_merge_or_a_compaction(broker: Broker, clean_log
         assert {path.suffix for path in broker.files()} == {".keys"}
     assert calls > 20
     assert offsets(log, b"a") == [3]
+
+
+@pytest.mark.parametrize("position", [2, 23], ids=["base offset", "last offset delta"])
+def test_a_batch_with_damaged_offsets_does_not_hide_the_rest_of_its_segment(broker: Broker, position: int) -> None:
+    log = broker.start(replace(INDEXED, key_index=False))
+    append(log, b"a")
+    append(log, b"b")
+    with Path(log.active_segment.log_path).open("r+b") as file:
+        file.seek(position)
+        file.write(b"\1")
+    broker.switch_on(log)
+    broker.settle()
+    with pytest.raises(KeyIndexNotReady, match="the batch at offset 0 cannot be read"):
+        offsets(log, b"b")
+
+
+def test_a_merge_without_room_does_not_keep_buffers_from_being_written(broker: Broker) -> None:
+    log = broker.start(memory_bytes=0)
+    broker.disk.usage = lambda _: (1 << 30, 500)
+    for count_appended in range(1, 2 * merge.FAN_IN):
+        append(log, b"a")
+        assert len(offsets(log, b"a")) == count_appended
+        broker.settle()
+    assert len(broker.files()) == 2 * merge.FAN_IN - 1
+    del broker.disk.usage
+    broker.settle()
+    assert len(broker.files()) <= merge.FAN_IN
+
+
+def test_appends_to_another_partition_do_not_lengthen_the_turns_of_a_build(broker: Broker) -> None:
+    log = broker.start(replace(INDEXED, key_index=False))
+    for _ in range(4):
+        append(log, bytes(buffer.STEP_BYTES))
+    broker.switch_on(log)
+    append(broker.create(1), *[b"a"] * 5000)
+    assert broker.store.key_indexes.work()
+    assert not log.key_index.ready
+    broker.settle()
+    assert log.key_index.ready
+
+
+@pytest.mark.slow
+def test_merges_keep_up_with_a_build(broker: Broker) -> None:
+    log = broker.start(replace(INDEXED, key_index=False), memory_bytes=0)
+    for _ in range(64):
+        append(log, *(b"%d" % number for number in range(3500)))
+    broker.switch_on(log)
+    while broker.store.key_indexes.work():
+        assert len(broker.files()) < 3 * merge.FAN_IN
