@@ -33,6 +33,8 @@ from ottla.records.reader import Record, read_records
 from ottla.settings.properties import parse_properties
 from ottla.storage import file_names
 from ottla.storage.directories.checkpoint_files import decode_lines
+from ottla.storage.disk import Disk
+from ottla.storage.keys.runs import DamagedRun, Run
 from ottla.storage.segments.txn_index import ENTRY as ABORTED
 from ottla.wire import DecodeError
 
@@ -41,7 +43,7 @@ _TIME_INDEX: Final = Packing(">qi")
 
 
 class NotADataFile(Exception):
-    """The name of the file does not belong to any known kind of file."""
+    """By its name or its header, the file is not of any known kind."""
 
 
 def read_file(path: Path, *, records: bool) -> Iterator[Any]:
@@ -60,6 +62,8 @@ def read_file(path: Path, *, records: bool) -> Iterator[Any]:
     }
     if suffix in readers:
         return readers[suffix]()
+    if file_names.is_key_index_file(name.removesuffix(file_names.DELETED_SUFFIX)):
+        return _read_key_index_header(path)
     if name == file_names.LEADER_EPOCH_CHECKPOINT:
         return iter([EpochRow(epoch=int(a), start_offset=int(b)) for a, b in _lines(path)])
     if name.endswith("-offset-checkpoint"):
@@ -74,6 +78,15 @@ def read_file(path: Path, *, records: bool) -> Iterator[Any]:
         document = msgspec.json.decode(path.read_bytes())
         return iter([PropertyRow(name=key, value=value) for key, value in document.items()])
     raise NotADataFile(f"{path} is not a file of a data directory")
+
+
+def _read_key_index_header(path: Path) -> Iterator[PropertyRow]:
+    try:
+        run = Run.open(Disk(), str(path), path.stat().st_size)
+    except DamagedRun as error:
+        raise NotADataFile(f"{error}; the broker rebuilds such a file from the log") from None
+    header = {"start_offset": run.start, "end_offset": run.end, "entries": run.count}
+    return (PropertyRow(name=name, value=value) for name, value in header.items())
 
 
 def segments(directory: Path) -> Iterator[SegmentRow]:

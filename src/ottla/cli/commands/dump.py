@@ -44,8 +44,8 @@ WIDE: Final = frozenset(("crc", "timestamp_type", "headers", "base_sequence", "p
 def command(paths: tuple[Path, ...], *, records: bool, count: int | None, output: str) -> int:
     """Print the contents of data files. Changes nothing and needs no broker.
 
-    PATH is a segment (.log), an index (.index, .timeindex, .txnindex), a producer snapshot (.snapshot), a metadata
-    snapshot (.checkpoint), leader-epoch-checkpoint, *-offset-checkpoint, quorum-state, meta.properties or
+    PATH is a segment (.log), an index (.index, .timeindex, .txnindex, .keys), a producer snapshot (.snapshot), a
+    metadata snapshot (.checkpoint), leader-epoch-checkpoint, *-offset-checkpoint, quorum-state, meta.properties or
     partition.metadata. For a partition directory or a whole data directory, the segments are verified and listed.
 
     Records of __cluster_metadata, __consumer_offsets, __transaction_state and __share_group_state are decoded. Exits

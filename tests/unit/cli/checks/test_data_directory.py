@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness.clusters import make_node
-from ottla.cli.calls.data_files import read_batches
+from ottla.cli.calls.data_files import NotADataFile, read_batches, read_file
 from ottla.cli.checks import data_directory
 from ottla.client.sync import Admin, Producer
 from ottla.operations.health import verdict
@@ -29,7 +29,8 @@ def sound(tmp_path_factory: pytest.TempPathFactory) -> Path:
     node.start()
     try:
         with Admin(node.bootstrap) as admin:
-            admin.create_topic("t", config={"segment.bytes": "1048576", "index.interval.bytes": "100"})
+            config = {"segment.bytes": "1048576", "index.interval.bytes": "100", "ottla.key.index": "true"}
+            admin.create_topic("t", config=config)
         with Producer(node.bootstrap) as producer:
             for number in range(RECORDS):
                 producer.send("t", b"%08d" % number * 1000)
@@ -191,3 +192,11 @@ def test_a_lock_means_a_broker_at_work(directory: Path) -> None:
         holder.communicate()
     assert holder.returncode == 0
     assert {row.severity for row in data_directory.judge_directory(directory)} == {"ok"}
+
+
+def test_the_files_of_a_key_index_can_be_dumped(directory: Path) -> None:
+    path = max((directory / "t-0").glob("*.keys"))
+    assert {row.name: row.value for row in read_file(path, records=False)}["end_offset"] == RECORDS
+    path.write_bytes(path.read_bytes()[:-1])
+    with pytest.raises(NotADataFile, match="rebuilds"):
+        read_file(path, records=False)
