@@ -134,6 +134,7 @@ def test_a_referenced_json_schema_is_enforced_and_the_log_does_not_quote_the_rec
     good = serialized(their_registry, "JSON", topic, {}).value or b""
     assert '/price/cents: "private"' in reasons(writer.write(topic, batch(good.replace(b"1250", b'"private"'))))[0]
     assert "does not match schema" in caplog.text
+    assert "/properties/cents/type" in caplog.text
     assert "private" not in caplog.text
 
 
@@ -297,7 +298,9 @@ def test_settings_that_cannot_work_are_refused_by_name() -> None:
                 broker.create_topic(topic, config=config)
 
 
-@pytest.mark.parametrize("options", [(), ("--brokers", "3", "--secure")], ids=["one", "three secured"])
+@pytest.mark.parametrize(
+    "options", [(), pytest.param(("--brokers", "3", "--secure"), marks=pytest.mark.soak)], ids=["one", "three secured"]
+)
 def test_ottla_start_needs_no_setting(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: tuple[str, ...]
 ) -> None:

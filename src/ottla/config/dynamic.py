@@ -10,7 +10,7 @@ from typing import Final
 
 from ottla.config.authorization import OF_THE_AUTHORIZER
 from ottla.config.broker import BrokerConfig, RequirementFailed
-from ottla.config.definitions import base_of_listener_key, broker_key
+from ottla.config.definitions import REGISTRY_CLIENT_PREFIXES, base_of_listener_key, broker_key
 from ottla.config.describe import ConfigLayers
 from ottla.config.key import ConfigError, UpdateMode
 from ottla.settings.references import PROVIDERS
@@ -150,6 +150,8 @@ def _number(name: str, settings: Mapping[str, str]) -> int:
 
 
 def _is_read_only(name: str) -> bool:
+    if name.startswith(REGISTRY_CLIENT_PREFIXES):
+        return True
     key = broker_key(name)
     if key is None or name in OF_THE_AUTHORIZER or base_of_listener_key(name) is not None:
         return False

@@ -23,6 +23,14 @@ BASE: Final = "json-schema:///"
 """References between schemas are resolved as if all lay here, and never looked for in the network."""
 
 
+class JsonMismatchError(ValueError):
+    """A value is invalid. ``keyword_path`` is the place in the schema; unlike the message, it quotes no data."""
+
+    def __init__(self, message: str, keyword_path: str = "") -> None:
+        super().__init__(message)
+        self.keyword_path = keyword_path
+
+
 class JsonSerializer(SchemaSerializer):
     """For ``Producer(value_serializer=...)``. ``schema`` is a class, a text or the ``Path`` of a file; without it, the
     newest of the subject is used. ``registry`` may be its address. Values are checked against the schema, unless
@@ -139,7 +147,8 @@ def json_validator(text: str, references: Mapping[str, str]) -> Callable[[Any], 
         limits.end()
         if error is not None:
             place = "/".join(map(str, error.instance_path))
-            raise ValueError(f"the value does not match its schema: /{place}: {error.message}")
+            keyword = "/".join(map(str, error.schema_path))
+            raise JsonMismatchError(f"the value does not match its schema: /{place}: {error.message}", f"/{keyword}")
 
     return check
 

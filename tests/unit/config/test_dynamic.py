@@ -40,6 +40,7 @@ def test_allowed(after: dict[str, str], per_broker: bool) -> None:
             True,
             r"Cannot update these configs dynamically: \[node.id, num.partitions\]",
         ),
+        ({"confluent.basic.auth.user.info": "a:b"}, True, "Cannot update these configs dynamically"),
         ({"ssl.keystore.location": "/k"}, True, "using the listener prefix"),
         ({"listeners": "PLAINTEXT://127.0.0.1:0"}, False, r"broker id must be specified: \[listeners\]"),
         ({"listener.name.a.log.retention.ms": "5"}, False, "broker id must be specified"),

@@ -1,11 +1,11 @@
-"""Checks the keys or values of a batch against their schemas. Its time and memory have no bound: see ``process``."""
+"""Checks the keys or values of a batch against their schemas. The caller must limit its time and memory."""
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache, partial
 from typing import Final
 
 from ottla.formats.avro_schema import parse_avro
-from ottla.formats.json_values import json_validator
+from ottla.formats.json_values import JsonMismatchError, json_validator
 from ottla.formats.proto.codec import MessageCodec
 from ottla.formats.proto.indexes import message_at
 from ottla.formats.protobuf import proto_names
@@ -35,7 +35,8 @@ def payload_errors(column: LabelledColumn, schemas: Mapping[bytes, Schema]) -> I
             raise
         except Exception as error:  # Of any kind: the libraries raise whatever the bytes lead to.
             name, _ = read_label(label)
-            yield RecordError(index, f"The {column.part} does not match schema {name}: {_reason(error)}")
+            place = f" at {error.keyword_path[:REASON_CHARACTERS_MAX]}" if isinstance(error, JsonMismatchError) else ""
+            yield RecordError(index, f"The {column.part} does not match schema {name}{place}: {_reason(error)}")
 
 
 @lru_cache(maxsize=256)
