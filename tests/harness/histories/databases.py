@@ -28,6 +28,8 @@ CREATE PROCEDURE alter_publications(clause text) LANGUAGE plpgsql AS $$ DECLARE 
         EXECUTE format('ALTER PUBLICATION %I %s', name, clause);
     EXCEPTION WHEN duplicate_object OR unique_violation OR undefined_object OR object_not_in_prerequisite_state
         THEN NULL;
+    -- PostgreSQL does not lock a publication's options, so the connector's repair of them can make this fail.
+    WHEN internal_error THEN IF SQLERRM <> 'tuple concurrently updated' THEN RAISE; END IF;
     END; END LOOP; END $$;
 CREATE PROCEDURE drop_publications() LANGUAGE plpgsql AS $$ DECLARE name text; BEGIN
     FOR name IN SELECT pubname FROM pg_publication LOOP EXECUTE format('DROP PUBLICATION %I', name); END LOOP; END $$;
