@@ -456,6 +456,29 @@ def test_a_keyless_table_is_named_if_its_stream_repeats_what_a_snapshot_has_read
     copy.wait_for_status("it has no key, and changes from before its snapshot were streamed after it")
 
 
+def test_a_keyless_table_is_named_if_its_snapshot_starts_over(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE log AS SELECT generate_series(1, 9) AS id")
+    source = database.source({"max.batch.size": "2"})
+    read_until(source, lambda new: "log" in snapshotted(new))
+    source.restart()
+    database.drain(source)
+    assert "it has no key, and its snapshot was interrupted" in (source.waiting or "")
+
+
+def test_a_keyless_table_is_named_if_it_is_streamed_while_its_snapshot_waits(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE log (id int)")
+    copy = Copy(database, "FOR ALL TABLES", {"table.exclude.list": "public.log"})
+    with database.server.connect(database.name) as writer:
+        writer.execute("BEGIN; INSERT INTO log VALUES (1)")
+        copy.source.restart({"table.exclude.list": ""})
+        copy.wait_for_status("an open transaction has changed the table")
+        database.sql("INSERT INTO log VALUES (2)")
+        read_until(copy.source, lambda new: ("c", {"id": 2}) in changes(new))
+        writer.execute("ROLLBACK")
+    assert ("r", {"id": 2}) in changes(copy.settle())
+    assert "it has no key, and changes were streamed before its snapshot" in (copy.source.waiting or "")
+
+
 def test_a_table_that_is_created_later_is_read_even_without_snapshots(database: CdcDatabase) -> None:
     copy = Copy(database, "FOR TABLE sentinel", {"snapshot.mode": "no_data"})
     database.sql(PLAIN.format(t="t"))

@@ -38,6 +38,8 @@ class Request(Struct, frozen=True):
     """Of the last row that was read, in the database's notation."""
     end_key: Sequence[str] | None = None
     """The highest key when an incremental snapshot began. Later rows come from the log."""
+    has_keyless_rows: bool = False
+    """Rows without a key have been emitted, and a restart would emit them again."""
     is_queued: bool = False
     """The queue sets it. It tells the progress of a request, which is a changed copy, from a new request."""
 
@@ -124,6 +126,10 @@ class SnapshotQueue:
             self.pending[table] = replace(request, is_queued=True)
             self.save(table)
 
+    def record_progress(self, request: Request, last_key: Sequence[str] | None, *, has_event_key: bool) -> None:
+        """Record that a blocking snapshot has emitted some of its rows. It can only resume after a ``last_key``."""
+        self.put(replace(request, last_key=last_key, has_keyless_rows=not last_key and not has_event_key))
+
     def backfill(self, table: TableId, reason: str, *, keeps_keys: bool = False) -> None:
         """Make a topic equal to its table again: emit all rows, and delete the keys that only the topic has.
 
@@ -189,6 +195,21 @@ class SnapshotQueue:
             notes[cause] = text
             self.save(table)
 
+    def note_repetition(self, table: TableId, cause: str) -> None:
+        """Say in the status that the topic of a table without a key may have a row or a change twice."""
+        fix = f"set message.key.columns, empty the table's copies, and {SIGNAL_ADVICE}"
+        self.note_stale(table, "duplicates", f"it has no key, and {cause}, so rows may arrive twice: {fix}")
+
+    def check_keyless_change(self, table: TableId, *, is_in_snapshot: bool) -> None:
+        """Note a repetition if the rows of a past or a pending snapshot also reflect a streamed change."""
+        if is_in_snapshot:
+            self.note_repetition(table, "changes from before its snapshot were streamed after it")
+        elif table in self.pending:
+            backfill = self.backfills.get(table)
+            # A backfill that has yet to take its mark finds the change in the topic, and may then need no rows.
+            if backfill is None or not backfill.needs_mark:
+                self.note_repetition(table, "changes were streamed before its snapshot")
+
     def identity(self, table: TableId) -> str | None:
         """Return the text of the last ``set_identity``. Offsets of earlier releases have none."""
         return self._identities.get(table)
@@ -226,6 +247,7 @@ class SnapshotQueue:
             offset["query"] = request.query
             offset["last_key"] = _json(request.last_key)
             offset["end_key"] = _json(request.end_key)
+            offset["keyless_rows"] = _json(request.has_keyless_rows)
         offset["identity"] = self._identities.get(table)
         offset["key_schemas"] = self.key_schemas.get(table)
         offset["backfill"] = _json(self.backfills.get(table))
@@ -248,6 +270,7 @@ class SnapshotQueue:
                 query=offset.get("query"),
                 last_key=msgspec.json.decode(offset.get("last_key", "null")),
                 end_key=msgspec.json.decode(offset.get("end_key", "null")),
+                has_keyless_rows="keyless_rows" in offset,
                 is_queued=True,
             )
         if "backfill" in offset:

@@ -92,6 +92,9 @@ class Snapshots:
             yield False
         self._connection.query("SAVEPOINT unlocked")
         self._note_visible(position)
+        end = self._server.end().coordinates
+        for request in self._queue.requests("blocking"):
+            self._capture.read_ahead[request.table] = end
         yield from self.read_blocking(position)
         self._connection.query("ROLLBACK")
 
@@ -302,7 +305,8 @@ class Snapshots:
                 len(batch) + len(events.records) >= self._batch_size or connection.received_bytes > bytes_max
             ):
                 emit("")
-                self._queue.put(replace(scan.request, last_key=scan.key_of(batch[-1])))
+                has_event_key = scan.schema.key_schema is not None
+                self._queue.record_progress(scan.request, scan.key_of(batch[-1]), has_event_key=has_event_key)
                 batch.clear()
                 yield True
                 bytes_max = connection.received_bytes + BATCH_BYTES_MAX

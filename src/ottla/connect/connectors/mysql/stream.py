@@ -297,6 +297,8 @@ class Stream:
             if operation == "c" and table.name in self._options.signal_tables:
                 self._signal(table, values)
             if table.is_captured:
+                if table.schema.key_schema is None:
+                    self._check_repetition(table.schema.id, transaction)
                 self._announce(transaction, event)
                 try:
                     self._change(table.schema, operation, values, new_values, source | {"row": index})
@@ -304,6 +306,12 @@ class Stream:
                     self._events.reject(error, error.row, {"table": table.name, "binlog": str(self._dump.cursor)})
             if len(self._events.records) >= self._batch_size:
                 yield True
+
+    def _check_repetition(self, table: TableId, transaction: _Transaction) -> None:
+        """Without a key, a change that a snapshot's rows reflect cannot be applied a second time."""
+        read_end = self._capture.read_ahead.get(table)
+        is_in_snapshot = read_end is not None and transaction.coordinates.order < read_end.order
+        self._capture.queue.check_keyless_change(table, is_in_snapshot=is_in_snapshot)
 
     def _signal(self, table: _Table, values: list[Any]) -> None:
         if len(values) < _SIGNAL_COLUMNS:

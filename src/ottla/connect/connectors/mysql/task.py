@@ -86,6 +86,7 @@ class BinlogTask(SourceTask):
                 yield True
                 yield from self._loop.abandon_stream()
                 self._capture.prepared.clear()  # Their ends may be in the gap.
+                self._capture.read_ahead.clear()
                 position = self._position = self._stream = self._snapshots.streamed = None
 
     def offset(self) -> dict[str, Any] | None:

@@ -270,7 +270,7 @@ class Snapshots:
         """Leave a table to the incremental snapshot, which reports the error and retries while others are streamed."""
         self._queue.put(replace(request, mode="incremental"))
         if request.is_whole_table and not self._topics.key(request.table):
-            self._topics.record_repetition(request.table, "was locked, altered or unreadable during its snapshot")
+            self._queue.note_repetition(request.table, "was locked, altered or unreadable during its snapshot")
 
     def _copy(self, request: Request, scan: Scan, source: Row, *, is_first: bool, is_last: bool) -> Iterator[bool]:
         yield from self._connection.run(f"COPY ({scan.select()}) TO STDOUT")
@@ -294,7 +294,8 @@ class Snapshots:
             if ended:
                 self._complete(request.table, total)
             elif values:
-                self._queue.put(replace(request, last_key=scan.key_of(values[-1])))
+                has_event_key = scan.schema.key_schema is not None
+                self._queue.record_progress(request, scan.key_of(values[-1]), has_event_key=has_event_key)
             if not (ended and is_last):  # The locks are released before the last rows are written to Kafka.
                 yield True
 

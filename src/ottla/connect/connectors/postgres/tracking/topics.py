@@ -4,7 +4,7 @@ from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Collection, Hashable
 
 from ottla.connect.connectors.debezium.filters import TableId
-from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, SnapshotQueue
+from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue
 from ottla.connect.connectors.debezium.tables import TableSchema
 from ottla.connect.connectors.postgres.tracking.fingerprint import Fingerprint, InspectedTable
 
@@ -111,11 +111,6 @@ class Topics:
         if not stored.suspicion:
             self.store(table, stored.with_suspicion(reason))
             self.has_news = True
-
-    def record_repetition(self, table: TableId, cause: str) -> None:
-        """Say in the status that a table without a key may have changes both in a snapshot and in the stream."""
-        fix = f"set message.key.columns, empty the table's copies, and {SIGNAL_ADVICE}"
-        self._queue.note_stale(table, "duplicates", f"it has no key, and {cause}, so rows may arrive twice: {fix}")
 
     def record_absence(self, table: TableId) -> None:
         """Record that no table has this name. The topic keeps its rows, until another table gets the name."""
