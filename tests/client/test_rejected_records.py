@@ -96,6 +96,9 @@ def test_a_condition_that_another_client_has_stored_can_be_forwarded(
         batch = next(consumer.batches())
         assert batch.headers == [record.headers for record in batch] == [renamed] * len(batch)
         assert producer.send(target, b"v", key=b"k", headers=batch[0].headers).offset == 0
+        columns = batch.keys.to_list(), batch.values.to_list(), batch.timestamps
+        delivery = producer.send_columns(target, *columns, record_headers=batch.headers)
+    assert delivery.acknowledged == len(batch)
 
 
 def test_invalid_records_are_told_from_the_rest_of_their_batch(

@@ -200,12 +200,22 @@ def _read_headers(body: bytes, position: int, end: int, count: int) -> tuple[tup
         raise CorruptRecord(f"record announces {count} headers in {end - position} bytes")
     headers: list[Header] = []
     for _ in range(count):
-        key_size, position = read_varint(body, position)
+        key_size = body[position]
+        if key_size < 0x80:
+            key_size = (key_size >> 1) ^ -(key_size & 1)
+            position += 1
+        else:
+            key_size, position = read_varint(body, position)
         if not 0 <= key_size <= end - position:
             raise CorruptRecord(f"header key of {key_size} bytes does not fit its record")
         key = body[position : position + key_size].decode("utf-8", "surrogateescape")
         position += key_size
-        value_size, position = read_varint(body, position)
+        value_size = body[position]
+        if value_size < 0x80:
+            value_size = (value_size >> 1) ^ -(value_size & 1)
+            position += 1
+        else:
+            value_size, position = read_varint(body, position)
         value: bytes | None = None
         if value_size >= 0:
             value = body[position : position + value_size]
