@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from ottla.config.log import LogConfig
 from ottla.records.batch import BatchHeader, Codec, TimestampType
-from ottla.records.compression import CompressionLevels
+from ottla.records.compression import DECOMPRESSED_BYTES_MAX, CompressionLevels
 from ottla.records.origin import Origin
 from ottla.records.validate import ProduceRules, RecordError, RecordsRejected
 from ottla.storage.log import Log
@@ -82,6 +82,9 @@ class AppendRules:
 def produce_rules(config: LogConfig, origin: Origin, decompressed_bytes_max: int) -> ProduceRules:
     """Return the rules for batches from ``origin``."""
     codec = config.compression_type
+    if config.key_index:
+        # The index of every replica has this limit. With a larger batch it would never be ready.
+        decompressed_bytes_max = min(decompressed_bytes_max, DECOMPRESSED_BYTES_MAX)
     return ProduceRules(
         origin=origin,
         max_message_bytes=config.max_message_bytes,

@@ -551,3 +551,10 @@ async def test_a_resumed_search_keeps_its_limit_when_all_its_keys_have_changed(m
     assert len(calls) <= 4
     results = [await topic.produce(raw) for _ in range(2)]
     assert len(conflicts_of(results[-1])) == len(keys)
+
+
+async def test_a_batch_is_refused_if_the_index_would_not_decompress_it(make_topic, monkeypatch):
+    monkeypatch.setattr(append_rules, "DECOMPRESSED_BYTES_MAX", 1000)
+    raw = batch(event(b"a", value=bytes(2000)), codec=Codec.ZSTD)
+    assert (await make_topic().produce(raw)).error_code == ErrorCode.INVALID_RECORD
+    assert (await make_topic(key_index=False, cleanup_policy=("compact",)).produce(raw)).error_code == ErrorCode.NONE
