@@ -141,8 +141,8 @@ def http_errors() -> Iterator[None]:
 
 
 def parameters(request: Request, kind: type[T]) -> T:
-    """Return the query parameters as a struct."""
-    given: Mapping[str, str] = {name: value for name, value in request.query_params.items() if value}
+    """Return the query parameters as a struct. An empty one is ignored, except for a record's key."""
+    given: Mapping[str, str] = {name: value for name, value in request.query_params.items() if value or name == "key"}
     try:
         return msgspec.convert(given, kind, strict=False)
     except msgspec.ValidationError as error:

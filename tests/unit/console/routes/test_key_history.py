@@ -46,3 +46,9 @@ def test_a_conflict_or_a_malformed_condition_fails_only_its_record(api: ConsoleA
     records = [{"key": key, "headers": {"ottla.expected.offset": expected}} for key, expected in cases]
     status, body = api.ask("POST", f"topics/{broker.topic(config=INDEXED)}/records", {"records": records})
     assert (status, [result.get("offset") for result in body["records"]]) == (207, [0, None, None, None, 1])
+
+
+def test_an_empty_key_is_a_key(api: ConsoleApi, broker: KafkaBroker) -> None:
+    path = f"topics/{broker.topic(partitions=1, config=INDEXED)}/records"
+    api.send("POST", path, {"records": [{"key": "a"}, {"key": ""}, {"value": "without a key"}]})
+    assert [record["offset"] for record in api.get(path, key="")["records"]] == [1]
