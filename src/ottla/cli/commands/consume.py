@@ -216,7 +216,9 @@ def _options(*, offset: str, exit_at_end: bool, no_commit: bool, **rest: Any) ->
         raise click.UsageError("--no-index needs --key")
     if rest["latest"]:
         if key is None:
-            raise click.UsageError("--latest needs a --key without wildcards; write *, ? and [ as [*], [?] and [[]")
+            raise click.UsageError(
+                "--latest needs a --key without wildcards; write *, ?, [ and a leading ~ as [*], [?], [[] and [~]"
+            )
         _refuse_with("--latest", NOT_FOR_LATEST)
     if (exit_at_end or rest["latest"]) and end is None:
         end = Position(kind="end")
@@ -267,16 +269,17 @@ async def _consume(connection: Connection, shown: "PrintOptions", options: Consu
     from ottla.formats.display.key_encodings import ScanNeeded
 
     output = RecordOutput(shown, progress, options.count, latest_only=options.latest)
+    is_in_index = False
     if options.key is None or options.no_index:
         await _scan(connection, output, options)
     else:
         try:
-            await _look_up(connection, output, options, options.key)
+            is_in_index = await _look_up(connection, output, options, options.key)
         except ScanNeeded as reason:
             say(f"note: scanning for the key: {reason}")
             await _scan(connection, output, options)
     output.finish()
-    if options.key is not None and output.last is None:
+    if options.key is not None and output.last is None and not is_in_index:
         say("note: no record matches; --key is compared with the key as it is printed, including quotes and spaces")
 
 
@@ -292,8 +295,11 @@ async def _scan(connection: Connection, output: "RecordOutput", options: Consume
         await _RecordPrinter(consumer, output, options, targets).run()
 
 
-async def _look_up(connection: Connection, output: "RecordOutput", options: ConsumeOptions, key: bytes) -> None:
-    """Print the key's records from the index, and consume later ones. Raises ``ScanNeeded`` before any output."""
+async def _look_up(connection: Connection, output: "RecordOutput", options: ConsumeOptions, key: bytes) -> bool:
+    """Print the key's records from the index, and consume later ones. Return True if the index has any.
+
+    Raises ``ScanNeeded`` before any output.
+    """
     from ottla.cli.records.key_history import IndexedKey
     from ottla.formats.display.key_encodings import ScanNeeded
 
@@ -312,10 +318,11 @@ async def _look_up(connection: Connection, output: "RecordOutput", options: Cons
             async for records in pages:
                 await output.add(records)
                 if output.is_full:
-                    return
+                    return True
         sys.stdout.buffer.flush()
         targets = await _seek(consumer, {partition: offsets.stop for partition, offsets in ranges.items()}, stop)
         await _RecordPrinter(consumer, output, options, targets).run()
+    return any(map(indexed.occurs_in, ranges))
 
 
 def _consumer(connection: Connection, options: ConsumeOptions, isolation: str) -> "Consumer":

@@ -29,6 +29,9 @@ class IndexedKey:
             ends = {partition.partition: end for partition, end in stable.items() if partition.topic == topic}
             say("; ".join([f"note: reading committed records from the key index of {topic}", *lookup.notes(ends)]))
 
+    def occurs_in(self, partition: TopicPartition) -> bool:
+        return self._lookups[partition.topic].latest(partition.partition) is not None
+
     async def records(
         self, ranges: Mapping[TopicPartition, range], *, latest_suffices: bool
     ) -> AsyncGenerator[Sequence[Record], None]:

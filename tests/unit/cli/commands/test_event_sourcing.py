@@ -98,6 +98,7 @@ def test_a_partial_history_says_so(ottla: Command, broker: KafkaBroker) -> None:
             other.send(topic, b"open", key=b"ben")
             producer.send(topic, b"newer", key=b"ann")
             printed = ottla(f"consume {topic} -e -o 0 --key ann")
+            assert "no record matches" not in ottla(f"consume {topic} -e -o 2 --key ann").err
     assert printed.out == "stable\n"
     assert "compacted or deleted; the key has newer records" in printed.err
 
