@@ -182,11 +182,14 @@ def test_a_late_attempt_of_a_rejected_append_is_not_taken_for_the_next(
 
 def test_a_store_does_not_overlook_partitions_that_were_added_without_the_index(bootstrap: str, topic: str) -> None:
     with EventStore(bootstrap, topic) as old, Admin(bootstrap) as admin:
+        old.append("a", [b"before its key moves"], expected=-1)
         admin.alter_configs({ConfigResource("topic", topic): {"ottla.key.index": "false"}})
         admin.create_partitions({topic: 3})
         admin.alter_configs({ConfigResource("topic", topic): {"ottla.key.index": "true"}})
         with EventStore(bootstrap, topic) as new:
             new.append("k", [b"in a new partition"], expected=-1)
+            with pytest.raises(IncompleteHistoryError, match="has a record in partition 0"):
+                new.append("a", [b"created twice"], expected=-1)
         assert admin.latest_record(topic, b"k").partition > 0
         with pytest.raises(IncompleteHistoryError, match="from 1 to 3 partitions"):
             old.load("k")

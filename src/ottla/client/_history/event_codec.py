@@ -6,7 +6,7 @@ from typing import Any
 
 from ottla.client._consumer.decode import ConsumerRecord, DeserializationError, SchemaUnavailableError, record_maker
 from ottla.client._errors import ConfigError
-from ottla.client._history.event_classes import EventClasses
+from ottla.client._history.event_classes import EventClasses, is_event_class
 from ottla.client._producer.record import ProducerRecord, SerializedRecord, header_pairs
 from ottla.client._serde import Deserializer, Serializer, deserialize_function
 from ottla.client._serializers import Serializers
@@ -58,7 +58,7 @@ class EventCodec:
             if not isinstance(value, bytes):
                 raise TypeError(f"an event must be bytes, not {type(value).__name__}: pass events= or serializer=")
             record = SerializedRecord(key=key.key, value=value, headers=header_pairs(headers))
-            await self._check_readable(record, len(records))
+            await self._check_readable(event, record, len(records))
             records.append(record)
         return records
 
@@ -77,13 +77,21 @@ class EventCodec:
                 events.append(made.value)
         return events
 
-    async def _check_readable(self, record: SerializedRecord, index: int) -> None:
-        """Refuse an event that would make every later load of its key fail, such as one with a str in an int field."""
+    async def _check_readable(self, event: Any, record: SerializedRecord, index: int) -> None:
+        """Refuse an event that later loads would get as another class or fail on, as with a str in an int field."""
+        stored = ConsumerRecord(self._topic, -1, -1, -1, record.key, record.value, record.headers)
         try:
-            await self.decode([ConsumerRecord(self._topic, -1, -1, -1, record.key, record.value, record.headers)])
+            [loaded] = await self.decode([stored])
         except DeserializationError as error:
             message = f"the event at index {index} could not be loaded again: {error.__cause__}"
             raise ValueError(message) from error.__cause__
+        written_as = type(event)
+        loaded_as = type(loaded)
+        if loaded_as is not written_as and is_event_class(written_as) and is_event_class(loaded_as):
+            raise TypeError(
+                f"the event at index {index} is of class {written_as.__name__}, but would be loaded as "
+                f"{loaded_as.__name__}: give serializer and deserializer a union of msgspec structs with tag=True"
+            )
 
 
 def _text_as_bytes(key: Any) -> Any:

@@ -19,8 +19,8 @@ from ottla.client._config.validation import check_event_store_options
 from ottla.client._errors import ConflictError, IncompleteHistoryError, OutcomeUnknownError
 from ottla.client._history.completeness import last_tombstone, may_be_same, possible_loss, snapshot_fault
 from ottla.client._history.event_codec import EventCodec
-from ottla.client._history.reader import LOG_START, KeyPage, KeyQuery, KeyReader
-from ottla.client._producer.conditions import EXPECTED_OFFSET, recreated_error
+from ottla.client._history.reader import LOG_START, KeyPage, KeyQuery, KeyReader, check_same_topic
+from ottla.client._producer.conditions import EXPECTED_OFFSET
 from ottla.client._producer.partitioner import partition_for_key
 from ottla.client._producer.producer import CompressionName, Producer, batcher_of
 from ottla.client._producer.record import SerializedRecord
@@ -177,6 +177,8 @@ class EventStore(Generic[EventT]):
             raise TypeError(f"events must be a list, not {type(events).__name__}: pass [event] for a single one")
         keyed = await self._codec.key(key)
         records = await self._codec.encode(keyed, events)
+        if expected == NO_RECORD:
+            await self._check_absent_elsewhere(keyed.key)
         if not records:
             await self._check_version(keyed.key, expected)
             return expected
@@ -192,11 +194,10 @@ class EventStore(Generic[EventT]):
 
     async def _write(self, records: Sequence[SerializedRecord], timestamp_ms: int) -> int:
         """Send records as one batch, and return the offset of the last."""
-        topic_id = self._started().topic_id
+        topic = self._started()
         batcher = batcher_of(self._producer)
         route = await batcher.ready(self._name, ())
-        if route.known.topic_id != topic_id:
-            raise recreated_error(self._name)
+        check_same_topic(topic, route.known.topic_id, len(route.known.partitions))
         batch = batcher.add_conditional(route, records, None, timestamp_ms)
         try:
             await batch.wait()
@@ -232,13 +233,23 @@ class EventStore(Generic[EventT]):
             if page.partition == own:
                 pages.append(page)
             elif page.records:
-                raise self._incomplete(
-                    key,
-                    f"it belongs in partition {own}, but has a record in partition {page.partition} at offset "
-                    f"{page.records[0].offset}. All producers must partition as Java's client does (librdkafka: "
-                    "partitioner=murmur2_random)",
-                )
+                raise self._misplaced(key, page)
         return pages
+
+    async def _check_absent_elsewhere(self, key: bytes) -> None:
+        """Make sure that a new key is in no other partition. The leader checks a condition only in its own."""
+        others = self._started().partitions.keys() - {self._partition_of(key)}
+        async for page in self._read(key, dict.fromkeys(others, LOG_START), latest_only=True):
+            if page.records:
+                raise self._misplaced(key, page)
+
+    def _misplaced(self, key: bytes, page: KeyPage) -> IncompleteHistoryError:
+        return self._incomplete(
+            key,
+            f"it belongs in partition {self._partition_of(key)}, but has a record in partition {page.partition} at "
+            f"offset {page.records[0].offset}. Either partitions were added, or a producer does not partition as "
+            "Java's client does (librdkafka: partitioner=murmur2_random)",
+        )
 
     def _check_retention(self, key: bytes, first_page: KeyPage, after: int) -> None:
         if self._allow_incomplete:

@@ -17,7 +17,7 @@ from ottla.client._cluster.retry import Retries
 from ottla.client._consumer.decode import ConsumerRecord
 from ottla.client._errors import ClientClosedError, IncompleteHistoryError, KafkaTimeoutError, error_of
 from ottla.client._producer.conditions import no_index_error, recreated_error, unsupported_error
-from ottla.model import TopicPartition
+from ottla.model import TopicPartition, Uuid
 from ottla.records.reader import Header
 from ottla.wire.apis import ApiKey
 from ottla.wire.conditions import rename_unchecked
@@ -153,25 +153,13 @@ class KeyReader:
         if data.error_code:
             self._handle_error(data)
             return None
-        self._check_topic(data)
+        check_same_topic(self._query.topic, data.topic_id, data.partition_count)
         self._begun.add(number)
         if data.next_offset < 0:
             del self._positions[number]
         else:
             self._positions[number] = data.next_offset
         return _page_of(self._topic, self._query.key, data)
-
-    def _check_topic(self, data: KeyPartitionData) -> None:
-        """Raise unless the topic is that of the query. Partitions can be added while its index is switched off."""
-        known = self._query.topic
-        if data.topic_id != known.topic_id:
-            raise recreated_error(self._topic)
-        if data.partition_count > len(known.partitions):
-            raise IncompleteHistoryError(
-                ErrorCode.INVALID_PARTITIONS,
-                f"topic {self._topic!r} has grown from {len(known.partitions)} to {data.partition_count} partitions, "
-                "so keys may have moved: read it with a new client",
-            )
 
     def _handle_error(self, data: KeyPartitionData) -> None:
         """Raise the error of a partition, unless another request may succeed."""
@@ -199,6 +187,18 @@ class KeyReader:
             return
         if topic.topic_id != self._query.topic.topic_id:
             raise recreated_error(self._topic)
+
+
+def check_same_topic(known: TopicMetadata, topic_id: Uuid, partition_count: int) -> None:
+    """Raise if a topic was recreated, or has got partitions, which is possible while its index is switched off."""
+    if topic_id != known.topic_id:
+        raise recreated_error(known.name)
+    if partition_count > len(known.partitions):
+        raise IncompleteHistoryError(
+            ErrorCode.INVALID_PARTITIONS,
+            f"topic {known.name!r} has grown from {len(known.partitions)} to {partition_count} partitions, so keys "
+            "may have moved: read it with a new client",
+        )
 
 
 def _page_of(topic: str, key: bytes, data: KeyPartitionData) -> KeyPage:

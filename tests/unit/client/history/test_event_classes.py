@@ -4,11 +4,13 @@ from dataclasses import dataclass, make_dataclass
 from decimal import Decimal
 from typing import Any
 
+import msgspec
 import pytest
 from msgspec import Struct
 
 from ottla.client import ConfigError, EventStore, sync
 from ottla.client._history.event_classes import EventClasses
+from ottla.formats import serde_of
 
 UNUSED = "127.0.0.1:1"
 
@@ -17,6 +19,15 @@ UNUSED = "127.0.0.1:1"
 class Paid:
     amount: Decimal
     items: int = 1
+
+
+@dataclass
+class Measured:
+    readings: list[float | None]
+
+
+class Strict(Struct, forbid_unknown_fields=True):
+    pass
 
 
 class Closed(Struct, tag="closed"):
@@ -33,7 +44,7 @@ def test_the_stored_form_does_not_depend_on_the_union(event: Any, stored: bytes)
 
 
 @pytest.mark.parametrize(
-    "events", [dict, Paid | None, Paid | make_dataclass("Paid", []), make_dataclass("A", ["type"])]
+    "events", [dict, Strict, Paid | None, Paid | make_dataclass("Paid", []), make_dataclass("A", ["type"])]
 )
 def test_classes_that_cannot_be_told_apart_are_refused(events: Any) -> None:
     with pytest.raises(ConfigError, match="events"):
@@ -55,6 +66,20 @@ def test_classes_that_cannot_be_told_apart_are_refused(events: Any) -> None:
 async def test_wrong_appends_are_refused(key: Any, events: Any, expected: Any, message: str) -> None:
     with pytest.raises((TypeError, ValueError), match=message):
         await EventStore(UNUSED, "t", Paid).append(key, events, expected=expected)
+
+
+async def test_an_event_that_would_be_loaded_as_another_is_refused() -> None:
+    refunded = make_dataclass("Refunded", ["amount"])(Decimal(1))
+    store = EventStore(UNUSED, "t", serializer=msgspec.json.encode, deserializer=serde_of(Paid))
+    with pytest.raises(TypeError, match="Refunded, but would be loaded as Paid"):
+        await store.append("k", [refunded], expected=-1)
+
+
+def test_a_float_is_not_stored_as_null() -> None:
+    classes = EventClasses(Measured)
+    assert classes.deserialize(classes.serialize(Measured([1.5, None]))) == Measured([1.5, None])
+    with pytest.raises(ValueError, match="NaN or infinity"):
+        classes.serialize(Measured([float("inf")]))
 
 
 def test_blocking_clients_that_were_not_started_advise_a_plain_with() -> None:
