@@ -1,5 +1,7 @@
 """Schema validation with a registry that is slow, hangs, fails or changes. A gateway makes the faults."""
 
+import socket
+import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from threading import Event
@@ -14,6 +16,7 @@ from harness.validated import VALUES, Writer, batch, number, reasons
 from ottla.client import ConfigResource
 from ottla.client.sync import Admin
 from ottla.formats import RegistryClient
+from ottla.runtime.children import module_command
 from ottla.testing import KafkaBroker
 from ottla.wire.errors import ErrorCode
 
@@ -237,3 +240,13 @@ def test_waiting_batches_are_bounded(start: Start) -> None:
     assert "too many batches" in str(setup.reader.write("orders", batch(number(setup.cold))).error_message)
     setup.responds.set()
     assert [setup.writer.results()[0].base_offset for _ in range(2)] == [1, 2]
+
+
+def test_a_decoder_ends_silently_when_its_broker_is_killed() -> None:
+    broker_end, decoder_end = socket.socketpair()
+    with broker_end, decoder_end:
+        decoder_end.send(b"an unread reply")
+        broker_end.close()
+        command = module_command("ottla.broker.schemas.decoder_process", "5000", str(1 << 29))
+        ended = subprocess.run(command, stdin=decoder_end.fileno(), capture_output=True, check=False)
+    assert ended.stderr == b""

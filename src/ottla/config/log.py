@@ -151,7 +151,11 @@ def check_validated_topic(topic: str, config: LogConfig, *, was_enabled: bool, b
     if not config.validates_schemas:
         if config.schema_validation == "payload":
             key = "ottla.schema.validation"
-            raise ConfigError(key, f"{key}=payload needs {VALUE_VALIDATION}=true or {KEY_VALIDATION}=true.")
+            raise ConfigError(
+                key,
+                f"{key}=payload needs {VALUE_VALIDATION}=true or {KEY_VALIDATION}=true. To switch validation off, "
+                f"also set {key}=id.",
+            )
         return
     key = VALUE_VALIDATION if config.value_schema_validation else KEY_VALIDATION
     if holds_platform_state(topic):

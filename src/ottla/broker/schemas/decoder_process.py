@@ -27,6 +27,7 @@ def main(cpu_ms_max: int, memory_bytes_max: int) -> None:
     with suppress(ValueError):  # The present limit is lower, or the system has no such limit.
         resource.setrlimit(resource.RLIMIT_DATA, (memory_bytes_max, memory_bytes_max))
     signal.signal(signal.SIGPROF, signal.SIG_DFL)
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     while length := sys.stdin.buffer.read(LENGTH_BYTES):
         signal.setitimer(signal.ITIMER_PROF, cpu_ms_max / 1000)
         try:
@@ -49,4 +50,5 @@ def _errors(order: DecodingOrder) -> list[RecordError]:
 
 
 if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))
+    with suppress(ConnectionResetError):  # The broker was killed.
+        main(*map(int, sys.argv[1:]))
