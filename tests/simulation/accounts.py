@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import suppress
 from itertools import count
 from typing import NamedTuple
 
@@ -15,11 +17,13 @@ from harness.accounts import EXPECTED_OFFSET, NO_RECORD, Append, Entry, Journal,
 from harness.raw import ProtocolFailure
 from ottla.model.murmur2 import murmur2
 from ottla.records.builder import BatchBuilder
+from ottla.storage.errors import KeyIndexNotReady
 from ottla.wire.conditions import parse_conflict
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.fetch_by_key_request import FetchByKeyRequest, KeyPartition
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
 from simulation.clients import LATEST, Client, Stage, Wire
+from simulation.machines import Machine
 from simulation.world import EPOCH_SECONDS
 
 ACCOUNTS_CONFIG = {"ottla.key.index.buffer.bytes": "1000"}
@@ -40,7 +44,21 @@ class Accounts:
             Writer(self, f"writer-{key}-{number}", key) for key in keys for number in range(WRITERS_PER_PARTITION)
         ]
         self.workers += [Reader(self, f"reader-{key}", key) for key in keys]
-        self.auditors: list[Client] = [Auditor(self, f"auditor-{key}", key) for key in keys]
+        self.auditors = [Auditor(self, f"auditor-{key}", key) for key in keys]
+
+    def check_replicas(self, machine: Machine) -> Iterator[str]:
+        """Compare a node's indexes with the scan. Clients see only the leader's, and a follower's log is truncated."""
+        assert machine.node is not None
+        own = {auditor.place: auditor.own for auditor in self.auditors}
+        for partition in machine.node.partitions:
+            end = partition.high_watermark
+            for account in own[partition.topic_partition]:
+                committed = [stored.offset for stored in self.scanned.get(account, ()) if stored.offset < end]
+                # A lookup may find a file that a power cut has damaged.
+                with suppress(KeyIndexNotReady):
+                    indexed = [hit.record.offset for hit in partition.log.key_index.oldest_first(account, 0, end)]
+                    if indexed != committed:
+                        yield f"wrong-history: {machine.name} has {indexed}, not {committed} ({account.decode()})"
 
 
 class AccountClient(Client):
@@ -103,7 +121,7 @@ class Writer(AccountClient):
         return f"appending {self._pending.entries}" if self._pending else "loading an account"
 
     async def session(self, wire: Wire) -> None:
-        if self._pending is not None and self.dice.random() < 0.1:
+        if self._pending is not None and self.dice.random() < 0.3:
             self._finish(self._pending, "unknown")
             self._identity = None
         if self._identity is None:

@@ -150,20 +150,10 @@ def load_uncommitted_records(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(history, "is_pending", lambda *_: False)
 
 
-@bug("isolate", assertion="wrong-load", table=ACCOUNT_BUGS)
-def keep_truncated_keys(patch: pytest.MonkeyPatch) -> None:
-    """The index does not follow a truncation: it takes the reused offsets for indexed."""
-    from ottla.storage.keys.index import KeyIndex
-    from ottla.storage.log import Log
-
-    record_append = KeyIndex.record_append
-
-    def record_new_offsets(self: KeyIndex, *arguments: Any) -> None:
-        if not self._parts or self._parts[-1].end <= self._log.log_end_offset:
-            record_append(self, *arguments)
-
-    patch.setattr(Log, "_begin_truncation", lambda self, _offset: setattr(self, "truncations", self.truncations + 1))
-    patch.setattr(KeyIndex, "record_append", record_new_offsets)
+@bug("isolate", assertion="wrong-history", table=ACCOUNT_BUGS)
+def forget_keys_below_a_truncation(patch: pytest.MonkeyPatch) -> None:
+    """A truncation drops a whole part of the index, and the entries of the records that stay are not rebuilt."""
+    ACCOUNT_BUGS["leave-gaps-in-the-key-index"].plant(patch)
 
 
 @bug("kill", "kill_all", "lossy", assertion="stale-load", table=ACCOUNT_BUGS)

@@ -255,6 +255,10 @@ class _Run:
         self.world.run(PREFERRED_LEADER_SECONDS, self._broken)
         if all(self._complete(auditor, "the audit does not end") for auditor in accounts.auditors):
             self.world.failures += violations(accounts.journal, accounts.scanned)
+            for machine in self.machines:
+                if machine.process is not None and machine.serves:
+                    with machine.process.entered():
+                        self.world.failures += accounts.check_replicas(machine)
 
 
 class _LogWatch(logging.Handler):
