@@ -107,7 +107,7 @@ def read_page(
     data.partition_count = partition.partition_count()
     data.log_start_offset = log.start_offset
     data.high_watermark = partition.high_watermark
-    data.compacts = config.compact
+    data.compacts = config.compact or log.was_compacted(NO_OFFSET if latest_only else wanted.from_offset)
     data.expires = any(limit >= 0 for limit in config.retention)
     if wanted.from_offset < NO_OFFSET:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"from_offset is an offset or -1, not {wanted.from_offset}")

@@ -37,6 +37,13 @@ class IndexedLog:
             self._outcomes[batch.base_offset] = self._transaction_outcome(batch)
         return self._outcomes[batch.base_offset]
 
+    def was_compacted(self, start: int) -> bool:
+        """Return True if compaction may have removed records from ``start`` on, whatever the policy is now."""
+        try:
+            return self._index.contiguous_from() > max(start, self.start_offset)
+        except KeyIndexNotReady as error:
+            raise KafkaError(self._not_ready, str(error)) from error
+
     def _read(self, hits: Iterator[Hit]) -> Iterator[Hit]:
         self._reads.count += 1
         try:

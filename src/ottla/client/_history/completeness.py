@@ -11,10 +11,7 @@ from ottla.wire.conditions import NO_RECORD
 def possible_loss(first_page: KeyPage, after: int) -> str | None:
     """Return the reason why the key may have lost records above offset ``after``, or None."""
     if first_page.compacted:
-        return (
-            "the topic is compacted, which removes all but the latest record of a key. Switching compaction off ends "
-            "this error, but restores no events: loads are then incomplete without notice"
-        )
+        return "the topic is or was compacted, which removes all but the latest record of a key"
     if first_page.log_start_offset > after + 1:
         return (
             f"the records of partition {first_page.partition} below offset {first_page.log_start_offset} were deleted"

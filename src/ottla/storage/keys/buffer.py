@@ -35,6 +35,7 @@ class Buffer:
         self.start = offset
         self.end = offset
         self.count = 0
+        self.contiguous_from = 0
         self.end_position = position
         self._start_position = position
         self._last_header = b""
@@ -50,7 +51,9 @@ class Buffer:
         anchor = Anchor(
             base_offset=self.segment.base_offset, end_position=self.end_position, last_header=self._last_header
         )
-        return RunHeader(start=self.start, end=self.end, count=self.count, anchors=(anchor,))
+        return RunHeader(
+            start=self.start, end=self.end, count=self.count, contiguous_from=self.contiguous_from, anchors=(anchor,)
+        )
 
     def add(self, batch: memoryview, header: BatchHeader, body: bytes | None = None) -> int:
         """Add the segment's next batch, and return the size of its records. Raises ``KafkaError`` before any change."""
@@ -59,6 +62,9 @@ class Buffer:
             entries = entries_of(batch, header, body, self.end_position)
             self._unsorted += entries
             self.count += len(entries)
+        self._skip_to(header.base_offset)
+        if header.record_count <= header.last_offset_delta:
+            self.contiguous_from = header.next_offset
         self.end = header.next_offset
         self.end_position += header.size
         self._last_header = bytes(batch[:BATCH_OVERHEAD])
@@ -75,13 +81,20 @@ class Buffer:
             if not self.end <= header.last_offset < segment_end:
                 raise CorruptRecord(f"a batch ends at offset {header.last_offset}")
             if header.last_offset >= limit:
+                self._skip_to(min(header.base_offset, limit))
                 self.end = limit
                 return
             cost += self.add(window[position:], header) + BATCH_COST_BYTES + header.record_count * RECORD_COST_BYTES
             if cost >= STEP_BYTES or self.end == limit:
                 break
         if self.end_position == self.segment.size:
-            self.end = limit
+            self._skip_to(limit)
+
+    def _skip_to(self, offset: int) -> None:
+        """Cover the offsets up to ``offset``, which have no records."""
+        if offset > self.end:
+            self.end = offset
+            self.contiguous_from = offset
 
     def _read_window(self, disk: Disk) -> memoryview:
         """Return the segment's next bytes: at least one whole batch, or nothing at its end."""

@@ -76,6 +76,12 @@ class KeyIndex:
         """True if the whole log is indexed."""
         return not self._gaps()
 
+    def contiguous_from(self) -> int:
+        """Return an offset from which compaction has removed no record; 0 if it never has. Raises as lookups do."""
+        if self._gaps():
+            raise self._not_ready()
+        return max((part.contiguous_from for part in self._parts), default=0)
+
     def oldest_first(self, key: bytes, start: int = 0, end: int | None = None) -> Iterator[KeyedRecord]:
         """Iterate over the key's records with offsets in ``[start, end)``, including uncommitted and aborted ones.
 

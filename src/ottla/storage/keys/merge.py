@@ -57,7 +57,13 @@ def merged_header(runs: Sequence[Run]) -> RunHeader:
         for anchor in run.header.anchors:
             if anchor.last_header or anchor.base_offset not in anchors:
                 anchors[anchor.base_offset] = anchor
-    return RunHeader(start=runs[0].start, end=runs[-1].end, count=entry_count(runs), anchors=tuple(anchors.values()))
+    return RunHeader(
+        start=runs[0].start,
+        end=runs[-1].end,
+        count=entry_count(runs),
+        contiguous_from=max(run.contiguous_from for run in runs),
+        anchors=tuple(anchors.values()),
+    )
 
 
 def entry_count(runs: Sequence[Run]) -> int:

@@ -32,6 +32,8 @@ class RunHeader(Struct, frozen=True, kw_only=True):
     start: int
     end: int
     count: int
+    contiguous_from: int
+    """From this offset on, every offset of the range has a record. It is 0 unless compaction has removed some."""
     anchors: tuple[Anchor, ...]
 
     def file_name(self) -> str:
@@ -77,6 +79,10 @@ class Run:
         if size != run.size or not os.path.basename(path).startswith(run.header.file_name()):
             raise DamagedRun(path, "the header does not match the size or the name")
         return run
+
+    @property
+    def contiguous_from(self) -> int:
+        return self.header.contiguous_from
 
     @property
     def block_count(self) -> int:

@@ -9,7 +9,7 @@ import pytest
 
 from harness.nodes import config_of
 from ottla.broker.node import Node
-from ottla.client import Admin, ConfigResource, Producer
+from ottla.client import Admin, ConfigResource, EventStore, IncompleteHistoryError, Producer
 from ottla.storage.keys.buffer import Buffer
 from ottla.storage.log import Log
 
@@ -81,6 +81,23 @@ async def test_the_cleaner_process_indexes_its_segments(tmp_path: Path, monkeypa
         await fill(node, {"ottla.key.index": "true", "cleanup.policy": "compact"})
         await until(lambda: history(node)[0] > 0)
         assert history(node)[-1] == ROUNDS - 1
+
+
+async def test_a_store_notices_compaction_from_before_the_index(tmp_path: Path) -> None:
+    async with running(tmp_path) as node, Admin(node.bootstrap) as admin:
+        await fill(node, {})
+        size = log_of(node).size
+        await admin.alter_configs({ConfigResource("topic", TOPIC): {"cleanup.policy": "compact"}})
+        await until(lambda: log_of(node).size < size)
+        await admin.alter_configs({ConfigResource("topic", TOPIC): {"cleanup.policy": "delete"}})
+        await set_key_index(node, "true")
+        await until(lambda: log_of(node).key_index)
+        async with EventStore(node.bootstrap, TOPIC) as store:
+            with pytest.raises(IncompleteHistoryError, match="was compacted"):
+                await store.load("key-7")
+            snapshot = await store.append("new", [b"1"], expected=-1)
+            await store.append("new", [b"2"], expected=snapshot)
+            assert (await store.load("new", after=snapshot)).events == [b"2"]
 
 
 async def test_a_moved_replica_needs_no_rebuild(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

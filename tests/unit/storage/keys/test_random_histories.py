@@ -50,6 +50,15 @@ def scan(log: Log) -> list[tuple[BatchHeader, Record]]:
     return [(header, record) for header, record in found if record.offset >= log.log_start_offset]
 
 
+def offsets_without_record(log: Log) -> set[int]:
+    offsets = set(range(log.segments[0].base_offset, log.log_end_offset))
+    for segment in log.segments:
+        data = segment.read(0, segment.size)
+        for position, _ in iter_headers(data):
+            offsets -= {record.offset for record in read_records(data[position:])}
+    return offsets
+
+
 class History:
     """One indexed log, and the operations on it."""
 
@@ -272,6 +281,11 @@ class History:
             assert [hit.record for hit in index.newest_first(key, end)] == below[::-1]
             within = [record for record in below if record.offset >= start]
             assert [hit.record for hit in index.oldest_first(key, start, end)] == within
+        missing = offsets_without_record(self.log)
+        if not missing:
+            assert index.contiguous_from() <= self.log.log_start_offset
+        elif max(missing) >= self.log.log_start_offset:
+            assert index.contiguous_from() > max(missing)
 
 
 @pytest.mark.parametrize(
