@@ -51,7 +51,10 @@ class Lines:
         return [entry["offset"]["position"] for entry in self.ask("GET", "/offsets")["offsets"]]
 
     def wait_for(self, position: int) -> None:
-        wait_until(lambda: sum(self.positions()) >= position, seconds=SECONDS, what=f"position {position}")
+        """Wait for as long as the position advances: a backlog takes a transaction for every five lines."""
+        while (reached := sum(self.positions())) < position:
+            step = min(reached + 1000, position)
+            wait_until(lambda step=step: sum(self.positions()) >= step, seconds=SECONDS, what=f"position {step}")
 
     def delivered(self) -> list[int]:
         """Return the topic's numbers once the whole file is committed."""

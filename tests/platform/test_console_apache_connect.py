@@ -65,6 +65,20 @@ def random_config(name: str) -> dict[str, str]:
     return config | {"name": name, "connector.class": "LoginConnector", "pin": planted_secrets.secret(rng)}
 
 
+def send_between_rebalances(console: ConsoleApi, method: str, path: str, body: Any) -> Any:
+    """Apache Kafka's worker refuses requests while an earlier change has a rebalance pending."""
+    answers = []
+
+    def is_served() -> bool:
+        answers.append(console.ask(method, path, body))
+        return "rebalance" not in json.dumps(answers[-1])
+
+    wait_until(is_served, seconds=120, what="the end of the rebalance", pause=0.2)
+    status, content = answers[-1]
+    assert status in (200, 201), content
+    return content
+
+
 def test_no_response_has_a_secret(cluster: Cluster, worker: str, console: ConsoleApi, tmp_path: Path) -> None:
     config = random_config("shown")
     replies: dict[str, Any] = {
@@ -95,11 +109,11 @@ def test_a_saved_configuration_keeps_its_secrets_unless_they_would_go_elsewhere(
     worker: str, console: ConsoleApi
 ) -> None:
     config, path = random_config("saved") | {"db.host": "first"}, "connectors/saved/config"
-    console.send("PUT", f"connect/{path}", config)
+    send_between_rebalances(console, "PUT", f"connect/{path}", config)
     shown = console.get(f"connect/{path}")
     replies = [
-        console.send("PUT", f"connect/{path}", shown | {"tasks.max": 2}),
-        console.send("PATCH", f"connect/{path}", {"pin": "[hidden]", "note": "new"}),
+        send_between_rebalances(console, "PUT", f"connect/{path}", shown | {"tasks.max": 2}),
+        send_between_rebalances(console, "PATCH", f"connect/{path}", {"pin": "[hidden]", "note": "new"}),
         console.error("PUT", f"connect/{path}", shown | {"refuse": "1"}),
     ]
     assert not planted_secrets.leaks({"replies": json.dumps(replies)})
