@@ -180,6 +180,7 @@ def measure_load(client: NativeClient, options: argparse.Namespace) -> Rounds:
                 broker.wait_until_idle()
                 for _ in range(options.rounds):
                     chosen = [key_of(number) for number in random.sample(range(keys), LOADS_PER_ROUND)]
+                    loop.run(load_round(broker.node.bootstrap, chosen))  # Some systems evict idle pages early.
                     for contender, seconds in loop.run(load_round(broker.node.bootstrap, chosen)).items():
                         yield f"load: {name}", contender, {"ms": median(seconds) * 1000}
 

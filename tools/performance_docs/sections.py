@@ -128,7 +128,7 @@ def _events(results: Results) -> Iterator[str]:
         text += f"; plain topics, against Ottla before these features (`--earlier`), {ratios('plain', 'earlier')}"
     few, many = (Workload(results, "memory").figure("peak_megabytes", keys) for keys in ("few", "many"))
     yield f"{text}. {conditions(results)} With 1 and 10 million keys, the broker peaks at {few} and {many} MB."
-    yield "Loading one key's 100 events, scattered among 10 million records, against one decoded fetch:"
+    yield "Loading one key's 100 events, scattered among 10 million cached records, against one decoded fetch:"
     rows = []
     for load in workloads(results, BATCHES):
         fetches = (times(load.ratio("ms", "load", fetch), lower_is_better=True) for fetch in ("fetch", "one batch"))
