@@ -104,6 +104,15 @@ def decompress(codec: Codec, data: bytes | bytearray | memoryview, limit: int = 
             return _decompress_frames(codec, data, limit)
 
 
+def decompress_start(codec: Codec, data: bytes | bytearray | memoryview, size: int) -> bytes | bytearray:
+    """Return at least the first ``size`` bytes that ``decompress`` would, without checking the rest of ``data``."""
+    if codec not in (Codec.LZ4, Codec.ZSTD) or size > DECOMPRESSED_BYTES_MAX:
+        return decompress(codec, data)
+    out = bytearray(size)
+    written = _decompress_into(codec, memoryview(data), out)
+    return out if written is None else out[:written]
+
+
 def _compress_snappy(data: bytes | bytearray | memoryview) -> bytes:
     from cramjam import snappy  # noqa: PLC0415 - as above
 
@@ -207,10 +216,7 @@ def _snappy_block(block: memoryview, bytes_left: int, limit: int) -> bytearray:
 
 def _decompress_frames(codec: Codec, data: bytes | bytearray | memoryview, limit: int) -> bytes:
     """Decompress lz4 or zstd. If the buffer is too small, try again with one four times as large, up to the limit."""
-    import cramjam  # noqa: PLC0415 - as above
-
     view = memoryview(data)
-    decoder = cramjam.lz4 if codec is Codec.LZ4 else cramjam.zstd
     capacity = max(4 * len(view), 16 * 1024)
     if codec is Codec.ZSTD:
         announced = _zstd_content_size(view)
@@ -220,17 +226,26 @@ def _decompress_frames(codec: Codec, data: bytes | bytearray | memoryview, limit
     while True:
         capacity = min(capacity, limit)
         out = bytearray(capacity)
-        try:
-            size = decoder.decompress_into(view, out)
-        except (cramjam.DecompressionError, ValueError) as error:
-            if "failed to write whole buffer" not in str(error):
-                raise CorruptRecord(f"{codec.name.lower()} data is corrupt: {error}") from None
-        else:
+        size = _decompress_into(codec, view, out)
+        if size is not None:
             return bytes(memoryview(out)[:size])
         if capacity >= limit:
             raise DecompressedTooLarge(codec, limit)
         del out
         capacity = max(4 * capacity, 16 * 1024)
+
+
+def _decompress_into(codec: Codec, view: memoryview, out: bytearray) -> int | None:
+    """Return the decompressed size of lz4 or zstd frames, or None if ``out`` is full before their end."""
+    import cramjam  # noqa: PLC0415 - as above
+
+    decoder = cramjam.lz4 if codec is Codec.LZ4 else cramjam.zstd
+    try:
+        return decoder.decompress_into(view, out)
+    except (cramjam.DecompressionError, ValueError) as error:
+        if "failed to write whole buffer" not in str(error):
+            raise CorruptRecord(f"{codec.name.lower()} data is corrupt: {error}") from None
+        return None
 
 
 def _zstd_content_size(view: memoryview) -> int:

@@ -10,7 +10,7 @@ import cramjam
 import pytest
 
 from ottla.records.batch import Codec, CorruptRecord
-from ottla.records.compression import CompressionLevels, DecompressedTooLarge, compress, decompress
+from ottla.records.compression import CompressionLevels, DecompressedTooLarge, compress, decompress, decompress_start
 
 CODECS = [codec for codec in Codec if codec]
 RNG = random.Random(3)
@@ -167,3 +167,10 @@ def test_bombs_are_refused_soon_and_cheaply(codec: Codec) -> None:
         timeout=100,
     )
     assert float(done.stdout) <= 2
+
+
+@pytest.mark.parametrize("codec", list(Codec))
+@pytest.mark.parametrize("size", [1, 8191, 8192, 70_001, 200_000, 200_001])
+def test_the_start_of_compressed_data(codec: Codec, size: int) -> None:
+    data = b"".join(b"%09d," % number for number in range(20_000))
+    assert decompress_start(codec, compress(codec, data), size)[:size] == data[:size]

@@ -3,6 +3,7 @@
 from typing import Final, NamedTuple
 
 from ottla.records.batch import BATCH_OVERHEAD, CODEC_MASK, MAGIC, BatchHeader, read_header, verify_crc
+from ottla.records.compression import decompress_start
 from ottla.records.crc import crc32c
 from ottla.records.errors import CorruptRecord
 from ottla.records.reader import Record, read_body, read_record
@@ -30,13 +31,13 @@ class WrongEntry(Exception):
 
 
 class HitReader:
-    """Reads records while the log does not change. The records of a compressed batch share one decompression."""
+    """Reads records while the log does not change. A compressed batch is decompressed at most twice."""
 
     def __init__(self, log: Source) -> None:
         self._log = log
         self._segment: Segment | None = None
         self._file: FileHandle
-        self._bodies: dict[BatchHeader, bytes] = {}
+        self._bodies: dict[BatchHeader, bytes | bytearray] = {}
         self._cached_bytes = 0
 
     def read(self, entry: bytes) -> KeyedRecord:
@@ -52,8 +53,8 @@ class HitReader:
         try:
             header = read_header(header_bytes)
             if header.attributes & CODEC_MASK:
-                bytes_read += self._decompress(segment, position, header)
-                data = self._bodies[header][start : start + size]
+                bytes_read += self._decompress(segment, position, header, start + size)
+                data = bytes(self._bodies[header][start : start + size])
             else:
                 data = disk.read(self._file.fd, size, position + BATCH_OVERHEAD + start)
         except KafkaError as error:
@@ -62,19 +63,24 @@ class HitReader:
             raise _diagnose(segment, offset)
         return KeyedRecord(read_record(header, data), header, bytes_read)
 
-    def _decompress(self, segment: Segment, position: int, header: BatchHeader) -> int:
-        """Decompress a batch, unless it is cached. Return the number of bytes that this produced."""
-        if header in self._bodies:
+    def _decompress(self, segment: Segment, position: int, header: BatchHeader, end: int) -> int:
+        """Cache a batch's records up to byte ``end``. Return the number of bytes that were read or decompressed.
+
+        A key usually has one record in a large batch, so the rest is only decompressed for a later record.
+        """
+        cached = self._bodies.get(header, b"")
+        if len(cached) >= end:
             return 0
         if header.magic != MAGIC or not BATCH_OVERHEAD <= header.size <= segment.size - position:
             raise CorruptRecord(f"no batch begins at position {position}")
         if self._cached_bytes > CACHE_BYTES_MAX:
             self._bodies.clear()
             self._cached_bytes = 0
-        body = read_body(self._log.disk.read(self._file.fd, header.size, position), header)
+        batch = memoryview(self._log.disk.read(self._file.fd, header.size, position))
+        body = read_body(batch, header) if cached else decompress_start(header.codec, batch[BATCH_OVERHEAD:], end)
         self._bodies[header] = body
         self._cached_bytes += len(body)
-        return len(body)
+        return max(len(body), header.size)
 
 
 def _diagnose(segment: Segment, offset: int) -> Exception:

@@ -524,7 +524,7 @@ async def test_the_batches_of_a_request_share_a_limit_and_retries_finish_them(ma
     monkeypatch.setattr(append_rules, "REQUEST_READS_MAX", 15)
     topic = make_topic()
     if work == "bytes":
-        topic.append(*(event(b"%d" % number, value=bytes(2000)) for number in range(5)), codec=Codec.ZSTD)
+        topic.append(*(event(b"%d" % number, value=bytes(2000)) for number in range(5)), codec=Codec.GZIP)
         batches = [batch(event(b"%d" % number, number)) for number in range(5)]
     else:
         batches = [batch(*(event(bytes([number, key]), -1) for key in range(10))) for number in range(5)]
@@ -545,7 +545,7 @@ async def test_a_resumed_search_keeps_its_limit_when_all_its_keys_have_changed(m
     topic.append(event(b"large", value=bytes(30_000)), event(b"last"))
     raw = batch(*(event(key, -1) for key in keys), event(b"large", 0), event(b"last", 1))
     assert (await topic.produce(raw)).error_code == ErrorCode.NOT_ENOUGH_REPLICAS
-    topic.append(*(event(key, value=bytes(100)) for key in keys), codec=Codec.ZSTD)
+    topic.append(*(event(key, value=bytes(100)) for key in keys), codec=Codec.GZIP)
     calls = count_decompressions(monkeypatch)
     await topic.produce(raw)
     assert len(calls) <= 4

@@ -142,13 +142,13 @@ def test_keys_with_the_same_hash_are_kept_apart(broker: Broker, monkeypatch: pyt
     assert [offsets(log, key) for key in (b"a", b"b", b"c")] == [[0, 2], [1], []]
 
 
-def test_lookups_with_one_reader_decompress_a_batch_once(broker: Broker) -> None:
+def test_lookups_with_one_reader_decompress_the_start_of_a_batch_and_then_all_of_it(broker: Broker) -> None:
     log = broker.start()
-    append(log, b"a", b"b", b"padding" * 100, codec=Codec.ZSTD)
+    append(log, b"a", b"b", b"e", b"padding" * 100, codec=Codec.ZSTD)
     append(log, b"c", b"d", b"padding" * 100, codec=Codec.GZIP)
     reader = log.key_index.reader()
-    hits = [next(log.key_index.newest_first(key, reader=reader)) for key in (b"a", b"c", b"b", b"d")]
-    assert [hit.bytes_read > 700 for hit in hits] == [True, True, False, False]
+    hits = [next(log.key_index.newest_first(key, reader=reader)) for key in (b"a", b"c", b"b", b"d", b"e")]
+    assert [hit.bytes_read > 700 for hit in hits] == [False, True, True, False, False]
 
 
 def test_a_damaged_record_fails_only_its_own_key(broker: Broker) -> None:
