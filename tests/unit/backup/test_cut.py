@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
+from contextlib import suppress
 from random import Random
 
 import pytest
 from msgspec import json
 from msgspec.structs import replace
 from tests.harness import seeds
-from tests.harness.simulated_transactions import INPUTS, OUTPUTS, START_MS, Cluster, Conditions, Value
+from tests.harness.simulated_transactions import DECISIONS, INPUTS, OUTPUTS, START_MS, Cluster, Conditions, Value
 
 from ottla.backup.cut import CutError, Plan, Planner, Target, choose_target
+from ottla.backup.cut.transaction_log import TransactionLogReader
 from ottla.backup.layout import Point
 from ottla.groups.records import OffsetKey
 from ottla.model import TopicPartition
@@ -114,12 +116,66 @@ def test_with_more_skew_than_time_between_commits_a_cut_is_consistent_or_refused
     assert sum(refused) < len(refused) / 2
 
 
-@pytest.mark.parametrize("seed", seeds.several(3))
+OUTAGES = Conditions(skew_ms=1, pause_ms=8000, outage_ms=400_000)
+LONG_WAITS = (755942628, 755942629, 755942630)
+"""Seeds with which a restore point waits so long for markers that the transaction log is cut minutes after it."""
+
+
+@pytest.mark.parametrize("seed", sorted({*seeds.several(3), *LONG_WAITS}))
 def test_markers_that_an_outage_delays_for_minutes(seed: int) -> None:
-    conditions = Conditions(skew_ms=1, pause_ms=8000, outage_ms=400_000)
-    cluster, found = simulate(seed, conditions, interval_ms=400_000)
+    cluster, found = simulate(seed, OUTAGES, interval_ms=400_000)
     for target in found:
-        check(cluster, target, conditions.skew_ms)
+        check(cluster, target, OUTAGES.skew_ms)
+
+
+def targets_in_long_outages(cluster: Cluster) -> list[Target]:
+    """Return moments at which a producer has been stalled for six minutes, and stays so beyond the horizon."""
+    moments = []
+    for partition in DECISIONS:
+        previous_ms: dict[bytes, int] = {}
+        for batch in cluster.logs[partition]:
+            (record,) = read_records(batch)
+            if record.timestamp - previous_ms.get(record.key, record.timestamp) > 430_000:
+                moments.append(record.timestamp - 70_000)
+            previous_ms[record.key] = record.timestamp
+    return [choose_target(cluster.points[-1:], moment_ms, lambda *_: ()) for moment_ms in moments]
+
+
+@pytest.mark.parametrize("seed", [2, 5])
+def test_a_moment_late_in_an_outage(seed: int) -> None:
+    cluster, _ = simulate(seed, replace(OUTAGES, outage_ms=900_000), interval_ms=200_000)
+    found = targets_in_long_outages(cluster)
+    assert found
+    for target in found:
+        check(cluster, target, OUTAGES.skew_ms)
+
+
+def compact(log: list[bytes], end_offset: int) -> None:
+    latest: dict[bytes, int] = {}
+    for offset in range(end_offset):
+        (record,) = read_records(log[offset])
+        if record.key in latest:
+            log[latest[record.key]] = b""
+        latest[record.key] = offset
+
+
+def test_a_delayed_marker_whose_decision_was_compacted_splits_nothing() -> None:
+    cluster, _ = simulate(119, OUTAGES, interval_ms=400_000)
+    target = choose_target(cluster.points, cluster.points[0].cut_ms + 5000, lambda *_: ())
+    for partition in DECISIONS:
+        compact(cluster.logs[partition], target.floors[partition])
+    with suppress(CutError):
+        check(cluster, target, OUTAGES.skew_ms)
+
+
+def test_old_decisions_are_forgotten() -> None:
+    cluster, found = simulate(1, Conditions(pause_ms=8000), interval_ms=600_000)
+    target = found[len(cluster.points) - 1]
+    reader = TransactionLogReader(target, target.topics[-1].partitions[0])
+    for batch in cluster.logs[DECISIONS[0]]:
+        reader.read(memoryview(batch), read_header(batch), is_certain=True, follows_hole=False)
+    oldest_ms = min(history.decisions[0].prepared_ms for history in reader.histories().values())
+    assert START_MS < target.moment_ms - 700_000 < oldest_ms
 
 
 def remove_transactions(log: list[bytes], before_ms: int, rng: Random) -> None:

@@ -10,6 +10,7 @@ prepared and before it is completed::
 The leader's clock may differ from the coordinator's. An alignment is possible if one skew puts every marker into the
 interval of its decision, and the possible alignment with the least skew is taken. That is the right one if the skew is
 less than half the pause between two commits. With more skew, irregular commits rule out the wrong ones.
+That all markers precede the known decisions is an alignment too, and competes with the others.
 """
 
 from collections.abc import Sequence
@@ -23,6 +24,8 @@ _DRIFT: Final = 0.0005
 """The highest rate at which NTP corrects a clock."""
 _ROUNDING_MS: Final = 1
 """Timestamps are whole milliseconds, so a constant skew shows as either of two neighbouring values."""
+_BEFORE_HISTORY: Final = -1
+"""The index of a decision that was forgotten or compacted."""
 _CLEAR_LEAD: Final = 3
 """An alignment is taken only if each other one needs more than this many times its skew."""
 
@@ -64,13 +67,14 @@ def match_decisions(commits: Sequence[Commit], history: History) -> list[Decisio
     ``commits`` if the older ones precede the history or a hole in the partition.
     """
     decisions = history.decisions
-    distances = [_Skews().narrowed(commits[-1], decision).least for decision in decisions]
+    distances = {index: _Skews().narrowed(commits[-1], decision).least for index, decision in enumerate(decisions)}
+    distances[_BEFORE_HISTORY] = max(commits[-1].marker.timestamp - history.start_ms, 0)
     possible: list[_Alignment] = []
     skew_max: float = SKEW_MS_MAX
     for index in sorted(_possible_last(commits[-1], decisions), key=distances.__getitem__):
         if distances[index] > skew_max:
             break
-        alignment = _align(commits, history, index)
+        alignment = _Alignment(distances[index], []) if index == _BEFORE_HISTORY else _align(commits, history, index)
         if alignment is not None:
             possible.append(alignment)
             skew_max = min(skew_max, alignment.skew * _CLEAR_LEAD)
@@ -81,8 +85,8 @@ def match_decisions(commits: Sequence[Commit], history: History) -> list[Decisio
 def _possible_last(last: Commit, decisions: Sequence[Decision]) -> range:
     """Return the indexes that the decision of the last commit can have, since each later one needs a marker too."""
     scanned = sum(decision.is_scanned for decision in decisions)
-    lowest = 0 if last.part.precedes_hole else scanned - 1 - last.part.empty_commits_after
-    return range(max(lowest, 0), len(decisions))
+    lowest = _BEFORE_HISTORY if last.part.precedes_hole else scanned - 1 - last.part.empty_commits_after
+    return range(max(lowest, _BEFORE_HISTORY), len(decisions))
 
 
 def _align(commits: Sequence[Commit], history: History, index: int) -> _Alignment | None:

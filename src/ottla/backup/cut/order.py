@@ -52,21 +52,19 @@ def _positions(commits: list[Commit], history: History, target: Target) -> list[
     last_ms = commits[-1].marker.timestamp
     if target.interval is not None and last_ms > target.moment_ms + HORIZON_MS:
         earlier = _positions(commits[:-1], history, target) if len(commits) > 1 else []
-        return None if earlier is None else [*earlier, _late_position(earlier, history.decisions, target)]
+        return None if earlier is None else [*earlier, _late_position(last_ms, earlier, history, target)]
     matched = match_decisions(commits, history)
     if matched is None:
-        if last_ms - SKEW_MS_MAX > history.start_ms or history.decisions:
-            return None
-        matched = []
+        return None
     offsets = [decision.offset for decision in reversed(matched)]
     return [BEFORE_DECISIONS] * (len(commits) - len(offsets)) + offsets
 
 
-def _late_position(earlier: list[int], decisions: Sequence[Decision], target: Target) -> int:
+def _late_position(marker_ms: int, earlier: list[int], history: History, target: Target) -> int:
     """Place a marker beyond the horizon. It matters only if it was delayed, as during an outage of its partition."""
     previous = earlier[-1] if earlier else BEFORE_DECISIONS
     halfway_ms = target.moment_ms + HORIZON_MS // 2
-    for decision in decisions:
+    for decision in history.decisions:
         if decision.offset > previous and decision.prepared_ms <= halfway_ms < decision.completed_ms:
             return decision.offset
-    return AFTER_DECISIONS
+    return AFTER_DECISIONS if marker_ms - SKEW_MS_MAX > history.start_ms else BEFORE_DECISIONS

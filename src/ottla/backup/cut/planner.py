@@ -23,7 +23,7 @@ from ottla.backup.cut.scan import BatchReader, PartitionScan
 from ottla.backup.cut.schemas import SCHEMAS_TOPIC, LaterSchemasReader
 from ottla.backup.cut.share_groups import ShareGroupsReader, ShareProgress
 from ottla.backup.cut.target import Target, moment_text
-from ottla.backup.cut.transaction_log import TransactionLogReader
+from ottla.backup.cut.transaction_log import NOT_COMPLETE, History, TransactionLogReader
 from ottla.backup.cut.transactions import Transactions
 from ottla.groups.records import NO_LEADER_EPOCH, CommittedOffset, OffsetKey
 from ottla.model import TopicPartition, Uuid
@@ -106,10 +106,7 @@ class Planner:
     def finish(self) -> Plan:
         """Return the plan. Raises ``CutError``."""
         self._check_not_empty()
-        histories = {}
-        for reader in self._transaction_readers:
-            histories.update(reader.histories())
-        transactions = Transactions(self._target, self._scans, histories)
+        transactions = Transactions(self._target, self._scans, self._histories())
         ends = {partition: scan.certain_offset for partition, scan in self._scans.items()}
         if self._later_schemas.restored:
             ends[TopicPartition(SCHEMAS_TOPIC, 0)] = self._later_schemas.end_offset
@@ -126,6 +123,15 @@ class Planner:
             next_producer_id=highest_producer_id + _PRODUCER_ID_GAP,
             notices=(*self._check_whole(transactions), *group_notices, *share_notices, *self._timestamp_notices(ends)),
         )
+
+    def _histories(self) -> dict[int, History]:
+        """Return the history of each producer id that has commits or decisions."""
+        # Only a decision tells which partition of the transaction log a producer belongs to.
+        empty = History(start_ms=max((reader.start_ms for reader in self._transaction_readers), default=NOT_COMPLETE))
+        histories = {producer_id: empty for scan in self._scans.values() for producer_id in scan.commits}
+        for reader in self._transaction_readers:
+            histories.update(reader.histories())
+        return histories
 
     def _close(self, ends: dict[TopicPartition, int], transactions: Transactions) -> None:
         """Apply the rules to ``ends``."""

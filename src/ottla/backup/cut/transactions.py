@@ -42,7 +42,7 @@ class Transactions:
                 commits_of[producer_id] += commits
         for producer_id, own in commits_of.items():
             if not all(map(self._is_certain, own)):
-                self._add_commits(own, histories.get(producer_id, History()))
+                self._add_commits(own, histories[producer_id])
 
     def is_restored(self, part: Part) -> bool:
         return part in self._restored
