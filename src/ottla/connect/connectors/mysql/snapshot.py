@@ -116,6 +116,8 @@ class Snapshots:
                 # DDL has changed the table, and this transaction cannot read it any more.
                 self._release_tables()
                 self._queue.put(replace(self._queue.pending[table], mode="incremental"))
+                if self._queue.pending[table].has_keyless_rows:
+                    self._queue.note_repetition(table, "its snapshot was interrupted")
         self.close()
         self._capture.events.notify(SUBJECT, "COMPLETED")
 
