@@ -289,7 +289,12 @@ class History:
 
 
 @pytest.mark.parametrize(
-    "count", [3, pytest.param(20, marks=pytest.mark.slow), pytest.param(300, marks=pytest.mark.soak)]
+    "count",
+    [
+        3,
+        pytest.param(20, marks=pytest.mark.slow),
+        pytest.param(300, marks=[pytest.mark.soak, pytest.mark.timeout(1800)]),
+    ],
 )
 def test_lookups_equal_a_scan(scratch: Path, clean_log: Callable[..., int | None], count: int) -> None:
     for seed in seeds.several(count):
