@@ -10,7 +10,9 @@ from ottla.wire.conditions import NO_RECORD, Conflict, parse_conflict
 
 
 def condition(key: bytes, expected: int, *, index: int = 0, previous_index: int | None = None) -> Condition:
-    return Condition(index=index, key=key, expected=expected, previous_index=previous_index, other_headers=[])
+    return Condition(
+        index=index, key=key, expected=expected, previous_index=previous_index, timestamp=0, value=b"", other_headers=()
+    )
 
 
 @given(key=st.binary(max_size=12), count=st.integers(1, 12))
