@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from itertools import pairwise, takewhile
+from itertools import pairwise
 from typing import Any, Literal
 
 from harness.sql_cases import Case, run_case
@@ -118,7 +118,7 @@ class Transcript(Session):
             return pace == "stepwise"
         steps = [step for plan in self.plans for step in walk(plan.root)]
         joins = [step for step in steps if isinstance(step, Join)]
-        if pace == "backlog" and (not self._is_one_query_over_sources() or self._has_input_before_query()):
+        if pace == "backlog" and not self._is_one_query_over_sources():
             return False
         if not joins and len({message.topic for message in self.inputs}) == 1:
             return len(self.plans) == 1 or all(plan.sources == self.plans[0].sources for plan in self.plans)
@@ -128,11 +128,6 @@ class Transcript(Session):
         )
         is_ordered = all(first.timestamp < second.timestamp for first, second in pairwise(self.inputs))
         return pace == "backlog" and is_one_task and is_ordered
-
-    def _has_input_before_query(self) -> bool:
-        """A case's query skips earlier records, but would read them as a part of a backlog."""
-        earlier = takewhile(lambda step: getattr(step, "plan", None) is None, self.steps)
-        return any(isinstance(step, Input) for step in earlier)
 
     def _is_one_query_over_sources(self) -> bool:
         statements = [step for step in self.steps if isinstance(step, Statement)]
