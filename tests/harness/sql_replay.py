@@ -116,7 +116,10 @@ class Replay:
     def _select(self, step: Selection) -> None:
         self._settle()
         if step.error is None:
-            assert len(self._sql.rows(step.text)) == step.rows
+            lines: list[Any] = self._sql.rows(step.text)
+            if step.has_logged_errors and lines and isinstance(lines[-1], dict):
+                assert "the result is incomplete" in lines.pop()["message"]
+            assert len(lines) == step.rows, lines
             return
         with pytest.raises(Refused, match=re.escape(step.error)):
             self._raise_error_of(step.text)

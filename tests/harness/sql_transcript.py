@@ -86,6 +86,7 @@ class Selection:
     text: str
     rows: int
     error: str | None
+    has_logged_errors: bool = False
 
 
 class Transcript(Session):
@@ -172,7 +173,7 @@ class Transcript(Session):
             self.steps.append(Selection(text, 0, str(error)))
             raise
         if "EMIT" not in text:
-            self.steps.append(Selection(text, len(self.rows), None))
+            self.steps.append(Selection(text, len(self.rows), None, has_logged_errors=bool(self.errors)))
 
     async def _sample(self, topic: str) -> Sample:
         self.steps.append(Topic(topic))
