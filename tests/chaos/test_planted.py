@@ -35,6 +35,8 @@ CATCHES = {
 CLUSTER = {"acknowledge-without-followers"}
 """Bugs that need three brokers."""
 ELSEWHERE = {
+    "ignore-conditions": "test_accounts",
+    "skip-the-first-record-of-a-key": "test_accounts",
     "ignore-failed-flush": "test_disk",
     "end-transactions-of-any-epoch": "test_late_requests",
     "trust-what-recovery-found": "test_power",
