@@ -241,7 +241,7 @@ def _decompress_into(codec: Codec, view: memoryview, out: bytearray) -> int | No
 
     decoder = cramjam.lz4 if codec is Codec.LZ4 else cramjam.zstd
     try:
-        return decoder.decompress_into(view, out)
+        return int(decoder.decompress_into(view, out))
     except (cramjam.DecompressionError, ValueError) as error:
         if "failed to write whole buffer" not in str(error):
             raise CorruptRecord(f"{codec.name.lower()} data is corrupt: {error}") from None
