@@ -81,7 +81,7 @@ class ControllerNode:
             self.metrics.bind()
             await self._supervisor.run_unless_failed(self._assemble())
         except BaseException:
-            self._listeners.close()
+            await self._listeners.abandon()
             await self._close(clean=False)
             raise
         endpoint = self._listeners.controller_endpoints()[0]

@@ -152,7 +152,7 @@ class Node:
             self.metrics.bind()
             await self._supervisor.run_unless_failed(self._assemble(loader))
         except BaseException:
-            self._listeners.close()
+            await self._listeners.abandon()
             await self._abandon()
             raise
         endpoint = self._listeners.endpoints()[0]

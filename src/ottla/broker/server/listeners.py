@@ -1,6 +1,7 @@
 """The listeners of a node. A start binds them first, because a port in use is the most frequent failure, and serves
 them last."""
 
+import asyncio
 import socket
 from collections.abc import Callable, Container, Mapping, Sequence
 from functools import cache, partial
@@ -227,8 +228,14 @@ class Listeners:
         for _, listener in self._controllers:
             await listener.stop(0)
 
+    async def abandon(self) -> None:
+        """Close all listeners after a failed start. The tasks of their requests may be cancelled afterwards."""
+        self.close()
+        # A task that is cancelled before its first step would never await its handler.
+        await asyncio.sleep(0)
+
     def close(self) -> None:
-        """Release the addresses of all listeners at once, after a failed start."""
+        """Release the addresses of all listeners at once."""
         for _, listener in (*self._bound, *self._controllers):
             listener.close_connections("server stops")
             listener.unbind()

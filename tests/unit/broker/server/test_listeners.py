@@ -3,10 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
+import select
+import socket
 from collections.abc import Mapping
+from pathlib import Path
 
 import pytest
 
+from harness.listening import frame
+from harness.nodes import config_of
+from ottla.broker.controller_node import ControllerNode
+from ottla.broker.node import Node
 from ottla.broker.server.listeners import Listeners
 from ottla.config.broker import BrokerConfig
 from ottla.runtime.clock import SystemClock
@@ -57,3 +65,32 @@ def test_connections_wait_where_they_come_too_fast(changes: Mapping[str, str], c
 
 def test_the_rate_may_change_while_it_runs() -> None:
     assert asyncio.run(accepted({"max.connection.creation.rate": "2"}, first={})) == [5, 20]
+
+
+@pytest.mark.parametrize("node_class", [Node, ControllerNode])
+async def test_a_request_that_arrives_as_the_start_fails_is_awaited(tmp_path: Path, node_class: type) -> None:
+    node = node_class(config_of(tmp_path))
+    answers = []
+
+    def serve(*_: object) -> object:
+        answers.append(asyncio.Event().wait())
+        return answers[-1]
+
+    async def assemble(*_: object) -> None:
+        node._listeners.open({}, SystemClock())
+        node._listeners.intercept(serve)
+        ((_, listener),) = node._listeners._bound
+        client.connect(("127.0.0.1", listener.port))
+        while not listener.connection_count:
+            await asyncio.sleep(0)
+        client.sendall(frame(b"request"))
+        (connection,) = listener._connections
+        select.select([connection._sock], [], [], 30)
+        # The loop reads the request in the iteration in which this task fails.
+        await asyncio.sleep(0)
+        raise OSError("no room")
+
+    node._assemble = assemble
+    with socket.socket() as client, pytest.raises(OSError, match="no room"):
+        await node.start()
+    assert [inspect.getcoroutinestate(answer) for answer in answers] == [inspect.CORO_CLOSED]
