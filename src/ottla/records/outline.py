@@ -1,18 +1,19 @@
 """Parse the records of a batch for compaction: only offsets, keys and ends, in a third of the time of a full parse.
 
-If the scanner (``scan``) is compiled, it is used instead, because it is faster still.
+The compiled scanner (``scan``) is faster still, and reads ordinary large batches. It changes no result and no error.
 """
 
 from typing import Final, NamedTuple
 
 from ottla.records.batch import BatchHeader
 from ottla.records.errors import CorruptRecord
-from ottla.records.scan import RECORD_BYTES_MIN, Fields, scan, slices
+from ottla.records.scan import COMPILED, RECORD_BYTES_MIN, Fields, scan, slices
 from ottla.records.varint import read_varint
 
 __all__ = ["Outline", "outline", "parse", "record_ends"]
 
-SCAN_IS_COMPILED: Final = not hasattr(scan, "__code__")
+SCANNED_RECORDS_MIN: Final = 8
+"""With fewer records, the scanner's arrays cost more time than it saves."""
 
 NULL: Final = 1
 """The varint of -1, the length of a null value."""
@@ -30,13 +31,26 @@ class Outline(NamedTuple):
 
 def outline(header: BatchHeader, body: bytes) -> Outline:
     """Parse ``body``, the decompressed records of a batch with this header. Raises ``CorruptRecord``."""
-    return _of_fields(scan(header, body), body) if SCAN_IS_COMPILED else parse(header, body)
+    if COMPILED and header.record_count >= SCANNED_RECORDS_MIN:
+        return _scanned(header, body) or parse(header, body)
+    return parse(header, body)
 
 
-def _of_fields(fields: Fields, body: bytes) -> Outline:
+def _scanned(header: BatchHeader, body: bytes) -> Outline | None:
+    """Return the scanner's result, or None if ``parse`` has to decide."""
+    try:
+        fields = scan(header, body)
+    except CorruptRecord:
+        # A field that compaction does not read, such as an extreme timestamp, must not stop the cleaning of a log.
+        return None
     offsets, _, key_starts, key_sizes, _, value_sizes, _ = fields
-    tombstones = [number for number, size in enumerate(value_sizes) if size < 0]
-    return Outline(offsets.tolist(), slices(body, key_starts, key_sizes), record_ends(fields), tombstones)
+    keys = slices(body, key_starts, key_sizes)
+    # The scanner takes every negative length for null, but a damaged length must not get a record deleted.
+    if None in keys:
+        return None
+    negative = [index for index, size in enumerate(value_sizes) if size < 0]
+    tombstones = [index for index in negative if body[key_starts[index] + key_sizes[index]] == NULL]
+    return Outline(offsets.tolist(), keys, record_ends(fields), tombstones)
 
 
 def record_ends(fields: Fields) -> list[int]:

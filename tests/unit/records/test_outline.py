@@ -1,21 +1,26 @@
 """The parser for compaction finds the same records as the ordinary reader, and fails with the same errors."""
 
+from random import Random
+from unittest.mock import patch
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ottla.records.batch import read_header
+from harness import seeds
+from ottla.records import scan
+from ottla.records.batch import Codec, read_header
 from ottla.records.builder import BatchBuilder
 from ottla.records.errors import CorruptRecord
-from ottla.records.outline import outline
+from ottla.records.outline import outline, parse
 from ottla.records.reader import read_body, records_of
 
 optional = st.one_of(st.none(), st.binary(max_size=200))
 timestamps = st.integers(0, 2**41)
 
 
-def batch_of(records: list, gaps: list[int], base_offset: int) -> bytes:
-    builder = BatchBuilder(base_offset=base_offset)
+def batch_of(records: list, gaps: list[int], base_offset: int, codec: Codec = Codec.NONE) -> bytes:
+    builder = BatchBuilder(base_offset=base_offset, codec=codec)
     offset = base_offset
     for (timestamp, key, value, headers), gap in zip(records, gaps, strict=False):
         builder.append(timestamp, key, value, headers, offset=offset)
@@ -73,3 +78,48 @@ def test_a_wrong_count_is_noticed(count):
     header = read_header(batch)
     with pytest.raises(CorruptRecord):
         outline(header._replace(record_count=count), read_body(batch, header))
+
+
+@pytest.mark.parametrize(("count", "scanned"), [(1, False), (100, scan.COMPILED)])
+def test_the_compiled_scanner_reads_large_batches(count, scanned):
+    batch = batch_of([(1000, b"key", None, [("name", b"value")])] * count, [2] * count, 0)
+    header = read_header(batch)
+    with patch("ottla.records.outline.parse", wraps=parse) as parser:
+        outline(header, read_body(batch, header))
+    assert parser.called is not scanned
+
+
+def random_batch(rng: Random, codec: Codec) -> bytes:
+    def field(null_share: float) -> bytes | None:
+        return None if rng.random() < null_share else rng.randbytes(rng.choice([0, 1, 2, 5, 5, 63, 64]))
+
+    records = []
+    for _ in range(rng.randint(1, 30)):
+        timestamp = 2**62 if rng.random() < 0.01 else rng.randrange(2**41)
+        headers = [("name", field(0.3)) for _ in range(rng.randrange(3))]
+        records.append((timestamp, field(0.01), field(0.3), headers))
+    gaps = rng.choices([1, 1, 1, 64, 8192], k=len(records))
+    return batch_of(records, gaps, rng.randrange(2**50), codec)
+
+
+def result_or_error(read, header, body):
+    try:
+        return read(header, body)
+    except CorruptRecord as error:
+        return error.message
+
+
+@pytest.mark.parametrize("batches", [20, pytest.param(1000, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("codec", Codec)
+def test_the_scanner_changes_no_result_and_no_error(codec, batches):
+    rng = Random(seeds.seed(codec))
+    for _ in range(batches):
+        batch = random_batch(rng, codec)
+        header = read_header(batch)
+        body = read_body(batch, header)
+        assert outline(header, body) == parse(header, body)
+        for _ in range(50):
+            position = rng.randrange(len(body))
+            replacement = rng.choice([b"", b"\x00", b"\x01", b"\x03", b"\x81", rng.randbytes(1)])
+            damaged = body[:position] + replacement + body[position + 1 :]
+            assert result_or_error(outline, header, damaged) == result_or_error(parse, header, damaged)
