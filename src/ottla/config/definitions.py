@@ -14,6 +14,7 @@ MINUTE_MS: Final = 60_000
 
 EXTENSION_PREFIXES: Final = ("confluent.", "ottla.")
 """Of the keys that Apache Kafka does not have."""
+ONLY_FOR_TOPICS: Final = "is a topic setting without a broker default; set it on each topic"
 
 TOPIC_SYNONYMS: Final[Mapping[str, tuple[tuple[str, int], ...]]] = {
     "segment.bytes": (("log.segment.bytes", 1),),
@@ -153,6 +154,8 @@ def group_keys() -> tuple[ConfigKey, ...]:
 def require_broker_key(name: str) -> ConfigKey:
     """Return the broker key ``name``. Raises ``ConfigError`` with a suggestion if there is none."""
     key = broker_key(name)
+    if key is None and is_topic_extension(name):
+        raise ConfigError(name, f"{name} {ONLY_FOR_TOPICS}")
     return _unknown("Unknown configuration:", name, _broker_rows()) if key is None else key
 
 
@@ -166,6 +169,11 @@ def require_group_key(name: str) -> ConfigKey:
     """Return the group key ``name``. Raises ``ConfigError`` with Kafka's message and a suggestion if there is none."""
     key = group_key(name)
     return _unknown("Unknown group config name:", name, _group_rows()) if key is None else key
+
+
+def is_topic_extension(name: str) -> bool:
+    """Return True for a topic key that Apache Kafka does not have. No broker key sets its default."""
+    return name.startswith(EXTENSION_PREFIXES) and topic_key(name) is not None
 
 
 def is_plugin_key(name: str) -> bool:

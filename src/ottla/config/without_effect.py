@@ -7,7 +7,14 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ottla.config.authorization import OF_THE_AUTHORIZER
-from ottla.config.definitions import base_of_listener_key, broker_key, broker_key_names, is_plugin_key
+from ottla.config.definitions import (
+    ONLY_FOR_TOPICS,
+    base_of_listener_key,
+    broker_key,
+    broker_key_names,
+    is_plugin_key,
+    is_topic_extension,
+)
 from ottla.config.key import Effect
 from ottla.config.listeners import parse_protocol_map
 
@@ -36,6 +43,8 @@ def explain_unknown(name: str) -> str | None:
     """Return the reason why a setting of another broker has no effect here; ``None`` for any other key."""
     if is_plugin_key(name) or name.startswith("ottla.") or broker_key(name) is not None:
         return None
+    if is_topic_extension(name):
+        return f"it {ONLY_FOR_TOPICS}"
     if name.startswith("zookeeper."):
         return "Kafka 4 does not use ZooKeeper"
     from difflib import get_close_matches  # noqa: PLC0415 - only for a key that is unknown

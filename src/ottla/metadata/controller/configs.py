@@ -13,8 +13,10 @@ from msgspec import Struct
 
 from ottla.config.definitions import (
     NOT_IN_KAFKAS_TABLE,
+    ONLY_FOR_TOPICS,
     broker_key,
     group_key,
+    is_topic_extension,
     topic_key,
 )
 from ottla.config.groups.checks import check_group_settings
@@ -129,6 +131,7 @@ def decide_resource(
             after.pop(change.name, None)
         else:
             after[change.name] = value
+    _check_topic_extensions(resource, changes)
     _check_min_isr(state, resource, changes)
     try:
         _validate(state, resource, after)
@@ -140,6 +143,15 @@ def decide_resource(
         # A cluster stores 1 from its first start (KIP-966), so the value alone does not show that it was chosen.
         records.append(_record(resource, MIN_ISR_AUTO, "false"))
     return tuple(records)
+
+
+def _check_topic_extensions(resource: ConfigResource, changes: Sequence[ConfigChange]) -> None:
+    """Refuse keys on brokers that work only on topics. Those that are stored already block no other change."""
+    if resource.type != ResourceType.BROKER:
+        return
+    for change in changes:
+        if change.operation is not ConfigOperation.DELETE and is_topic_extension(change.name):
+            raise KafkaError(ErrorCode.INVALID_CONFIG, f"{change.name} {ONLY_FOR_TOPICS}.")
 
 
 def _sets_min_isr_to_one(change: ConfigChange) -> bool:

@@ -1,13 +1,16 @@
 """Settings changed on a running node take effect, and are gone when they are taken away."""
 
 import asyncio
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from harness.nodes import TOPIC, Client, config_of, create, in_loop
+from ottla import client as clients
 from ottla.broker.node import Node
 from ottla.config.key import ConfigError
+from ottla.config.without_effect import explain_unknown
 from ottla.metadata.controller.configs import ConfigChange, ConfigOperation
 from ottla.metadata.controller.topics import CreateTopics, NewTopic
 from ottla.metadata.image import CLUSTER_DEFAULT, ConfigResource, ResourceType
@@ -16,6 +19,7 @@ from ottla.model import Decision, TopicPartition
 from ottla.net.peer import PeerLost
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
+from ottla.wire.messages import alter_configs_request as legacy
 from ottla.wire.messages.config_record import ConfigRecord
 from ottla.wire.messages.describe_log_dirs_request import DescribeLogDirsRequest
 
@@ -181,3 +185,39 @@ def test_a_cordoned_directory_gets_no_new_partitions(tmp_path: Path) -> None:
 def test_a_directory_that_is_not_there_cannot_be_cordoned(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"Invalid entry in cordoned.log.dirs: /x\. All cordoned log dirs must be"):
         config_of(tmp_path, cordoned_log_dirs="/x")
+
+
+@pytest.mark.parametrize("resource", [BROKER, CLUSTER_DEFAULT])
+async def test_topic_keys_are_refused_and_stored_ones_can_be_deleted(tmp_path: Path, resource: ConfigResource) -> None:
+    earlier = Node(config_of(tmp_path))
+    await earlier.start()
+    names = ("ottla.key.index", "confluent.value.schema.validation")
+    stored = partial(ConfigRecord, resource_type=resource.type, resource_name=resource.name, value="true")
+    records = tuple(MetadataRecord(stored(name=name), 0) for name in names)
+    await earlier._driver.submit(lambda controller, _: Decision(records=records))
+    await earlier.stop()
+
+    node = Node(config_of(tmp_path))
+    await node.start()
+    broker = clients.ConfigResource("broker", resource.name)
+    try:
+        async with clients.Admin(node.bootstrap) as admin:
+            for name in names:
+                assert name in node.partitions.image.config(resource)
+                assert await admin.alter_configs({broker: {name: None}}) == {broker: None}
+                errors = await admin.alter_configs({broker: {name: "true"}})
+                assert "set it on each topic" in str(errors[broker])
+                assert name not in node.partitions.image.config(resource)
+        client = await Client.connect(node)
+        configs = [legacy.AlterableConfig(name="ottla.schema.validation", value="payload")]
+        change = legacy.AlterConfigsResource(resource_type=resource.type, resource_name=resource.name, configs=configs)
+        response = await client.peer.request(ApiKey.ALTER_CONFIGS, legacy.AlterConfigsRequest(resources=[change]))
+        assert "set it on each topic" in response.responses[0].error_message
+    finally:
+        await node.stop()
+
+
+def test_a_topic_key_among_the_static_settings_is_explained(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="set it on each topic"):
+        config_of(tmp_path, ottla_key_index="true")
+    assert "set it on each topic" in explain_unknown("confluent.value.schema.validation")
