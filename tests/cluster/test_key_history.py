@@ -42,7 +42,6 @@ BROKER_CONFIG = {
     **SMALL_BUFFER,
     "log.cleaner.backoff.ms": "100",
     "log.retention.check.interval.ms": "100",
-    "log.initial.task.delay.ms": "0",
     "transaction.state.log.num.partitions": "1",
     "offsets.topic.num.partitions": "1",
 }

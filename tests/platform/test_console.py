@@ -344,7 +344,6 @@ def pair(tab: ConsolePage, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         "-cremote.log.manager.task.interval.ms=100",
         "-crlmm.config.remote.log.metadata.topic.num.partitions=1",
         "-clog.retention.check.interval.ms=200",
-        "-clog.initial.task.delay.ms=0",
         "-cauto.leader.rebalance.enable=false",
     )
     options = ("--brokers", "2", "--services", "console", *settings)

@@ -90,7 +90,6 @@ class StorageConfig(Struct, frozen=True, kw_only=True):
     start_offset_checkpoint_interval_ms: int
     high_watermark_checkpoint_interval_ms: int
     flush_scheduler_interval_ms: int
-    initial_task_delay_ms: int
     recovery_threads: int
     producer_id_expiration_ms: int
     producer_id_expiration_check_interval_ms: int
@@ -390,7 +389,6 @@ def _storage(read: _Reader) -> StorageConfig:
         start_offset_checkpoint_interval_ms=read["log.flush.start.offset.checkpoint.interval.ms"],
         high_watermark_checkpoint_interval_ms=read["replica.high.watermark.checkpoint.interval.ms"],
         flush_scheduler_interval_ms=read["log.flush.scheduler.interval.ms"],
-        initial_task_delay_ms=read["log.initial.task.delay.ms"],
         recovery_threads=read["num.recovery.threads.per.data.dir"],
         producer_id_expiration_ms=read["producer.id.expiration.ms"],
         producer_id_expiration_check_interval_ms=read["producer.id.expiration.check.interval.ms"],

@@ -16,7 +16,7 @@ from harness.started import started
 from ottla.client.sync import Admin, Producer
 
 # Tests write old timestamps, whose records a retention check would delete in the middle of a test.
-NO_RETENTION_CHECK = ("-clog.retention.check.interval.ms=86400000", "-clog.initial.task.delay.ms=86400000")
+NO_RETENTION_CHECK = ("-clog.retention.check.interval.ms=86400000",)
 
 
 @pytest.fixture(scope="package")

@@ -41,3 +41,8 @@ def test_known_keys_that_change_nothing_are_found_by_their_value() -> None:
         "rsm.config.x": "1",
     }
     assert [name for name, _ in find_without_effect(settings)] == ["num.network.threads", "super.users"]
+
+
+def test_the_initial_task_delay_is_reported() -> None:
+    name = "log.initial.task.delay.ms"
+    assert dict(find_without_effect({name: "0"})) == {name: "it does not apply to Ottla"}

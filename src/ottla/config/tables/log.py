@@ -59,8 +59,8 @@ log.index.interval.bytes | int | 4096 | medium | cluster-wide | 0.. | active
     Bytes of records between two entries of the offset index.
 log.index.size.max.bytes | int | 10485760 | medium | cluster-wide | 4.. | active
     Maximum size of an index file; a full index rolls the segment.
-log.initial.task.delay.ms | long | 30000 | low | read-only | 0.. | active internal
-    Delay after startup before retention and checkpoints run for the first time.
+log.initial.task.delay.ms | long | 30000 | low | read-only | 0.. | inert internal
+    Delay after startup before retention and checkpoints run for the first time. In Ottla, it is each task's interval.
 log.local.retention.bytes | long | -2 | medium | cluster-wide | -2.. | active
     With remote storage, bytes kept locally; -2 means the value of log.retention.bytes.
 log.local.retention.ms | long | -2 | medium | cluster-wide | -2.. | active

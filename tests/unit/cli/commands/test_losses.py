@@ -29,7 +29,6 @@ def broker() -> Iterator[KafkaBroker]:
     config = {
         "log.retention.hours": "240",
         "log.retention.check.interval.ms": "86400000",
-        "log.initial.task.delay.ms": "86400000",
     }
     with KafkaBroker(security_protocol="SASL_PLAINTEXT", config=config) as started:
         yield started
@@ -171,7 +170,7 @@ def test_a_refused_trim_names_the_policy(ottla: Command, broker: KafkaBroker, po
 
 
 def test_retention_deletes_what_the_warning_said(capsys: pytest.CaptureFixture[str]) -> None:
-    config = {"log.retention.check.interval.ms": "100", "log.initial.task.delay.ms": "0"}
+    config = {"log.retention.check.interval.ms": "100"}
     with KafkaBroker(config=config) as broker, Admin(broker.bootstrap_servers) as admin:
         # Each record has its own segment.
         topic = ledger(broker, {"retention.ms": "-1", "segment.bytes": "1048576"}, size=600_000)
