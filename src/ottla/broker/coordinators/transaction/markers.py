@@ -78,7 +78,13 @@ class LocalMarkers(Struct, frozen=True, kw_only=True):
             else:
                 waiting[key] = acknowledged
         if waiting:
-            await asyncio.wait(waiting.values(), timeout=self.timeout_seconds)
+            try:
+                await asyncio.wait(waiting.values(), timeout=self.timeout_seconds)
+            except asyncio.CancelledError:
+                # Otherwise asyncio logs their errors as never retrieved.
+                for future in waiting.values():
+                    future.cancel()
+                raise
         errors |= {key: _outcome(acknowledged) for key, acknowledged in waiting.items()}
         return {key: errors[key] for key in partitions}
 
