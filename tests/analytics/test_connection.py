@@ -49,6 +49,29 @@ def test_data_frames_are_exact(connection):
     assert list(result.pl().row(0)) == first
 
 
+def test_numpy_numbers_are_parameters(connection):
+    numpy = pytest.importorskip("numpy")
+
+    def selected(text, parameters):
+        return connection.sql(text, parameters).arrow()
+
+    for given, plain in [
+        (numpy.int8(-3), -3),
+        (numpy.int64(2**53 + 1), 2**53 + 1),
+        (numpy.uint64(2**64 - 1), 2**64 - 1),
+        (numpy.float32(0.5), 0.5),
+        (numpy.True_, True),
+        ([numpy.int64(1), None], [1, None]),
+        ({"ids": (numpy.int32(1),)}, {"ids": (1,)}),
+    ]:
+        expected = selected("SELECT ? AS v", [plain])
+        assert selected("SELECT ? AS v", [given]) == expected
+        assert selected("SELECT $v AS v", {"v": given}) == expected
+    # NumPy's durations are a subclass of its integers.
+    with pytest.raises(duckdb.NotImplementedException):
+        selected("SELECT ?", [numpy.timedelta64(5, "ns")])
+
+
 @pytest.mark.parametrize("value", [str(2**127 - 1), "[TIMETZ '01:00:00+02']", "BIT '101'", "(1, TIMETZ '01:00:00+02')"])
 def test_values_that_arrow_would_change_are_refused(connection, value):
     result = connection.sql(f"SELECT {value} AS v")

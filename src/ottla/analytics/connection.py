@@ -23,7 +23,7 @@ from ottla.analytics.database import (
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.files.csv import CsvSettings
 from ottla.analytics.files.views import CsvViews
-from ottla.analytics.frames import with_index_columns
+from ottla.analytics.frames import with_index_columns, with_python_numbers
 from ottla.analytics.result import Result
 from ottla.analytics.scans.execution import Execution, Progress
 from ottla.analytics.session import Session
@@ -263,7 +263,9 @@ def _copied(parameters: Values) -> Parameters:
         return None
     if isinstance(parameters, str | bytes):
         raise TypeError("parameters are a list or a dictionary of values")
-    return dict(parameters) if isinstance(parameters, Mapping) else list(parameters)
+    if isinstance(parameters, Mapping):
+        return {name: with_python_numbers(value) for name, value in parameters.items()}
+    return [with_python_numbers(value) for value in parameters]
 
 
 def _milliseconds(as_of: datetime | str) -> int:
