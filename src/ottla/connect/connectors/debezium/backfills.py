@@ -77,9 +77,6 @@ class Backfills:
         for table, backfill in queue.backfills.items():
             if backfill.mark is not None and not backfill.is_read:
                 self._doubt_snapshot_query(table)  # It may have been set since the mark.
-        for table, request in queue.pending.items():
-            if request.has_keyless_rows:
-                queue.note_repetition(table, "its snapshot was interrupted")
 
     @property
     def is_sweeping(self) -> bool:

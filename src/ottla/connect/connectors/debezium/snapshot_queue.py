@@ -107,6 +107,8 @@ class SnapshotQueue:
         }
         for table in sorted(stored):
             self._restore(table, stored[table])
+        for request in self.pending.values():
+            self._check_interruption(request)
 
     def requests(self, mode: Mode) -> list[Request]:
         return [request for request in self.pending.values() if request.mode == mode]
@@ -129,6 +131,11 @@ class SnapshotQueue:
     def record_progress(self, request: Request, last_key: Sequence[str] | None, *, has_event_key: bool) -> None:
         """Record that a blocking snapshot has emitted some of its rows. It can only resume after a ``last_key``."""
         self.put(replace(request, last_key=last_key, has_keyless_rows=not last_key and not has_event_key))
+
+    def postpone(self, request: Request) -> None:
+        """Leave a table to the incremental snapshot, which reports the error and retries while others are streamed."""
+        self.put(replace(request, mode="incremental"))
+        self._check_interruption(request)
 
     def backfill(self, table: TableId, reason: str, *, keeps_keys: bool = False) -> None:
         """Make a topic equal to its table again: emit all rows, and delete the keys that only the topic has.
@@ -277,6 +284,10 @@ class SnapshotQueue:
             backfill = msgspec.json.decode(offset["backfill"], type=Backfill)
             if backfill.is_read or table in self.pending:  # Else the offset was set to completed by hand.
                 self.backfills[table] = backfill
+
+    def _check_interruption(self, request: Request) -> None:
+        if request.has_keyless_rows:
+            self.note_repetition(request.table, "its snapshot was interrupted")
 
     def _partition(self, table: TableId) -> SourcePartition:
         return {"server": self._server, "namespace": table.namespace, "table": table.name}

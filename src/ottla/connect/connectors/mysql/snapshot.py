@@ -115,9 +115,7 @@ class Snapshots:
             except (RefusedError, ValueError):
                 # DDL has changed the table, and this transaction cannot read it any more.
                 self._release_tables()
-                self._queue.put(replace(self._queue.pending[table], mode="incremental"))
-                if self._queue.pending[table].has_keyless_rows:
-                    self._queue.note_repetition(table, "its snapshot was interrupted")
+                self._queue.postpone(self._queue.pending[table])
         self.close()
         self._capture.events.notify(SUBJECT, "COMPLETED")
 
@@ -269,8 +267,7 @@ class Snapshots:
             scan = self._scan(request)
             has_rows = self._connection.query(f"{scan.select(ordered=False)} LIMIT 1")
         except (RefusedError, ValueError):
-            # The incremental snapshot reports the error and retries, while the other tables are streamed.
-            self._queue.put(replace(request, mode="incremental"))
+            self._queue.postpone(request)
             return None
         finally:
             self._release_tables()

@@ -267,8 +267,7 @@ class Snapshots:
         return None
 
     def _postpone(self, request: Request) -> None:
-        """Leave a table to the incremental snapshot, which reports the error and retries while others are streamed."""
-        self._queue.put(replace(request, mode="incremental"))
+        self._queue.postpone(request)
         if request.is_whole_table and not self._topics.key(request.table):
             self._queue.note_repetition(request.table, "was locked, altered or unreadable during its snapshot")
 
