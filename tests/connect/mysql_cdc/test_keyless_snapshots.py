@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.mysql_cdc.database import CdcDatabase, read_until
+from harness.mysql_cdc.database import CdcDatabase, changes, read_until, started
+from harness.mysql_cdc.servers import SERVER_NAMES, ServerName, binlog_server, execute, replica_of
 from ottla.connect.connectors.mysql.connection import RefusedError
 from ottla.connect.connectors.mysql.snapshot import Snapshots
 from ottla.connect.testing import SourceTester
@@ -46,6 +47,65 @@ def test_a_table_is_named_if_its_query_fails_midway(database: CdcDatabase, monke
     catch_up(database, source, 1)
     catch_up(database, source, 2)
     assert "log may differ" in (source.waiting or "")
+
+
+def test_a_table_is_named_after_a_restart_between_its_snapshot_and_the_stream(database: CdcDatabase) -> None:
+    source = stopped_after_snapshot(database)
+    source.restart({"snapshot.mode": "initial"})
+    assert_only_the_repetition_is_named(database, source)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("name", SERVER_NAMES)
+@pytest.mark.parametrize("has_higher_coordinates", [True, False])
+def test_a_table_is_named_after_a_failover_between_its_snapshot_and_the_stream(
+    name: ServerName, has_higher_coordinates: bool
+) -> None:
+    with binlog_server(name=name) as primary, replica_of(primary) as replica, CdcDatabase(primary) as database:
+        for _ in range(3):
+            execute(replica.server if has_higher_coordinates else primary, "FLUSH LOCAL BINARY LOGS")
+        source = stopped_after_snapshot(database)
+        replica.catch_up()
+        database.move_to(replica.promote())
+        source.restart({"snapshot.mode": "initial", "database.port": str(database.server.port)})
+        assert_only_the_repetition_is_named(database, source)
+
+
+@pytest.mark.soak
+def test_a_snapshot_from_before_a_gap_is_not_compared_with_the_new_binlog() -> None:
+    with binlog_server(name="mariadb") as server, CdcDatabase(server) as database:
+        execute(server, "FLUSH BINARY LOGS")
+        source = stopped_after_snapshot(database)
+        execute(server, "RESET MASTER")
+        source.restart({"snapshot.mode": "when_needed"})
+        read_until(source, lambda record: record.topic.endswith(".early"))
+        database.sql("INSERT INTO late VALUES (2)")
+        catch_up(database, source, 1)
+        catch_up(database, source, 2)
+        assert "late may differ" not in (source.waiting or "")
+
+
+def stopped_after_snapshot(database: CdcDatabase) -> SourceTester:
+    """Return a source whose snapshot has read a row of `early`, and whose stream has yet to reach its INSERT."""
+    database.sql("CREATE TABLE early (id int)", "CREATE TABLE late (id int)")
+    database.sql("CREATE TABLE marks (mark int PRIMARY KEY)")
+    source = started(database.source({"max.batch.size": "1"}))
+    catch_up(database, source, 0)
+    source.close()
+    database.sql("INSERT INTO early VALUES (1)")
+    source.restart({"snapshot.mode": "always"})
+    assert changes(read_until(source, lambda record: record.topic.endswith(".early"))) == [("r", {"id": 1})]
+    source.close()
+    return source
+
+
+def assert_only_the_repetition_is_named(database: CdcDatabase, source: SourceTester) -> None:
+    assert ("c", {"id": 1}) in changes(read_until(source, lambda record: record.topic.endswith(".early")))
+    database.sql("INSERT INTO late VALUES (2)")
+    catch_up(database, source, 1)
+    catch_up(database, source, 2)
+    assert "early may differ from the table: it has no key, and changes from before" in (source.waiting or "")
+    assert "late may differ" not in (source.waiting or "")
 
 
 def catch_up(database: CdcDatabase, source: SourceTester, mark: int) -> None:

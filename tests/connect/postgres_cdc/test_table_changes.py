@@ -456,6 +456,24 @@ def test_a_keyless_table_is_named_if_its_stream_repeats_what_a_snapshot_has_read
     copy.wait_for_status("it has no key, and changes from before its snapshot were streamed after it")
 
 
+def test_a_keyless_table_is_named_after_a_restart_between_its_snapshot_and_the_stream(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE early (id int); CREATE TABLE late (id int)")
+    source = Copy(database, "FOR ALL TABLES").source
+    source.close()
+    database.sql("INSERT INTO early VALUES (1)")
+    source.restart({"snapshot.mode": "always", "max.batch.size": "1"})
+    records = read_until(source, lambda new: "early" in snapshotted(new))
+    assert changes(records) == [("r", {"id": 1})]
+    source.restart({"snapshot.mode": "initial"})
+    records = database.drain(source)
+    assert changes(record for record in records if record.topic == "shop.public.early") == [("c", {"id": 1})]
+    database.sql("INSERT INTO late VALUES (2)")
+    database.drain(source)
+    database.drain(source)
+    assert "early may differ from the table: it has no key, and changes from before" in (source.waiting or "")
+    assert "late may differ" not in (source.waiting or "")
+
+
 def test_a_keyless_table_is_named_if_its_snapshot_starts_over(database: CdcDatabase) -> None:
     database.sql("CREATE TABLE log AS SELECT generate_series(1, 9) AS id")
     source = database.source({"max.batch.size": "2"})

@@ -100,6 +100,7 @@ class SnapshotQueue:
         self._context = context
         self._server = server
         self._identities: dict[TableId, str] = {}
+        self._read_ends: dict[TableId, str] = {}
         stored = {
             TableId(partition["namespace"], partition["table"]): offset
             for partition, offset in context.offsets()
@@ -207,9 +208,27 @@ class SnapshotQueue:
         fix = f"set message.key.columns, empty the table's copies, and {SIGNAL_ADVICE}"
         self.note_stale(table, "duplicates", f"it has no key, and {cause}, so rows may arrive twice: {fix}")
 
-    def check_keyless_change(self, table: TableId, *, is_in_snapshot: bool) -> None:
-        """Note a repetition if the rows of a past or a pending snapshot also reflect a streamed change."""
-        if is_in_snapshot:
+    def set_read_end(self, table: TableId, position: str) -> None:
+        """Record that a blocking snapshot may reflect the changes before a position, in the connector's notation."""
+        self._read_ends[table] = position
+        if table in self.known:
+            self.save(table)
+
+    def clear_read_ends(self) -> None:
+        """Record that the stream starts over, perhaps in a log where the earlier positions mean nothing."""
+        for table in self.known & self._read_ends.keys():
+            del self._read_ends[table]
+            self.save(table)
+
+    def check_keyless_change(self, table: TableId, is_before: Callable[[str], bool]) -> None:
+        """Note a repetition if the rows of a past or a pending snapshot also reflect a streamed change.
+
+        ``is_before`` tells whether the change is before a position from ``set_read_end``.
+        """
+        if table in self._read_ends and not is_before(self._read_ends[table]):
+            del self._read_ends[table]  # The stream has passed the snapshot.
+            self.save(table)
+        if table in self._read_ends:
             self.note_repetition(table, "changes from before its snapshot were streamed after it")
         elif table in self.pending:
             backfill = self.backfills.get(table)
@@ -242,6 +261,7 @@ class SnapshotQueue:
             self.stale.pop(table, None)
             self._identities.pop(table, None)
             self.key_schemas.pop(table, None)
+            self._read_ends.pop(table, None)
             self._context.advance(self._partition(table), None)
 
     def save(self, table: TableId) -> None:
@@ -257,6 +277,7 @@ class SnapshotQueue:
             offset["keyless_rows"] = _json(request.has_keyless_rows)
         offset["identity"] = self._identities.get(table)
         offset["key_schemas"] = self.key_schemas.get(table)
+        offset["read_end"] = self._read_ends.get(table)
         offset["backfill"] = _json(self.backfills.get(table))
         offset["stale"] = _json(self.stale.get(table))
         self._context.advance(self._partition(table), {name: value for name, value in offset.items() if value})
@@ -267,6 +288,8 @@ class SnapshotQueue:
             self._identities[table] = offset["identity"]
         if "key_schemas" in offset:
             self.key_schemas[table] = offset["key_schemas"]
+        if "read_end" in offset:
+            self._read_ends[table] = offset["read_end"]
         if "stale" in offset:
             self.stale[table] = msgspec.json.decode(offset["stale"], type=dict[str, str])
         if offset.get("snapshot") in ("blocking", "incremental"):

@@ -44,8 +44,6 @@ class Capture:
         self.history = History(context, names.prefix, self.server)
         self.stale = StaleTables(self.queue)
         self.prepared = PreparedTransactions(self.queue)
-        self.read_ahead: dict[TableId, Coordinates] = {}
-        """For blocking snapshots that were ahead of the stream: the position before which they may reflect changes."""
         own_fields = {"table": optional(STRING), "server_id": INT64, "gtid": optional(STRING), "file": STRING}
         own_fields |= {"pos": INT64, "row": INT32, "thread": optional(INT64), "query": optional(STRING)}
         source = source_schema(connector, **own_fields)

@@ -50,6 +50,22 @@ class Landmark(NamedTuple):
         return cls(event.start, crc32(event.body[:_DIGESTED_BYTES], event.seconds))
 
 
+class ReadEnd(msgspec.Struct, frozen=True, kw_only=True):
+    """The position before which the rows of a blocking snapshot may reflect changes. It is stored as JSON."""
+
+    server: str
+    coordinates: Coordinates
+    gtids: str | None
+    """For a failover, after which the coordinates mean nothing."""
+
+    @classmethod
+    def decode(cls, text: str) -> Self:
+        return msgspec.json.decode(text, type=cls)
+
+    def encode(self) -> str:
+        return msgspec.json.encode(self).decode()
+
+
 class Position:
     def __init__(self, coordinates: Coordinates, gtids: Gtids | None, server: str | None) -> None:
         self.coordinates = coordinates
@@ -88,6 +104,12 @@ class Position:
         self.coordinates = coordinates
         self.server = server
 
+    def lacks(self, gtids: str | None) -> bool:
+        """Return True if some of these transactions are known to be after the position."""
+        if not gtids or self.gtids is None:
+            return False
+        return not self.gtids.covers(type(self.gtids)(gtids))
+
     def offset(self) -> dict[str, Any]:
         offset: dict[str, Any] = {"ts_sec": self.seconds, **self.coordinates._asdict(), "source_server": self.server}
         if self.gtids is not None:
@@ -96,10 +118,6 @@ class Position:
             offset["partial"] = msgspec.json.encode(partial).decode()
         if self.landmark is not None:
             offset["landmark"] = msgspec.json.encode(self.landmark).decode()
-        if (
-            self.snapshot_gtids
-            and self.gtids is not None
-            and not self.gtids.covers(type(self.gtids)(self.snapshot_gtids))
-        ):
+        if self.lacks(self.snapshot_gtids):
             offset["snapshot_gtids"] = self.snapshot_gtids
         return offset

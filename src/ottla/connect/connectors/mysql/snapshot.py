@@ -32,7 +32,7 @@ from ottla.connect.connectors.mysql.connection import (
     identifier,
 )
 from ottla.connect.connectors.mysql.ddl.model import TableDefinition
-from ottla.connect.connectors.mysql.position import FIRST_EVENT, Coordinates, Position
+from ottla.connect.connectors.mysql.position import FIRST_EVENT, Coordinates, Position, ReadEnd
 from ottla.connect.connectors.mysql.recovery import Recovery
 from ottla.connect.connectors.mysql.scan import Scan
 from ottla.connect.connectors.mysql.snapshot_start import begin_first_snapshot
@@ -93,8 +93,9 @@ class Snapshots:
         self._connection.query("SAVEPOINT unlocked")
         self._note_visible(position)
         end = self._server.end().coordinates
+        read_end = ReadEnd(server=self._server.identity, coordinates=end, gtids=position.snapshot_gtids)
         for request in self._queue.requests("blocking"):
-            self._capture.read_ahead[request.table] = end
+            self._queue.set_read_end(request.table, read_end.encode())
         yield from self.read_blocking(position)
         self._connection.query("ROLLBACK")
 

@@ -22,7 +22,7 @@ from ottla.connect.connectors.mysql.binlog.rows import (
 )
 from ottla.connect.connectors.mysql.capture import Capture
 from ottla.connect.connectors.mysql.ddl.model import TableDefinition
-from ottla.connect.connectors.mysql.position import Coordinates, GapError, Position
+from ottla.connect.connectors.mysql.position import Coordinates, GapError, Position, ReadEnd
 from ottla.connect.connectors.mysql.recovery import Recovery
 from ottla.connect.connectors.mysql.server import SetupError
 from ottla.connect.connectors.mysql.unlogged.backfills import Marks
@@ -298,7 +298,7 @@ class Stream:
                 self._signal(table, values)
             if table.is_captured:
                 if table.schema.key_schema is None:
-                    self._check_repetition(table.schema.id, transaction)
+                    self._capture.queue.check_keyless_change(table.schema.id, self._is_before)
                 self._announce(transaction, event)
                 try:
                     self._change(table.schema, operation, values, new_values, source | {"row": index})
@@ -307,11 +307,13 @@ class Stream:
             if len(self._events.records) >= self._batch_size:
                 yield True
 
-    def _check_repetition(self, table: TableId, transaction: _Transaction) -> None:
-        """Without a key, a change that a snapshot's rows reflect cannot be applied a second time."""
-        read_end = self._capture.read_ahead.get(table)
-        is_in_snapshot = read_end is not None and transaction.coordinates.order < read_end.order
-        self._capture.queue.check_keyless_change(table, is_in_snapshot=is_in_snapshot)
+    def _is_before(self, read_end: str) -> bool:
+        """Return True if the current transaction is before an encoded ``ReadEnd``."""
+        assert self._transaction is not None
+        end = ReadEnd.decode(read_end)
+        if end.server != self._capture.server.identity:
+            return self._position.lacks(end.gtids)
+        return self._transaction.coordinates.order < end.coordinates.order
 
     def _signal(self, table: _Table, values: list[Any]) -> None:
         if len(values) < _SIGNAL_COLUMNS:

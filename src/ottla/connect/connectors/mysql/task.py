@@ -86,7 +86,6 @@ class BinlogTask(SourceTask):
                 yield True
                 yield from self._loop.abandon_stream()
                 self._capture.prepared.clear()  # Their ends may be in the gap.
-                self._capture.read_ahead.clear()
                 position = self._position = self._stream = self._snapshots.streamed = None
 
     def offset(self) -> dict[str, Any] | None:
@@ -182,6 +181,7 @@ class BinlogTask(SourceTask):
             return position
         with self._snapshots.first() as position:
             self._position = position
+            self._queue.clear_read_ends()
             self._queue_all_tables()
             if self._queue.pending:
                 yield from self._snapshots.read_blocking(position)

@@ -140,7 +140,7 @@ class Snapshots:
                 self._connection.query(_UNLOCK)
                 with_rows.append((request, scan))
             if not self._topics.key(request.table):
-                self._topics.keyless_reads[request.table] = read_lsn
+                self._queue.set_read_end(request.table, str(read_lsn))
         is_first = True
         for request, scan in with_rows:
             if (yield from self._open(tables[request.table], request, scan)) is None:

@@ -239,8 +239,8 @@ class Stream:
 
     def _check_repetition(self, table: TableId) -> None:
         """Without a key, a change that a snapshot's rows reflect cannot be applied a second time."""
-        is_in_snapshot = (self._position.final_lsn or 0) < self._topics.keyless_reads.get(table, 0)
-        self._queue.check_keyless_change(table, is_in_snapshot=is_in_snapshot)
+        commit_lsn = self._position.final_lsn or 0
+        self._queue.check_keyless_change(table, lambda read_end: commit_lsn < int(read_end))
 
     def _record_created_key(self, table: StreamedTable, key: Row | None) -> None:
         if self._created_keys is not None:

@@ -71,6 +71,7 @@ class SnapshotPlan:
     def queue_all(self) -> None:
         """Start from scratch, with the tables as the current transaction sees them."""
         self._forget_uncaptured()
+        self._queue.clear_read_ends()
         inspection = inspect(self._database, self._connection.value(_HORIZON))
         for table, inspected in inspection.tables.items():
             if inspected.is_shadowed:

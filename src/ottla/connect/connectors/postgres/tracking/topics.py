@@ -27,8 +27,6 @@ class Topics:
         """The tables whose snapshots wait until the stream has caught up with the catalogs."""
         self.truncations: dict[TableId, int | None] = {}
         """The transaction of each table's latest TRUNCATE in the stream."""
-        self.keyless_reads: dict[TableId, int] = {}
-        """For tables without a key: the LSN before which a snapshot's rows may reflect commits."""
         self._queue = queue
         self._may_snapshot = may_snapshot
         self._by_oid: dict[int, set[TableId]] = defaultdict(set)
