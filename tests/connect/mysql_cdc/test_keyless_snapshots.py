@@ -6,11 +6,12 @@ import pytest
 
 from harness.mysql_cdc.database import CdcDatabase, changes, read_until, started
 from harness.mysql_cdc.servers import SERVER_NAMES, ServerName, binlog_server, execute, replica_of
-from ottla.connect.connectors.mysql.connection import RefusedError
+from ottla.connect.connectors.mysql.connection import Connection, RefusedError
 from ottla.connect.connectors.mysql.snapshot import Snapshots
 from ottla.connect.testing import SourceTester
 
 SERVERS_IN_CI = ("mariadb",)
+TABLES = ("CREATE TABLE early (id int)", "CREATE TABLE late (id int)", "CREATE TABLE marks (mark int PRIMARY KEY)")
 
 
 def test_an_interrupted_snapshot_names_the_tables_with_repeated_rows(database: CdcDatabase) -> None:
@@ -85,10 +86,28 @@ def test_a_snapshot_from_before_a_gap_is_not_compared_with_the_new_binlog() -> N
         assert "late may differ" not in (source.waiting or "")
 
 
+@pytest.mark.servers("mysql-8.4", "mysql-9")
+def test_a_table_is_named_if_it_changes_as_a_snapshot_without_locks_starts(
+    database: CdcDatabase, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    query = Connection.query
+
+    def write_just_before_the_snapshot(connection: Connection, sql: str) -> object:
+        if sql.startswith("START TRANSACTION"):
+            monkeypatch.setattr(Connection, "query", query)
+            database.sql("INSERT INTO early VALUES (1)")
+        return query(connection, sql)
+
+    monkeypatch.setattr(Connection, "query", write_just_before_the_snapshot)
+    database.sql(*TABLES)
+    source = database.source({"snapshot.locking.mode": "none", "max.batch.size": "1"})
+    assert changes(read_until(source, lambda record: record.topic.endswith(".early"))) == [("r", {"id": 1})]
+    assert_only_the_repetition_is_named(database, source)
+
+
 def stopped_after_snapshot(database: CdcDatabase) -> SourceTester:
     """Return a source whose snapshot has read a row of `early`, and whose stream has yet to reach its INSERT."""
-    database.sql("CREATE TABLE early (id int)", "CREATE TABLE late (id int)")
-    database.sql("CREATE TABLE marks (mark int PRIMARY KEY)")
+    database.sql(*TABLES)
     source = started(database.source({"max.batch.size": "1"}))
     catch_up(database, source, 0)
     source.close()

@@ -92,12 +92,16 @@ class Snapshots:
             yield False
         self._connection.query("SAVEPOINT unlocked")
         self._note_visible(position)
+        self.record_read_end(position)
+        yield from self.read_blocking(position)
+        self._connection.query("ROLLBACK")
+
+    def record_read_end(self, position: Position) -> None:
+        """Record that the current transaction may see changes to the requested tables that are yet to be streamed."""
         end = self._server.end().coordinates
         read_end = ReadEnd(server=self._server.identity, coordinates=end, gtids=position.snapshot_gtids)
         for request in self._queue.requests("blocking"):
             self._queue.set_read_end(request.table, read_end.encode())
-        yield from self.read_blocking(position)
-        self._connection.query("ROLLBACK")
 
     def read_blocking(self, position: Position) -> Iterator[bool]:
         """Serve the blocking requests within the current transaction. Yield after each batch."""

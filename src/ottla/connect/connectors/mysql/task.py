@@ -183,6 +183,8 @@ class BinlogTask(SourceTask):
             self._position = position
             self._queue.clear_read_ends()
             self._queue_all_tables()
+            if self._options.locking == "none" and not self._capture.connection.is_mariadb:
+                self._snapshots.record_read_end(position)  # Without a lock, MySQL's position is not exact.
             if self._queue.pending:
                 yield from self._snapshots.read_blocking(position)
         yield from self._loop.sleep("streaming.delay.ms")
