@@ -54,6 +54,9 @@ class Conditions(Struct, frozen=True, kw_only=True):
     """The longest delay of a marker."""
     raise_epochs: bool | None = None
     """None: some producers do."""
+    unused_partitions: bool = False
+    """True if producers add all of their partitions to each transaction, also those that they do not write to."""
+    partitions_per_producer: int = len(INPUTS)
 
 
 class Cluster:
@@ -90,10 +93,11 @@ class Cluster:
 
     def _producer(self, producer_id: int) -> Process:
         session = self._session(producer_id)
+        own = INPUTS[: self._conditions.partitions_per_producer]
         while True:
             number = self._begin()
-            partitions = self._rng.sample(INPUTS, self._rng.randint(1, len(INPUTS)))
-            yield from self._add_partitions(session, partitions)
+            partitions = self._rng.sample(own, self._rng.randint(1, len(own)))
+            yield from self._add_partitions(session, own if self._conditions.unused_partitions else partitions)
             for partition in [*partitions, *self._rng.choices(partitions, k=self._rng.randint(0, 2))]:
                 self._inputs[partition][len(self.logs[partition])] = number
                 yield from self._write(session, partition, Value(number))

@@ -53,14 +53,32 @@ def committed_records(cluster: Cluster, plan: Plan, partition: TopicPartition) -
 
 def check(cluster: Cluster, target: Target, skew_ms: float) -> None:
     plan = plan_for(cluster, target)
+    assert not missing_transactions(cluster, target, plan, skew_ms)
+    assert not plan.notices
+
+
+def is_exact(cluster: Cluster, target: Target, skew_ms: float) -> bool:
+    """Return False if the moment is refused or has a notice. Assert that nothing is missing without one."""
+    try:
+        plan = plan_for(cluster, target)
+    except CutError:
+        return False
+    if missing_transactions(cluster, target, plan, skew_ms):
+        assert any("may lack a producer's last transaction" in notice for notice in plan.notices)
+    return not plan.notices
+
+
+def missing_transactions(cluster: Cluster, target: Target, plan: Plan, skew_ms: float) -> list[int]:
+    """Assert that the restored state is consistent. Return the transactions from before the moment that it lacks."""
+    missing = []
     records = {partition: committed_records(cluster, plan, partition) for partition in (*INPUTS, *OUTPUTS)}
     restored = Counter(value.transaction for values in records.values() for value in values.values())
     for number, outcome in enumerate(cluster.outcomes):
         assert restored[number] in (0, outcome.records), f"transaction {number} is not whole"
         if outcome.decided_ms is None:
             assert not restored[number], f"transaction {number} was not committed"
-        elif outcome.decided_ms < target.moment_ms - skew_ms:
-            assert restored[number], f"transaction {number} was committed before the moment"
+        elif outcome.decided_ms < target.moment_ms - skew_ms and not restored[number]:
+            missing.append(number)
         elif target.interval and outcome.decided_ms > target.moment_ms + 1:
             assert not restored[number], f"transaction {number} was committed after the moment"
     processed = sorted(value.source for partition in OUTPUTS for value in records[partition].values())
@@ -71,7 +89,7 @@ def check(cluster: Cluster, target: Target, skew_ms: float) -> None:
         assert position <= plan.partitions[partition].end_offset
         consumed += [(partition.partition, offset) for offset in records[partition] if offset < position]
     assert processed == sorted(consumed)
-    assert not plan.notices
+    return missing
 
 
 def targets(points: list[Point], rng: Random, skew_ms: float) -> list[Target]:
@@ -104,16 +122,11 @@ def test_clocks_that_differ_by_a_fraction_of_a_millisecond_are_no_reason_to_refu
 
 
 def test_with_more_skew_than_time_between_commits_a_cut_is_consistent_or_refused() -> None:
-    refused = []
+    exact = []
     for seed in seeds.several(4):
         cluster, found = simulate(seed, Conditions(skew_ms=40, raise_epochs=False))
-        for target in found:
-            try:
-                check(cluster, target, 40)
-                refused.append(False)
-            except CutError:
-                refused.append(True)
-    assert sum(refused) < len(refused) / 2
+        exact += [is_exact(cluster, target, 40) for target in found]
+    assert sum(exact) > len(exact) / 2
 
 
 OUTAGES = Conditions(skew_ms=1, pause_ms=8000, outage_ms=400_000)
@@ -121,7 +134,7 @@ LONG_WAITS = (755942628, 755942629, 755942630)
 """Seeds with which a restore point waits so long for markers that the transaction log is cut minutes after it."""
 
 
-@pytest.mark.parametrize("seed", sorted({*seeds.several(3), *LONG_WAITS}))
+@pytest.mark.parametrize("seed", [0, 1, 2, *LONG_WAITS])
 def test_markers_that_an_outage_delays_for_minutes(seed: int) -> None:
     cluster, found = simulate(seed, OUTAGES, interval_ms=400_000)
     for target in found:
@@ -153,6 +166,8 @@ def test_a_moment_late_in_an_outage(seed: int) -> None:
 def compact(log: list[bytes], end_offset: int) -> None:
     latest: dict[bytes, int] = {}
     for offset in range(end_offset):
+        if not log[offset]:
+            continue
         (record,) = read_records(log[offset])
         if record.key in latest:
             log[latest[record.key]] = b""
@@ -166,6 +181,43 @@ def test_a_delayed_marker_whose_decision_was_compacted_splits_nothing() -> None:
         compact(cluster.logs[partition], target.floors[partition])
     with suppress(CutError):
         check(cluster, target, OUTAGES.skew_ms)
+
+
+def any_conditions(rng: Random) -> Conditions:
+    has_outages = rng.random() < 0.7
+    return Conditions(
+        skew_ms=rng.choice([0, 1, 40]),
+        pause_ms=rng.choice([8000, 40_000]) if has_outages else 10,
+        outage_ms=rng.choice([400_000, 900_000]) if has_outages else 200,
+        raise_epochs=rng.choice([None, False, True]),
+        unused_partitions=rng.random() < 0.5,
+        partitions_per_producer=rng.choice([1, 2, 3, 3]),
+    )
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(9, id="compacted decision in an outage"),
+        pytest.param(15, id="compacted decision that raises the epoch"),
+        pytest.param(30, id="delayed decision with an unused partition"),
+        *(pytest.param(seed, marks=pytest.mark.soak) for seed in seeds.several(200)),
+    ],
+)
+def test_a_cut_is_exact_or_says_why_not(seed: int) -> None:
+    conditions = any_conditions(Random(seed))
+    has_outages = conditions.outage_ms >= OUTAGES.outage_ms
+    cluster, found = simulate(seed, conditions, interval_ms=300_000 if has_outages else 200)
+    found += targets_in_long_outages(cluster)[:4]
+    # At these moments a restore point has not yet read the offsets of the transaction log.
+    for point in cluster.points[:-1]:
+        found.append(choose_target(cluster.points, point.cut_ms + (5000 if has_outages else 5), lambda *_: ()))
+    exact = [is_exact(cluster, target, conditions.skew_ms) for target in found]
+    assert any(exact)
+    for target in sorted(found, key=lambda target: [target.floors[partition] for partition in DECISIONS]):
+        for partition in DECISIONS:
+            compact(cluster.logs[partition], target.floors[partition])
+        is_exact(cluster, target, conditions.skew_ms)
 
 
 def test_old_decisions_are_forgotten() -> None:

@@ -16,7 +16,7 @@ That all markers precede the known decisions is an alignment too, and competes w
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from ottla.backup.cut.scan import Commit
+from ottla.backup.cut.scan import Commit, Marker
 from ottla.backup.cut.transaction_log import NOT_COMPLETE, Decision, History
 
 SKEW_MS_MAX: Final = 5000
@@ -28,6 +28,11 @@ _BEFORE_HISTORY: Final = -1
 """The index of a decision that was forgotten or compacted."""
 _CLEAR_LEAD: Final = 3
 """An alignment is taken only if each other one needs more than this many times its skew."""
+
+
+class Match(NamedTuple):
+    commit: Commit
+    decision: Decision
 
 
 class _Skews(NamedTuple):
@@ -82,6 +87,30 @@ def match_decisions(commits: Sequence[Commit], history: History) -> list[Decisio
     return candidates[0].decisions if len(candidates) == 1 else None
 
 
+def is_commit_of(delayed: Decision, commit: Commit, previous: Match | None) -> bool | None:
+    """Return True if a late commit is that of a delayed decision, False if it follows it, and None if it can be either.
+
+    A transaction can list a partition without writing to it, and its marker there looks like a repeated earlier one.
+    ``previous`` is the match before the commit, which tells the skew.
+    """
+    empty = commit.part.empty_commit_before
+    if empty is None:
+        return True
+    # Without skew, both are negative if the commit is that of the decision, and positive if the empty marker is.
+    empty_lag_ms = empty.timestamp - delayed.prepared_ms
+    commit_lag_ms = commit.marker.timestamp - delayed.completed_ms
+    if min(empty_lag_ms, commit_lag_ms) < -SKEW_MS_MAX:
+        return True
+    if max(empty_lag_ms, commit_lag_ms) > SKEW_MS_MAX:
+        return False
+    if previous is not None:
+        earlier, decision = previous
+        skews = _Skews().narrowed(earlier, decision).widened(empty.timestamp - earlier.marker.timestamp)
+        if _clocks(earlier.marker) == _clocks(empty) and empty_lag_ms < skews.low - _ROUNDING_MS:
+            return True
+    return None
+
+
 def _possible_last(last: Commit, decisions: Sequence[Decision]) -> range:
     """Return the indexes that the decision of the last commit can have, since each later one needs a marker too."""
     scanned = sum(decision.is_scanned for decision in decisions)
@@ -100,7 +129,7 @@ def _align(commits: Sequence[Commit], history: History, index: int) -> _Alignmen
         if commit.part.precedes_hole:
             break
         allowed = skews.widened(later.marker.timestamp - commit.marker.timestamp)
-        if _clocks(commit) != _clocks(later):
+        if _clocks(commit.marker) != _clocks(later.marker):
             allowed = _Skews()
         # A commit marker without batches may have a decision of its own.
         for skipped in range(commit.part.empty_commits_after + 1):
@@ -119,6 +148,6 @@ def _align(commits: Sequence[Commit], history: History, index: int) -> _Alignmen
     return _Alignment(skew, matched)
 
 
-def _clocks(commit: Commit) -> tuple[int, int]:
+def _clocks(marker: Marker) -> tuple[int, int]:
     """Return a value that changes when another broker, with another clock, is leader or coordinator."""
-    return commit.marker.leader_epoch, commit.marker.coordinator_epoch
+    return marker.leader_epoch, marker.coordinator_epoch

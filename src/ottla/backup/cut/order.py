@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from ottla.backup.cut.matching import SKEW_MS_MAX, match_decisions
+from ottla.backup.cut.matching import SKEW_MS_MAX, Match, is_commit_of, match_decisions
 from ottla.backup.cut.scan import HORIZON_MS, Commit
 from ottla.backup.cut.target import Target
 from ottla.backup.cut.transaction_log import Decision, History
@@ -48,23 +48,43 @@ def rank_commits(commits: Sequence[Commit], history: History, target: Target) ->
     return ranks
 
 
+def lacks_decision(commit: Commit, rank: Rank | None, history: History) -> bool:
+    """Return True if the history does not tell whether a commit was decided before the moment."""
+    if rank is None or rank.position == BEFORE_DECISIONS:
+        return True
+    if not commit.raised_epoch or not _may_precede(history, commit):
+        return False
+    return rank not in map(decision_rank, history.decisions)
+
+
 def _positions(commits: list[Commit], history: History, target: Target) -> list[int] | None:
-    last_ms = commits[-1].marker.timestamp
-    if target.interval is not None and last_ms > target.moment_ms + HORIZON_MS:
-        earlier = _positions(commits[:-1], history, target) if len(commits) > 1 else []
-        return None if earlier is None else [*earlier, _late_position(last_ms, earlier, history, target)]
-    matched = match_decisions(commits, history)
+    # Beyond the horizon, a scan only finishes the parts that are open: one for each producer.
+    is_last_late = target.interval is not None and commits[-1].marker.timestamp > target.moment_ms + HORIZON_MS
+    timely = commits[:-1] if is_last_late else commits
+    matched = match_decisions(timely, history) if timely else []
     if matched is None:
         return None
-    offsets = [decision.offset for decision in reversed(matched)]
-    return [BEFORE_DECISIONS] * (len(commits) - len(offsets)) + offsets
+    positions = [BEFORE_DECISIONS] * (len(timely) - len(matched))
+    positions += [decision.offset for decision in reversed(matched)]
+    if not is_last_late:
+        return positions
+    previous = Match(timely[-1], matched[0]) if matched else None
+    late = _late_position(commits[-1], previous, history, target)
+    return None if late is None else [*positions, late]
 
 
-def _late_position(marker_ms: int, earlier: list[int], history: History, target: Target) -> int:
+def _late_position(commit: Commit, previous: Match | None, history: History, target: Target) -> int | None:
     """Place a marker beyond the horizon. It matters only if it was delayed, as during an outage of its partition."""
-    previous = earlier[-1] if earlier else BEFORE_DECISIONS
+    previous_offset = previous.decision.offset if previous else BEFORE_DECISIONS
     halfway_ms = target.moment_ms + HORIZON_MS // 2
     for decision in history.decisions:
-        if decision.offset > previous and decision.prepared_ms <= halfway_ms < decision.completed_ms:
-            return decision.offset
-    return AFTER_DECISIONS if marker_ms - SKEW_MS_MAX > history.start_ms else BEFORE_DECISIONS
+        if decision.offset > previous_offset and decision.prepared_ms <= halfway_ms < decision.completed_ms:
+            is_delayed = is_commit_of(decision, commit, previous)
+            if is_delayed is None:
+                return None
+            return decision.offset if is_delayed else AFTER_DECISIONS
+    return BEFORE_DECISIONS if _may_precede(history, commit) else AFTER_DECISIONS
+
+
+def _may_precede(history: History, commit: Commit) -> bool:
+    return commit.marker.timestamp - SKEW_MS_MAX <= history.start_ms

@@ -121,7 +121,13 @@ class Planner:
             group_offsets=group_offsets,
             share_progress=share_progress,
             next_producer_id=highest_producer_id + _PRODUCER_ID_GAP,
-            notices=(*self._check_whole(transactions), *group_notices, *share_notices, *self._timestamp_notices(ends)),
+            notices=(
+                *self._check_whole(transactions),
+                *_undated_notices(transactions),
+                *group_notices,
+                *share_notices,
+                *self._timestamp_notices(ends),
+            ),
         )
 
     def _histories(self) -> dict[int, History]:
@@ -179,7 +185,7 @@ class Planner:
         raise CutError(
             f"the transactions at {moment_text(self._target.moment_ms)} cannot be restored whole: the markers of the "
             f"producers {shown_names(doubtful)} do not match the times in __transaction_state. The brokers' clocks "
-            "disagreed, or that topic was compacted before it was copied",
+            "disagreed, an outage delayed the markers, or that topic was compacted before it was copied",
             "choose another moment with --at; `ottla backup list` shows the restore points.",
         )
 
@@ -257,3 +263,14 @@ class Planner:
             schemas = count_text(self._later_schemas.left_out, "schema version")
             notices.append(f"{schemas} from after the moment left out: restart producers that remember their ids")
         return notices
+
+
+def _undated_notices(transactions: Transactions) -> list[str]:
+    topics = transactions.undated_topics()
+    if not topics:
+        return []
+    notice = (
+        "these topics may lack a producer's last transaction from before the moment, because the backup does not tell "
+        f"when it was committed (a restore point is exact): {shown_names(topics)}"
+    )
+    return [notice]

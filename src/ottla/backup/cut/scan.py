@@ -36,6 +36,8 @@ class Part(Struct, kw_only=True, eq=False):
     start_offset: int
     end_offset: int
     marker: Marker | None = None
+    empty_commit_before: Marker | None = None
+    """The producer's previous commit marker, if that one has no batches."""
     empty_commits_after: int = 0
     """The producer's commit markers without batches, up to its next committed part: repeated or compacted ones."""
     precedes_hole: bool = False
@@ -85,6 +87,8 @@ class PartitionScan:
         self._aborted: deque[Part] = deque()
         self._last_committed: dict[int, Part] = {}
         """For each producer id, since the last hole in the offsets."""
+        self._empty_commits: dict[int, Marker] = {}
+        """Each producer's last commit marker, if that one has no batches."""
         self._is_after_moment = False
         self._has_later_marker = False
         self._is_after_horizon = False
@@ -185,28 +189,35 @@ class PartitionScan:
             return
         if self._target.interval is not None and header.max_timestamp > self._target.moment_ms + HORIZON_MS:
             self._is_after_horizon = header.next_offset > self.certain_offset
-        part = self._open.pop(header.producer_id, None)
-        if part is None:
-            if end.committed and header.producer_id in self._last_committed:
-                self._last_committed[header.producer_id].empty_commits_after += 1
-            return
-        part.marker = Marker(
+        marker = Marker(
             offset=header.base_offset,
             timestamp=header.max_timestamp,
             producer_epoch=header.producer_epoch,
             leader_epoch=header.partition_leader_epoch,
             coordinator_epoch=end.coordinator_epoch,
         )
+        part = self._open.pop(header.producer_id, None)
+        if part is None:
+            if end.committed:
+                self._note_empty_commit(header.producer_id, marker)
+            return
+        part.marker = marker
         if not end.committed:
             if header.base_offset >= self.certain_offset:
                 self._aborted.append(part)
             return
+        part.empty_commit_before = self._empty_commits.pop(header.producer_id, None)
         self._last_committed[header.producer_id] = part
-        commit = Commit(part, part.marker)
+        commit = Commit(part, marker)
         self.commits.setdefault(header.producer_id, deque()).append(commit)
         self.commits.move_to_end(header.producer_id)
         if header.base_offset < self.certain_offset:
             self._forget_before(commit)
+
+    def _note_empty_commit(self, producer_id: int, marker: Marker) -> None:
+        self._empty_commits[producer_id] = marker
+        if producer_id in self._last_committed:
+            self._last_committed[producer_id].empty_commits_after += 1
 
     def _forget_before(self, certain: Commit) -> None:
         """Forget the commits that tell nothing about the cut, now that a later one is restored for certain."""

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from ottla.backup.cut.order import AFTER_DECISIONS, BEFORE_DECISIONS, Rank, decision_rank, rank_commits
+from ottla.backup.cut.order import AFTER_DECISIONS, BEFORE_DECISIONS, Rank, decision_rank, lacks_decision, rank_commits
 from ottla.backup.cut.scan import HORIZON_MS, Commit, Part, PartitionScan
 from ottla.backup.cut.target import Target
 from ottla.backup.cut.transaction_log import Decision, History
@@ -33,6 +33,8 @@ class Transactions:
         """For each producer, the first transaction of which the backup may have only some parts."""
         self._unmatched: set[tuple[int, int]] = set()
         """The producer ids and epochs that have commits in several partitions, some with an unknown decision."""
+        self._undated: set[Commit] = set()
+        """The commits whose markers follow the moment, and whose decisions may precede it."""
         for history in histories.values():
             for decision in history.decisions:
                 self._add_decision(decision)
@@ -80,6 +82,10 @@ class Transactions:
                 doubtful.add(producer_id)
         return sorted(doubtful)
 
+    def undated_topics(self) -> list[str]:
+        """Return the topics of the commits that are left out, although they may have been decided before the moment."""
+        return sorted({commit.part.partition.topic for commit in self._undated if commit in self._waiting})
+
     def _add_decision(self, decision: Decision) -> None:
         if not decision.is_copied:
             self._lowest_incomplete.setdefault(decision.producer_id, decision_rank(decision))
@@ -104,8 +110,11 @@ class Transactions:
                     self._unmatched.add((commit.part.producer_id, epoch))
             if is_certain:
                 self._restore_up_to(commit.part.producer_id, ranks.lowest)
-            else:
-                self._waiting[commit] = ranks
+                continue
+            self._waiting[commit] = ranks
+            # A restore point waits for the markers of all earlier decisions.
+            if self._target.interval is not None and lacks_decision(commit, rank, history):
+                self._undated.add(commit)
 
     def _is_certain(self, commit: Commit) -> bool:
         return commit.marker.offset < self._scans[commit.part.partition].certain_offset
