@@ -52,6 +52,7 @@ PARTS = {
         "streams.py --workloads count aggregate join --engines ottla kafka-streams --records 30000000 "
         "--warm-up 4 --warm-up-max 40",
         "--records 2000000 --warm-up-max 0 --seconds 0.5 --commit-interval-ms 200",
+        takes_earlier=True,
     ),
     "connect": Part("connect.py --workloads upsert --rows 1200000 --warm-up 2", "--rows 150000 --warm-up-max 0"),
     "idle": Part("sql.py --workloads idle --engines ottla --seconds 15", "--seconds 1"),
@@ -69,7 +70,7 @@ def main() -> int:
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"default: {' '.join(PARTS)}")
     parser.add_argument("--rounds", type=int, default=ROUNDS_MIN)
     parser.add_argument("--smoke", type=Path, metavar="DIR", help="try the parts at a tiny scale, and write to DIR")
-    parser.add_argument("--earlier", metavar="DIR", help="the baseline of `events`: see `bench/events.py --help`")
+    parser.add_argument("--earlier", metavar="DIR", help="the baseline of `events` or `streams`: see their --help")
     options = parser.parse_args()
     if unknown := options.parts - PARTS.keys():
         parser.error(f"unknown parts: {' '.join(sorted(unknown))}")

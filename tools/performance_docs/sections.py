@@ -155,7 +155,11 @@ def _streams(results: Results) -> Iterator[str]:
         "One thread reads JSON with 10,000 keys, exactly once, and commits every second. `aggregate` calls a function "
         "per record. Kafka Streams has a 256 MB heap. Output is verified."
     )
-    yield _engines(workloads(results, APPLICATIONS), "kafka-streams", "Kafka Streams")
+    loads = workloads(results, APPLICATIONS)
+    yield _engines(loads, "kafka-streams", "Kafka Streams")
+    if "earlier" in results.samples["count"]["per_second"]:
+        gains = ", ".join(times(load.ratio("per_cpu_second", "ottla", "earlier")) for load in loads)
+        yield f"Per CPU second, against Ottla before columnar conversion (`--earlier`): {gains}."
     yield conditions(results)
 
 
