@@ -67,9 +67,33 @@ def test_numpy_numbers_are_parameters(connection):
         expected = selected("SELECT ? AS v", [plain])
         assert selected("SELECT ? AS v", [given]) == expected
         assert selected("SELECT $v AS v", {"v": given}) == expected
-    # NumPy's durations are a subclass of its integers.
-    with pytest.raises(duckdb.NotImplementedException):
-        selected("SELECT ?", [numpy.timedelta64(5, "ns")])
+
+
+def test_times_of_data_frames_are_exact_parameters_or_refused(connection):
+    numpy = pytest.importorskip("numpy")
+    pandas = pytest.importorskip("pandas")
+    text = "2020-01-02 03:04:05.000006"
+    for given, expected in [
+        (numpy.datetime64(text, "ns"), text),
+        (numpy.datetime64("2020-01-02"), "2020-01-02"),
+        (numpy.datetime64("NaT", "ns"), None),
+        (numpy.array([text], "datetime64[ns]"), f"['{text}']"),
+        (numpy.timedelta64(5000, "ns"), "00:00:00.000005"),
+        (numpy.timedelta64(90, "s"), "00:01:30"),
+        (pandas.Timestamp(text), text),
+        (pandas.NaT, None),
+    ]:
+        assert connection.sql("SELECT ?::VARCHAR AS v", [given]).arrow()["v"].to_pylist() == [expected]
+    for given in [
+        numpy.datetime64(f"{text}007"),
+        numpy.datetime64("12000-01-01"),
+        numpy.timedelta64(5, "M"),
+        numpy.array([5], "timedelta64[ns]"),
+        pandas.Timestamp(f"{text}007"),
+        pandas.Timedelta(5),
+    ]:
+        with pytest.raises(AnalyticsError, match="pass it as text"):
+            connection.sql("SELECT ?", [given])
 
 
 @pytest.mark.parametrize("value", [str(2**127 - 1), "[TIMETZ '01:00:00+02']", "BIT '101'", "(1, TIMETZ '01:00:00+02')"])

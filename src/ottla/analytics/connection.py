@@ -23,7 +23,8 @@ from ottla.analytics.database import (
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.files.csv import CsvSettings
 from ottla.analytics.files.views import CsvViews
-from ottla.analytics.frames import with_index_columns, with_python_numbers
+from ottla.analytics.frames import with_index_columns
+from ottla.analytics.parameters import python_value
 from ottla.analytics.result import Result
 from ottla.analytics.scans.execution import Execution, Progress
 from ottla.analytics.session import Session
@@ -264,8 +265,8 @@ def _copied(parameters: Values) -> Parameters:
     if isinstance(parameters, str | bytes):
         raise TypeError("parameters are a list or a dictionary of values")
     if isinstance(parameters, Mapping):
-        return {name: with_python_numbers(value) for name, value in parameters.items()}
-    return [with_python_numbers(value) for value in parameters]
+        return {name: python_value(value) for name, value in parameters.items()}
+    return [python_value(value) for value in parameters]
 
 
 def _milliseconds(as_of: datetime | str) -> int:

@@ -25,23 +25,6 @@ def with_index_columns(frame: object) -> object:
     return frame.reset_index(names) if names else frame
 
 
-def with_python_numbers(value: object) -> object:
-    """Replace NumPy's numbers and booleans, which are the cells of a DataFrame, in a parameter. DuckDB refuses them."""
-    numpy = sys.modules.get("numpy")
-    if numpy is None:
-        return value
-    if isinstance(value, list):
-        return [with_python_numbers(item) for item in value]
-    if isinstance(value, tuple):
-        return tuple(with_python_numbers(item) for item in value)
-    if isinstance(value, dict):
-        return {with_python_numbers(key): with_python_numbers(item) for key, item in value.items()}
-    # A duration is an integer too, and would lose its unit.
-    if isinstance(value, numpy.number | numpy.bool_) and not isinstance(value, numpy.timedelta64):
-        return value.item()
-    return value
-
-
 def to_pandas(table: pa.Table, columns: Sequence[Column]) -> "pandas.DataFrame":
     import pandas  # noqa: PLC0415 - not part of the extra
 
