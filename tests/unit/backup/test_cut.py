@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from contextlib import suppress
 from random import Random
+from unittest.mock import patch
 
 import pytest
 from msgspec import json
@@ -13,6 +14,7 @@ from tests.harness import seeds
 from tests.harness.simulated_transactions import DECISIONS, INPUTS, OUTPUTS, START_MS, Cluster, Conditions, Value
 
 from ottla.backup.cut import CutError, Plan, Planner, Target, choose_target
+from ottla.backup.cut.order import Rank
 from ottla.backup.cut.transaction_log import TransactionLogReader
 from ottla.backup.layout import Point
 from ottla.groups.records import OffsetKey
@@ -218,6 +220,17 @@ def test_a_cut_is_exact_or_says_why_not(seed: int) -> None:
         for partition in DECISIONS:
             compact(cluster.logs[partition], target.floors[partition])
         is_exact(cluster, target, conditions.skew_ms)
+
+
+def test_commits_without_decisions_take_linear_work() -> None:
+    cluster, _ = simulate(1, Conditions(raise_epochs=True), interval_ms=1000)
+    target = choose_target(cluster.points[-1:], START_MS + 100, lambda *_: ())
+    for partition in DECISIONS:
+        compact(cluster.logs[partition], len(cluster.logs[partition]) // 2)
+    with patch("ottla.backup.cut.order.Rank", wraps=Rank) as rank:
+        (notice,) = plan_for(cluster, target).notices
+    assert all(partition.topic in notice for partition in (*INPUTS, *OUTPUTS))
+    assert rank.call_count < sum(map(len, cluster.logs.values()))
 
 
 def test_old_decisions_are_forgotten() -> None:

@@ -1,7 +1,7 @@
 """Orders the commits of one producer across partitions. The parts of one transaction get the same rank."""
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from ottla.backup.cut.matching import SKEW_MS_MAX, Match, is_commit_of, match_decisions
@@ -48,13 +48,15 @@ def rank_commits(commits: Sequence[Commit], history: History, target: Target) ->
     return ranks
 
 
-def lacks_decision(commit: Commit, rank: Rank | None, history: History) -> bool:
-    """Return True if the history does not tell whether a commit was decided before the moment."""
-    if rank is None or rank.position == BEFORE_DECISIONS:
-        return True
-    if not commit.raised_epoch or not _may_precede(history, commit):
-        return False
-    return rank not in map(decision_rank, history.decisions)
+def undated_commits(ranks: Mapping[Commit, Rank | None], history: History) -> Iterator[Commit]:
+    """Yield the commits of which the history does not tell whether they were decided before the moment."""
+    decided = set(map(decision_rank, history.decisions))
+    for commit, rank in ranks.items():
+        if commit.raised_epoch:
+            if rank not in decided and _may_precede(history, commit):
+                yield commit
+        elif rank is None or rank.position == BEFORE_DECISIONS:
+            yield commit
 
 
 def _positions(commits: list[Commit], history: History, target: Target) -> list[int] | None:

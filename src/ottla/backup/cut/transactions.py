@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from ottla.backup.cut.order import AFTER_DECISIONS, BEFORE_DECISIONS, Rank, decision_rank, lacks_decision, rank_commits
+from ottla.backup.cut.order import AFTER_DECISIONS, BEFORE_DECISIONS, Rank, decision_rank, rank_commits, undated_commits
 from ottla.backup.cut.scan import HORIZON_MS, Commit, Part, PartitionScan
 from ottla.backup.cut.target import Target
 from ottla.backup.cut.transaction_log import Decision, History
@@ -34,7 +34,7 @@ class Transactions:
         self._unmatched: set[tuple[int, int]] = set()
         """The producer ids and epochs that have commits in several partitions, some with an unknown decision."""
         self._undated: set[Commit] = set()
-        """The commits whose markers follow the moment, and whose decisions may precede it."""
+        """The commits whose decisions are unknown, and may precede the moment."""
         for history in histories.values():
             for decision in history.decisions:
                 self._add_decision(decision)
@@ -99,7 +99,8 @@ class Transactions:
         for commit in commits:
             if not commit.raised_epoch:
                 partitions_of[commit.marker.producer_epoch].add(commit.part.partition)
-        for commit, rank in rank_commits(commits, history, self._target).items():
+        ranked = rank_commits(commits, history, self._target)
+        for commit, rank in ranked.items():
             is_certain = self._is_certain(commit)
             epoch = commit.marker.producer_epoch
             if rank is not None and (is_certain or rank.position != BEFORE_DECISIONS):
@@ -110,11 +111,11 @@ class Transactions:
                     self._unmatched.add((commit.part.producer_id, epoch))
             if is_certain:
                 self._restore_up_to(commit.part.producer_id, ranks.lowest)
-                continue
-            self._waiting[commit] = ranks
-            # A restore point waits for the markers of all earlier decisions.
-            if self._target.interval is not None and lacks_decision(commit, rank, history):
-                self._undated.add(commit)
+            else:
+                self._waiting[commit] = ranks
+        # A restore point waits for the markers of all earlier decisions.
+        if self._target.interval is not None:
+            self._undated.update(undated_commits(ranked, history))
 
     def _is_certain(self, commit: Commit) -> bool:
         return commit.marker.offset < self._scans[commit.part.partition].certain_offset
