@@ -80,6 +80,22 @@ def test_a_state_that_was_lost_gives_the_point_before_it(later: Point, find_slic
     assert cause in target.notices[0]
 
 
+@pytest.mark.parametrize(("compacted_below", "restored_hour"), [(2, 15), (3, 10)])
+def test_a_compaction_before_the_earlier_point_loses_nothing(compacted_below: int, restored_hour: int) -> None:
+    (overlapping,) = compacted_slices(1, 0, 4)
+    found = [replace(overlapping, compacted_below=compacted_below)]
+    target = choose_target([point(10, 2), point(20, 9)], 15 * HOUR, lambda *_: found)
+    assert target.moment_ms == restored_hour * HOUR
+
+
+def test_a_lost_state_names_the_nearer_point_that_was_still_being_read() -> None:
+    target = choose_target([point(10, 2), point(20, 5), point(30, 9)], 20 * HOUR + 10, compacted_slices)
+    assert target.moment_ms == 10 * HOUR
+    restored, nearer = target.notices
+    assert f"{moment_text(10 * HOUR)} is restored" in restored
+    assert f"--at {moment_text(20 * HOUR)}" in nearer
+
+
 @pytest.mark.parametrize(("start", "restored_hour"), [(0, 15), (4, 10)], ids=["whole", "trimmed"])
 def test_a_new_topic_needs_all_its_records(start: int, restored_hour: int) -> None:
     later = point(20, 9)

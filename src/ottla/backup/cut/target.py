@@ -52,8 +52,13 @@ def choose_target(points: Sequence[Point], at_ms: int | None, find_slices: FindS
     later = points[index]
     if later.moment_ms == at_ms:
         return _at_point(later)
+    passed_over = []
     if index > 0 and points[index - 1].cut_ms > at_ms:
-        index -= 1  # That point may have records from after the moment.
+        index -= 1
+        passed_over.append(
+            "a nearer restore point was still being read at that moment, and may have later records; "
+            f"to restore it, use --at {moment_text(points[index].moment_ms)}"
+        )
     earlier = points[index - 1] if index > 0 else None
     loss = _loss_between(earlier, later, find_slices)
     if loss is None:
@@ -61,7 +66,7 @@ def choose_target(points: Sequence[Point], at_ms: int | None, find_slices: FindS
     reason = f"the backup lacks the state of {moment_text(at_ms)}, because {loss}"
     if earlier is None:
         raise CutError(reason, f"the oldest restore point is --at {moment_text(points[0].moment_ms)}.")
-    return _at_point(earlier, f"{reason}; the restore point before it is restored")
+    return _at_point(earlier, f"{reason}; the restore point {moment_text(earlier.moment_ms)} is restored", *passed_over)
 
 
 def moment_text(moment_ms: int) -> str:
@@ -113,7 +118,8 @@ def _loss_in_logs(later: Point, floors: Mapping[int, int], find_slices: FindSlic
             floor = floors.get(partition.log_id, partition.start_offset)
             if floor >= partition.cut_offset:
                 continue
-            if any(found.compacted_below for found in find_slices(partition.log_id, floor, partition.cut_offset)):
+            slices = find_slices(partition.log_id, floor, partition.cut_offset)
+            if any(found.compacted_below > floor for found in slices):
                 return f"{topic.name}-{index} was compacted before it was copied"
     return None
 
