@@ -70,15 +70,15 @@ def main() -> int:
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"default: {' '.join(PARTS)}")
     parser.add_argument("--rounds", type=int, default=ROUNDS_MIN)
     parser.add_argument("--smoke", type=Path, metavar="DIR", help="try the parts at a tiny scale, and write to DIR")
-    parser.add_argument("--earlier", metavar="DIR", help="the baseline of `events` or `streams`: see their --help")
+    parser.add_argument("--earlier", metavar="DIR", help="the baseline of `events` or `streams`: see bench/README.md")
     options = parser.parse_args()
     if unknown := options.parts - PARTS.keys():
         parser.error(f"unknown parts: {' '.join(sorted(unknown))}")
     if options.rounds < ROUNDS_MIN and not options.smoke:
         parser.error(f"published results need at least {ROUNDS_MIN} rounds")
     names = options.parts or list(PARTS)
-    if options.earlier and not any(PARTS[name].takes_earlier for name in names):
-        parser.error("none of these parts takes --earlier")
+    if options.earlier and sum(PARTS[name].takes_earlier for name in names) != 1:
+        parser.error("--earlier needs either `events` or `streams`, whose baselines differ")
     failed = [name for name in names if not run_part(name, options.rounds, options.smoke, options.earlier)]
     if failed:
         print(f"failed: {' '.join(failed)}", file=sys.stderr)

@@ -81,14 +81,14 @@ def _ranges(parts: Mapping[str, Results]) -> Iterator[list[str]]:
     sink = measured("connect", {"upsert": "upserts"})
     comparisons = [
         *(
-            (f"produce, against Kafka: {name}", producers, sections.RATE, pair)
+            (f"produce in batches, against Kafka: {name}", producers, sections.RATE, pair)
             for name, pair in sections.PAIRINGS.items()
         ),
         ("streams, against Kafka Streams", applications, "per_second", ("ottla", "kafka-streams")),
         ("the same per CPU second", applications, "per_cpu_second", ("ottla", "kafka-streams")),
         ("SQL, against Flink", queries, "per_second", ("ottla", "flink")),
         ("the same per CPU second", queries, "per_cpu_second", ("ottla", "flink")),
-        ("JDBC sink, against a bare `COPY`", sink, "per_second", ("ottla", sections.COPY)),
+        ("JDBC sink, against `COPY` and merge", sink, "per_second", ("ottla", sections.COPY)),
     ]
     for title, workloads, metric, pair in comparisons:
         ratios = sorted((workload.ratio(metric, *pair), workload.label) for workload in workloads)
