@@ -82,6 +82,7 @@ def test_times_of_data_frames_are_exact_parameters_or_refused(connection):
         (numpy.timedelta64(90, "s"), "00:01:30"),
         (pandas.Timestamp(text), text),
         (pandas.NaT, None),
+        (numpy.array([(text,)], [("at", "datetime64[ns]")])[0], f"['{text}']"),
     ]:
         assert connection.sql("SELECT ?::VARCHAR AS v", [given]).arrow()["v"].to_pylist() == [expected]
     for given in [
@@ -91,6 +92,8 @@ def test_times_of_data_frames_are_exact_parameters_or_refused(connection):
         numpy.array([5], "timedelta64[ns]"),
         pandas.Timestamp(f"{text}007"),
         pandas.Timedelta(5),
+        pandas.to_datetime([f"{text}007"], utc=True).to_numpy(),
+        numpy.array([(f"{text}007",)], [("at", "datetime64[ns]")]),
     ]:
         with pytest.raises(AnalyticsError, match="pass it as text"):
             connection.sql("SELECT ?", [given])

@@ -21,11 +21,22 @@ def python_value(value: object) -> object:
     if isinstance(value, dict):
         return {python_value(key): python_value(item) for key, item in value.items()}
     if isinstance(value, numpy.ndarray | numpy.generic):
-        return _python_times(value) if value.dtype.kind in _TIME_KINDS else value.tolist()
+        return _from_numpy(value)
     pandas = sys.modules.get("pandas")
     if pandas is not None and isinstance(value, pandas.Timestamp | pandas.Timedelta):
         _python_times(value.to_numpy())  # DuckDB keeps the time zone, but would drop nanoseconds.
     return value
+
+
+def _from_numpy(value: Any) -> object:
+    """Convert a scalar or an array. Times can also be fields of records, or objects if they have a time zone."""
+    if value.dtype.kind in _TIME_KINDS:
+        return _python_times(value)
+    if value.dtype.names is None:
+        return python_value(value.tolist()) if value.dtype.hasobject else value.tolist()
+    if value.ndim > 0:
+        return [_from_numpy(record) for record in value]
+    return tuple(python_value(value[name]) for name in value.dtype.names)
 
 
 def _python_times(times: Any) -> object:
