@@ -175,14 +175,17 @@ def severities(ottla: Ottla, check: str) -> list[str]:
 
 
 def test_a_lost_majority_of_the_controllers_is_named(three: OttlaCluster, ottla: Ottla) -> None:
-    three.nodes[1].kill()
-    three.nodes[3].kill()
+    """The leader survives, and answers as the leader for some seconds before it resigns."""
+    leader = ottla.json("cluster", "quorum")["leader"]
+    followers = [node for number, node in three.nodes.items() if number != leader]
+    for node in followers:
+        node.kill()
     try:
         checks = ottla.json("doctor", code=1)["checks"]
         wrong = [row["check"] for row in checks if not row["healthy"]]
-        assert sorted(set(wrong) - {"partitions", "writing"}) == ["brokers", "controller"]
-        assert wrong.count("brokers") == 2
+        assert sorted(set(wrong) - {"partitions", "writing"}) == ["brokers", "controller"], checks
+        assert wrong.count("brokers") == 2, checks
     finally:
         with ThreadPoolExecutor(2) as pool:
-            for started in [pool.submit(three.nodes[number].start) for number in (1, 3)]:
+            for started in [pool.submit(node.start) for node in followers]:
                 started.result()

@@ -6,6 +6,7 @@ from typing import Final
 from ottla.operations.rows import HealthRow
 
 NOT_CHECKED: Final = "not checked"
+TOO_OLD: Final = "not supported by this broker version"
 DROPPED_RECORDS: Final = "dropped records"
 NAMES_SHOWN: Final = 5
 

@@ -1,6 +1,5 @@
 """The checks of a running cluster, for `cluster health`, `doctor` and the console."""
 
-import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
@@ -8,17 +7,14 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.metadata.features import FRESH_METADATA_VERSION
 from ottla.model.counts import count_text
-from ottla.operations.findings import not_checked, ok, problem, shown_names, warning
-from ottla.operations.rows import ClusterHealth, ClusterInfo, GroupRow, HealthRow, Quorum, QuorumReplica
+from ottla.operations.findings import TOO_OLD, not_checked, ok, problem, shown_names, warning
+from ottla.operations.rows import ClusterHealth, ClusterInfo, GroupRow, HealthRow
 
 if TYPE_CHECKING:
     from ottla.client import Admin, KafkaError, TopicMetadata
     from ottla.model import TopicPartition
     from ottla.operations.cluster import Addresses
 
-QUORUM_SILENCE_MS: Final = 10_000
-QUORUM_SECONDS: Final = 10.0
-CLOCK_SKEW_MS: Final = 5_000
 FUTURE_MS: Final = 5 * 60_000
 PLAUSIBLE_MS: Final = 978_307_200_000
 """The year 2001. An earlier timestamp is probably in seconds instead of milliseconds."""
@@ -26,7 +22,6 @@ DISK_FREE_MIN: Final = 0.05
 TRANSACTION_AGE_MS: Final = 15 * 60_000
 REACH: Final = "check that the broker is running and reachable."
 PERMIT: Final = "run the check as a user with Describe and DescribeConfigs on the cluster and its topics."
-TOO_OLD: Final = "not supported by this broker version"
 SPREAD: Final = "`ottla partition balance` balances replicas and leaders."
 UPGRADED: Final = ("metadata.version", "group.version", "transaction.version")
 STUCK_STATES: Final = frozenset(("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"))
@@ -42,6 +37,7 @@ async def judge_cluster(admin: "Admin", connection: "Addresses | None", *, deep:
     With ``connection``, also check that all addresses serve the same cluster.
     """
     from ottla.operations import cluster as calls
+    from ottla.operations.quorum_health import check_quorum
     from ottla.operations.tiering import check_tiering
 
     info = await calls.describe_cluster(admin)
@@ -70,7 +66,7 @@ async def judge_cluster(admin: "Admin", connection: "Addresses | None", *, deep:
             rows += await _guarded(name, check)
         rows += tiering
     # The last questions, because a broker without a controller holds them back, and with them all that follow.
-    rows += await _guarded("quorum", lambda: _quorum(admin, info))
+    rows += await _guarded("quorum", lambda: check_quorum(admin, info))
     if deep and not any(row.check == "controller" and not row.healthy for row in rows):
         rows += await _guarded("moves", lambda: _moves(admin))
     # Brokers name the last controller and the other brokers that they knew, until they are told otherwise.
@@ -135,17 +131,6 @@ def _cluster_id(cluster_ids: Mapping[str, str], info: ClusterInfo) -> HealthRow:
     return problem("cluster id", f"{own or 'this cluster'} has {info.cluster_id}, but {shown_names(strangers)}", fix)
 
 
-def _controller(node_id: int, info: ClusterInfo) -> HealthRow:
-    if min(node_id, info.controller) < 0:
-        return problem(
-            "controller",
-            "no active controller",
-            "a majority of the controllers must be running: `ottla cluster quorum`.",
-        )
-    is_broker = any(broker.node_id == node_id for broker in info.brokers)
-    return ok("controller", f"{'broker' if is_broker else 'node'} {node_id}")
-
-
 def _brokers(info: ClusterInfo) -> list[HealthRow]:
     fenced = [broker.node_id for broker in info.brokers if broker.fenced]
     if fenced:
@@ -206,74 +191,6 @@ def _racks(info: ClusterInfo, topics: "Sequence[TopicMetadata]") -> list[HealthR
         said = f"{len(together)} have all replicas in one rack and go offline if it fails: {shown_names(together)}"
         return [warning("racks", said, SPREAD)]
     return [ok("racks", "no partition has all its replicas in one rack")]
-
-
-async def _quorum(admin: "Admin", info: ClusterInfo) -> list[HealthRow]:
-    """Return the rows about the controller, which is the quorum's leader, and about the quorum."""
-    from ottla.client import ErrorCode, KafkaError
-    from ottla.operations.cluster import describe_quorum
-
-    try:
-        async with asyncio.timeout(QUORUM_SECONDS):
-            quorum = await describe_quorum(admin)
-    except (TimeoutError, KafkaError) as error:
-        if isinstance(error, KafkaError) and error.code is ErrorCode.UNSUPPORTED_VERSION:
-            # With ZooKeeper, brokers name the real controller.
-            return [_controller(info.controller, info), ok("quorum", TOO_OLD)]
-        if isinstance(error, KafkaError) and error.code is not ErrorCode.REQUEST_TIMED_OUT:
-            raise
-        fix = "a majority of the voters must be running: start the missing ones. Metadata cannot change until then."
-        return [problem("controller", "no controller responds", fix)]
-    if quorum.leader < 0:
-        return [problem("quorum", "no leader", "a majority of the voters must be running.")]
-    return [_controller(quorum.leader, info), *_replicas(quorum, info), *_clock(quorum, int(time.time() * 1000))]
-
-
-def _replicas(quorum: Quorum, info: ClusterInfo) -> list[HealthRow]:
-    """Find voters and observers that do not keep up with the metadata log."""
-    newest = max((replica.last_fetch_ms or 0 for replica in quorum.replicas), default=0)
-    fetching = {
-        replica.node_id for replica in quorum.replicas if newest - (replica.last_fetch_ms or 0) <= QUORUM_SILENCE_MS
-    }
-    awaited = {broker.node_id for broker in info.brokers} - fetching
-
-    def has_left(replica: QuorumReplica) -> bool:
-        """The leader lists an observer for five minutes after it was unregistered, or came back with a new disk."""
-        is_silent = newest - (replica.last_fetch_ms or 0) > QUORUM_SILENCE_MS
-        return replica.role == "observer" and is_silent and replica.node_id not in awaited
-
-    replicas = [replica for replica in quorum.replicas if not has_left(replica)]
-    voters = [replica for replica in replicas if replica.role != "observer"]
-    silent = [
-        f"{replica.role} {replica.node_id}"
-        for replica in replicas
-        if replica.role != "leader" and newest - (replica.last_caught_up_ms or 0) > QUORUM_SILENCE_MS
-    ]
-    if silent:
-        fix = "check these nodes: they are not fetching the metadata log."
-        behind = f"lagging for more than {QUORUM_SILENCE_MS // 1000} s: {shown_names(silent)}"
-        return [problem("quorum", behind, fix)]
-    counts = f"{count_text(len(voters), 'voter')}, {count_text(len(replicas) - len(voters), 'observer')}"
-    rows = [ok("quorum", f"leader {quorum.leader}, {counts}")]
-    if len(voters) == 2:
-        rows.append(warning("quorum", "two voters tolerate no failure", "run one voter, or three."))
-    return rows
-
-
-def _clock(quorum: Quorum, now_ms: int) -> list[HealthRow]:
-    """Compare the clock of this machine with that of the quorum's leader."""
-    leader = next((replica for replica in quorum.replicas if replica.node_id == quorum.leader), None)
-    if leader is None or leader.last_fetch_ms is None:
-        return []
-    ahead = leader.last_fetch_ms - now_ms
-    if abs(ahead) <= CLOCK_SKEW_MS:
-        return [ok("clock", "the controller and this machine are in sync")]
-    said = f"the controller is {abs(ahead) / 1000:,.0f} s {'ahead of' if ahead > 0 else 'behind'} this machine"
-    return [
-        warning(
-            "clock", said, "synchronize both with NTP: retention, timestamp lookups and tokens depend on the clock."
-        )
-    ]
 
 
 async def _directories(admin: "Admin", silent: set[int]) -> list[HealthRow]:

@@ -23,7 +23,7 @@ from ottla.client._admin.configs import ConfigResource, ConfigValue
 from ottla.client._admin.groups import GroupListing
 from ottla.model import TopicPartition, Uuid
 from ottla.operations import cluster as calls
-from ottla.operations import health
+from ottla.operations import quorum_health
 from ottla.operations.health import judge_cluster
 from ottla.operations.rows import HealthRow
 
@@ -188,12 +188,56 @@ def test_no_majority_of_the_controllers(monkeypatch: pytest.MonkeyPatch) -> None
         await asyncio.Event().wait()
         raise AssertionError
 
-    monkeypatch.setattr(health, "QUORUM_SECONDS", 0.01)
+    monkeypatch.setattr(quorum_health, "QUORUM_SECONDS", 0.01)
     monkeypatch.setattr(cluster, "describe_quorum", wait)
     check, text = found(cluster)
     assert check == "error controller"
     assert text.startswith("no controller responds | a majority of the voters must be running")
     assert [row.severity for row in judged(cluster) if row.check == "controller"] == ["error"]
+
+
+def described(*fetches_ms: int, leader: int = 1) -> QuorumDescription:
+    """Return a quorum with the last fetch of each voter, and with an observer that keeps fetching."""
+    voters = tuple(replica(number, at_ms) for number, at_ms in enumerate(fetches_ms, start=1))
+    observers = (replica(9, max(fetches_ms)),)
+    return QuorumDescription(leader=leader, leader_epoch=leader, high_watermark=9, voters=voters, observers=observers)
+
+
+RESIGNED = KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+
+@pytest.mark.parametrize(
+    ("responses", "severity"),
+    [
+        pytest.param([described(500)], "ok", id="the only voter"),
+        pytest.param([described(-1, -1, -1)], "ok", id="a version without times"),
+        pytest.param([described(500, 400, 400), described(900, 800, 400)], "ok", id="two of three"),
+        pytest.param([described(500, 400, 400), described(900, 400, 400)], "error", id="one of three"),
+        pytest.param([described(500, 400, 400, 400), described(900, 800, 400, 400)], "error", id="two of four"),
+        pytest.param([described(500, 400, 400), RESIGNED], "error", id="no new leader"),
+        pytest.param(
+            [described(500, 400, 400), RESIGNED, described(10, 20, 10, leader=2), described(10, 40, 30, leader=2)],
+            "ok",
+            id="a new leader whose clock is behind",
+        ),
+    ],
+)
+def test_a_majority_must_fetch_during_the_check(
+    monkeypatch: pytest.MonkeyPatch, responses: list[QuorumDescription | KafkaError], severity: str
+) -> None:
+    cluster = Cluster()
+    remaining = iter(responses)
+
+    async def describe() -> QuorumDescription:
+        response = next(remaining, responses[-1])
+        if isinstance(response, KafkaError):
+            raise response
+        return response
+
+    monkeypatch.setattr(quorum_health, "POLL_SECONDS", 0.001)
+    monkeypatch.setattr(quorum_health, "QUORUM_SECONDS", 0.1 if severity == "error" else 60)
+    monkeypatch.setattr(cluster, "describe_quorum", describe)
+    assert [row.severity for row in judged(cluster) if row.check == "controller"] == [severity]
 
 
 @pytest.mark.parametrize(
