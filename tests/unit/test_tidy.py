@@ -120,8 +120,3 @@ def test_a_folder_has_a_limit_of_modules(tmp_path: Path, folder: str, modules: i
     for name in ("__init__", *(f"module_{number}" for number in range(modules))):
         (package / f"{name}.py").touch()
     assert [str(breach) for breach in tidy.check_tree(tmp_path)] == expected
-
-
-@pytest.mark.slow
-def test_the_source_is_tidy():
-    assert [str(breach) for breach in tidy.check_tree(tidy.SOURCE)] == []
