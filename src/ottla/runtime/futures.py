@@ -1,7 +1,7 @@
-"""End a future from a callback, wait for an event with a time limit, and coalesce periodic waits."""
+"""End a future from a callback, wait for an event or futures with a time limit, and coalesce periodic waits."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from ottla.wire.errors import KafkaError
@@ -35,6 +35,23 @@ async def wait_for(event: asyncio.Event, seconds: float) -> None:
             await event.wait()
     except TimeoutError:
         return
+
+
+async def wait_or_cancel(futures: "Collection[asyncio.Future[None]]", seconds: float) -> None:
+    """Wait until all ``futures`` have ended. Cancel the rest after ``seconds``, or when the caller is cancelled.
+
+    Their errors are not raised, and asyncio does not log them as never retrieved.
+    """
+    if not futures:
+        return
+    try:
+        await asyncio.wait(futures, timeout=seconds)
+    finally:
+        for future in futures:
+            if not future.done():
+                future.cancel()
+            elif not future.cancelled():
+                future.exception()
 
 
 def coalesced(seconds: float) -> float:

@@ -18,6 +18,7 @@ from ottla.broker.replicas.hosted_partitions import FLUSH_SECONDS, Partitions, f
 from ottla.broker.replicas.partition import Partition
 from ottla.broker.server.request_context import RequestContext
 from ottla.model.internal_topics import INTERNAL_TOPICS
+from ottla.runtime.futures import wait_or_cancel
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.delete_records_request import DeleteRecordsPartition, DeleteRecordsRequest
 from ottla.wire.messages.delete_records_response import (
@@ -76,18 +77,15 @@ class Deletion(NamedTuple):
 async def finish(deletions: Sequence[Deletion], seconds: float) -> None:
     """Wait for the followers, and complete the results."""
     waits = [deletion.wait for deletion in deletions if deletion.wait is not None]
-    if not waits:
-        return
-    await asyncio.wait(waits, timeout=max(0.0, seconds))
+    await wait_or_cancel(waits, max(0.0, seconds))
     for partition, result, wait in deletions:
         if wait is None:
             continue
+        if wait.cancelled():
+            result.error_code = int(ErrorCode.REQUEST_TIMED_OUT)
+            continue
         try:
-            if wait.done():
-                wait.result()
-                result.low_watermark = partition.low_watermark
-            else:
-                wait.cancel()
-                result.error_code = int(ErrorCode.REQUEST_TIMED_OUT)
+            wait.result()
+            result.low_watermark = partition.low_watermark
         except KafkaError as error:
             result.error_code, result.low_watermark = int(error.code), -1

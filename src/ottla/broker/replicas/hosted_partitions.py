@@ -25,6 +25,7 @@ from ottla.model import TopicPartition, Uuid
 from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.replication.leader import NO_BROKER_EPOCH
 from ottla.runtime.clock import Clock
+from ottla.runtime.futures import wait_or_cancel
 from ottla.runtime.logging import get_logger
 from ottla.storage.log_store import LogStore
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -374,15 +375,9 @@ async def flushes_of(partitions: Iterable[Partition], seconds_max: float) -> int
     """Wait until running flushes have ended. Return the number of partitions whose flush took longer than
     ``seconds_max``."""
     waits = [wait for partition in partitions if (wait := partition.wait_flushed()) is not None]
-    if not waits:
-        return 0
-    done, late = await asyncio.wait(waits, timeout=seconds_max)
-    for wait in done:
-        # Mark the error as retrieved. The partition answers later requests with it.
-        wait.exception()
-    for wait in late:
-        wait.cancel()
-    return len(late)
+    # A partition whose flush has failed answers later requests with the error.
+    await wait_or_cancel(waits, seconds_max)
+    return sum(wait.cancelled() for wait in waits)
 
 
 def log_config(image: ClusterImage, topic: str, properties: Mapping[str, str]) -> LogConfig:

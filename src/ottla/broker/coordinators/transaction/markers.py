@@ -21,6 +21,7 @@ from ottla.model import TopicPartition
 from ottla.model.backoff import backoff_delay
 from ottla.model.internal_topics import CONSUMER_OFFSETS
 from ottla.runtime.clock import Clock
+from ottla.runtime.futures import wait_or_cancel
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -77,14 +78,7 @@ class LocalMarkers(Struct, frozen=True, kw_only=True):
                 errors[key] = ErrorCode.NONE
             else:
                 waiting[key] = acknowledged
-        if waiting:
-            try:
-                await asyncio.wait(waiting.values(), timeout=self.timeout_seconds)
-            except asyncio.CancelledError:
-                # Otherwise asyncio logs their errors as never retrieved.
-                for future in waiting.values():
-                    future.cancel()
-                raise
+        await wait_or_cancel(waiting.values(), self.timeout_seconds)
         errors |= {key: _outcome(acknowledged) for key, acknowledged in waiting.items()}
         return {key: errors[key] for key in partitions}
 
@@ -168,8 +162,7 @@ async def _refuse_all(partitions: Sequence[TopicPartition]) -> MarkerErrors:
 
 
 def _outcome(acknowledged: "asyncio.Future[None]") -> ErrorCode:
-    if not acknowledged.done():
-        acknowledged.cancel()
+    if acknowledged.cancelled():
         return ErrorCode.REQUEST_TIMED_OUT
     error = acknowledged.exception()
     return error.code if isinstance(error, KafkaError) else ErrorCode.NONE
