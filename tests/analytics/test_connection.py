@@ -82,6 +82,7 @@ def test_times_of_data_frames_are_exact_parameters_or_refused(connection):
         (numpy.timedelta64(90, "s"), "00:01:30"),
         (pandas.Timestamp(text), text),
         (pandas.NaT, None),
+        (numpy.ma.array([text, text], "datetime64[ns]", mask=[False, True]), f"['{text}', NULL]"),
         (numpy.array([(text,)], [("at", "datetime64[ns]")])[0], f"['{text}']"),
     ]:
         assert connection.sql("SELECT ?::VARCHAR AS v", [given]).arrow()["v"].to_pylist() == [expected]

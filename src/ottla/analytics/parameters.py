@@ -40,15 +40,15 @@ def _from_numpy(value: Any) -> object:
 
 
 def _python_times(times: Any) -> object:
-    """Convert one of NumPy's times or an array of them. ``item`` gives an integer if Python has no equal value."""
+    """Convert one of NumPy's times or an array of them. NumPy gives an integer if Python has no equal value."""
     if times.ndim > 0:
         return [_python_times(time) for time in times]
-    converted = times.item()
+    converted = times.tolist()  # Unlike `item`, this gives None for a masked value.
     if isinstance(converted, int) and times.dtype.name.endswith("[ns]") and converted % 1000 == 0:
         converted = times.astype(f"{times.dtype.kind}8[us]").item()
     if isinstance(converted, int):
         raise AnalyticsError(
             f"Python's datetime and timedelta cannot hold the parameter {times}; "
-            "round it to microseconds, or pass it as text and cast it, as in ?::TIMESTAMP_NS"
+            "round it to microseconds, or pass it as text and cast it to the column's type"
         )
     return converted
