@@ -23,25 +23,33 @@ DURATION_PER_CPU_MAX: Final = 2
 class Cached(Generic[T]):
     """Loads a value at most once at a time. If the last load failed, readers get its error."""
 
-    def __init__(self, load: Callable[[], Awaitable[T]], spawn: Spawn, *, seconds: float) -> None:
+    def __init__(
+        self,
+        load: Callable[[], Awaitable[T]],
+        spawn: Spawn,
+        *,
+        seconds: float,
+        fresh_wait_seconds: float = FRESH_WAIT_SECONDS,
+    ) -> None:
         self._load = load
         self._spawn = spawn
         self._seconds = seconds
+        self._fresh_wait_seconds = fresh_wait_seconds
         self._outcome: tuple[T] | Exception | None = None
         self._loaded_at = self._due_at = -math.inf
         self._invalid = False
         self._loading: asyncio.Task[None] | None = None
 
     async def get(self) -> T:
-        """Return the last value. Wait for the first one and for an expired one; wait briefly after ``invalidate``, and
-        if no reader has come for a while."""
+        """Return the last value. Wait for the first one and for an expired one; wait up to ``fresh_wait_seconds`` after
+        ``invalidate``, and if no reader has come for a while."""
         now = time.monotonic()
         expired = now - self._loaded_at > EXPIRY_SECONDS
         stale = self._invalid or (self._loading is None and now > self._due_at + self._seconds)
         if self._loading is None and (stale or expired or now >= self._due_at):
             self._loading = self._spawn(self._refresh())
         if self._loading is not None and (stale or expired):
-            await asyncio.wait([self._loading], timeout=None if expired else FRESH_WAIT_SECONDS)
+            await asyncio.wait([self._loading], timeout=None if expired else self._fresh_wait_seconds)
         if isinstance(self._outcome, Exception):
             raise self._outcome.with_traceback(None)
         if self._outcome is None:

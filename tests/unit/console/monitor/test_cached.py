@@ -5,16 +5,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from ottla.console.monitor.cached import Cached
+from ottla.console.monitor.cached import FRESH_WAIT_SECONDS, Cached
 
 
 class Source:
     """Each load waits for the next outcome."""
 
-    def __init__(self, seconds: float) -> None:
+    def __init__(self, seconds: float, fresh_wait_seconds: float = FRESH_WAIT_SECONDS) -> None:
         self.outcomes: asyncio.Queue[int | Exception] = asyncio.Queue()
         self.loads = 0
-        self.cached = Cached(self._load, asyncio.create_task, seconds=seconds)
+        self.cached = Cached(self._load, asyncio.create_task, seconds=seconds, fresh_wait_seconds=fresh_wait_seconds)
 
     async def _load(self) -> int:
         self.loads += 1
@@ -39,6 +39,15 @@ async def test_a_change_is_visible_at_once_unless_loading_is_slow() -> None:
         assert await source.cached.get() == value
     source.cached.invalidate()
     assert (await source.cached.get(), source.loads) == (2, 3)
+
+
+async def test_a_longer_wait_gets_the_value_of_a_slow_load() -> None:
+    source = Source(seconds=60, fresh_wait_seconds=60)
+    source.outcomes.put_nowait(1)
+    assert await source.cached.get() == 1
+    source.cached.invalidate()
+    asyncio.get_running_loop().call_later(2 * FRESH_WAIT_SECONDS, source.outcomes.put_nowait, 2)
+    assert await source.cached.get() == 2
 
 
 async def test_a_failure_is_reported_instead_of_an_old_value() -> None:
