@@ -22,7 +22,8 @@ from ottla.client.sync import Admin
 
 @pytest.fixture
 def ottla(three: OttlaCluster, tmp_path: Path) -> Ottla:
-    """The command, connected to the three nodes."""
+    """The command, connected to the three nodes. The previous test may have left one of them fenced."""
+    three.wait_for_brokers()
     return Ottla(three.bootstrap, tmp_path)
 
 
@@ -90,6 +91,22 @@ def test_balance_and_elect_after_a_restart(three: OttlaCluster, ottla: Ottla) ->
         wait_in_sync(admin, topic)
         assert len(ottla.json("partition", "elect", "--topic", topic)) == before[1]
         wait_until(lambda: led(ottla, "--topic", topic) == before, seconds=SECONDS, what="all nodes to lead again")
+
+
+def test_an_admin_finds_a_broker_that_started_after_it(three: OttlaCluster) -> None:
+    three.wait_for_brokers()
+    three.nodes[3].stop()
+    try:
+        three.wait_for_brokers()
+        with Admin(three.nodes[1].bootstrap) as admin:
+            admin.list_topics()
+            three.nodes[3].start()
+            three.wait_for_brokers()
+            (settings,) = admin.describe_configs([ConfigResource("broker", "3")], names=["node.id"]).values()
+    finally:
+        if not three.nodes[3].running():
+            three.nodes[3].start()
+    assert [setting.value for setting in settings] == ["3"]
 
 
 def test_a_move_that_cannot_end_is_cancelled(three: OttlaCluster, ottla: Ottla) -> None:

@@ -60,6 +60,16 @@ class OttlaCluster:
         for node in self.nodes.values():
             node.kill()
 
+    def wait_for_brokers(self) -> None:
+        """Wait until each running node lists the running nodes as the active brokers."""
+        running = {number: node for number, node in self.nodes.items() if node.running()}
+
+        def lists_them(node: OttlaNode) -> bool:
+            with Admin(node.bootstrap) as admin:
+                return {broker.node_id for broker in admin.describe_cluster().brokers} == set(running)
+
+        wait_until(lambda: all(map(lists_them, running.values())), seconds=SECONDS, what="the list of brokers")
+
     def log_text(self) -> str:
         """Return what all nodes wrote to stderr."""
         return "\n".join(f"--- node {number}\n{node.log_text()}" for number, node in self.nodes.items())

@@ -101,6 +101,9 @@ async def ask_broker(
         version = peer.version_of(api_key)
         return await peer.request(api_key, request(version) if callable(request) else request, version)
 
+    if node_id not in cluster.brokers:
+        # The broker may have started after the last metadata request.
+        await cluster.refresh(())
     try:
         if api_key in READ_ONLY and cluster.connected(node_id) is not None:
             try:
