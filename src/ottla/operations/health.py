@@ -41,8 +41,12 @@ async def judge_cluster(admin: "Admin", connection: "Addresses | None", *, deep:
     from ottla.operations.tiering import check_tiering
 
     info = await calls.describe_cluster(admin)
+    rows = []
+    if connection is not None:
+        rows.append(_cluster_id(await calls.cluster_ids(connection, info.brokers), info))
+        # That has waited for any broker that hangs, and the controller may have fenced it meanwhile.
+        info = await calls.describe_cluster(admin)
     topics = await admin.list_topics(internal=True)
-    rows = [] if connection is None else [_cluster_id(await calls.cluster_ids(connection, info.brokers), info)]
     rows += [*_brokers(info), *_partitions(topics, len(info.brokers)), *_racks(info, topics)]
     silent: set[int] = set()
     rows += await _guarded("log directories", lambda: _directories(admin, silent))

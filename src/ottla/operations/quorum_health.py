@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from contextlib import suppress
 from typing import Final
 
 from ottla.client import Admin, ErrorCode, KafkaError
@@ -12,6 +13,8 @@ from ottla.operations.rows import ClusterInfo, HealthRow, Quorum, QuorumReplica
 
 QUORUM_SILENCE_MS: Final = 10_000
 QUORUM_SECONDS: Final = 10.0
+VOTER_SECONDS: Final = 3.0
+"""How long the check waits for the other voters, once a majority has fetched."""
 POLL_SECONDS: Final = 0.1
 CLOCK_SKEW_MS: Final = 5_000
 
@@ -19,35 +22,63 @@ CLOCK_SKEW_MS: Final = 5_000
 async def check_quorum(admin: Admin, info: ClusterInfo) -> list[HealthRow]:
     """Return the rows about the controller, which is the quorum's leader, and about the quorum."""
     try:
-        async with asyncio.timeout(QUORUM_SECONDS):
-            quorum = await _confirmed_quorum(admin)
+        observation = await _observe(admin)
     except (TimeoutError, KafkaError) as error:
         if isinstance(error, KafkaError) and error.code is ErrorCode.UNSUPPORTED_VERSION:
             # With ZooKeeper, brokers name the real controller.
             return [_controller(info.controller, info), ok("quorum", TOO_OLD)]
         if isinstance(error, KafkaError) and error.code is not ErrorCode.REQUEST_TIMED_OUT:
             raise
-        fix = "a majority of the voters must be running: start the missing ones. Metadata cannot change until then."
-        return [problem("controller", "no controller responds", fix)]
+        fix = (
+            "a majority of the voters must be running: start the missing ones, or check again after their election. "
+            "Metadata cannot change until then."
+        )
+        return [problem("controller", "no controller with a majority responds", fix)]
+    quorum = observation.quorum
     if quorum.leader < 0:
         return [problem("quorum", "no leader", "a majority of the voters must be running.")]
-    return [_controller(quorum.leader, info), *_replicas(quorum, info), *_clock(quorum, int(time.time() * 1000))]
+    return [_controller(quorum.leader, info), *_replicas(observation, info), *_clock(quorum, int(time.time() * 1000))]
 
 
-async def _confirmed_quorum(admin: Admin) -> Quorum:
-    """Describe the quorum once a majority of the voters has fetched from its leader during this call.
+class _Observation:
+    """The leader's latest description of the quorum, and the voters that have not fetched since its first one."""
 
-    A leader that has lost its majority can commit nothing, but responds as the leader until it resigns some seconds
-    later. A running voter fetches at least every 500 ms.
-    """
-    first = quorum = await _ask_leader(admin)
-    while quorum.leader >= 0 and not _has_majority_fetched(quorum, since_ms=_described_at_ms(first)):
-        await asyncio.sleep(POLL_SECONDS)
-        quorum = await _ask_leader(admin)
-        if quorum.leader_epoch != first.leader_epoch:
+    def __init__(self, quorum: Quorum) -> None:
+        self.quorum = quorum
+        self._since_ms = _described_at_ms(quorum)
+
+    def record(self, quorum: Quorum) -> None:
+        if quorum.leader_epoch != self.quorum.leader_epoch:
             # The times of a new leader come from another clock.
-            first = quorum
-    return quorum
+            self._since_ms = _described_at_ms(quorum)
+        self.quorum = quorum
+
+    def absent_voters(self) -> list[QuorumReplica]:
+        followers = [replica for replica in self.quorum.replicas if replica.role == "voter"]
+        return [replica for replica in followers if (replica.last_fetch_ms or 0) < self._since_ms]
+
+    def has_majority(self) -> bool:
+        voters = [replica for replica in self.quorum.replicas if replica.role != "observer"]
+        return len(self.absent_voters()) < len(voters) / 2
+
+
+async def _observe(admin: Admin) -> _Observation:
+    """Wait for the voters to fetch, as they do at least every 500 ms. Raises ``TimeoutError`` unless a majority does.
+
+    One description is not enough: a leader that has lost its majority can commit nothing, but responds as the leader
+    until it resigns some seconds later.
+    """
+    async with asyncio.timeout(QUORUM_SECONDS):
+        observation = _Observation(await _ask_leader(admin))
+        while observation.quorum.leader >= 0 and not observation.has_majority():
+            await asyncio.sleep(POLL_SECONDS)
+            observation.record(await _ask_leader(admin))
+    with suppress(TimeoutError):
+        async with asyncio.timeout(VOTER_SECONDS):
+            while observation.absent_voters():
+                await asyncio.sleep(POLL_SECONDS)
+                observation.record(await _ask_leader(admin))
+    return observation
 
 
 async def _ask_leader(admin: Admin) -> Quorum:
@@ -66,12 +97,6 @@ def _described_at_ms(quorum: Quorum) -> int:
     return max((replica.last_fetch_ms or 0 for replica in quorum.replicas), default=0)
 
 
-def _has_majority_fetched(quorum: Quorum, *, since_ms: int) -> bool:
-    voters = [replica for replica in quorum.replicas if replica.role != "observer"]
-    fetching = [voter for voter in voters if voter.role == "leader" or (voter.last_fetch_ms or 0) >= since_ms]
-    return len(fetching) > len(voters) // 2
-
-
 def _controller(node_id: int, info: ClusterInfo) -> HealthRow:
     if min(node_id, info.controller) < 0:
         return problem(
@@ -83,8 +108,9 @@ def _controller(node_id: int, info: ClusterInfo) -> HealthRow:
     return ok("controller", f"{'broker' if is_broker else 'node'} {node_id}")
 
 
-def _replicas(quorum: Quorum, info: ClusterInfo) -> list[HealthRow]:
+def _replicas(observation: _Observation, info: ClusterInfo) -> list[HealthRow]:
     """Find voters and observers that do not keep up with the metadata log."""
+    quorum = observation.quorum
     newest = _described_at_ms(quorum)
     fetching = {
         replica.node_id for replica in quorum.replicas if newest - (replica.last_fetch_ms or 0) <= QUORUM_SILENCE_MS
@@ -98,20 +124,28 @@ def _replicas(quorum: Quorum, info: ClusterInfo) -> list[HealthRow]:
 
     replicas = [replica for replica in quorum.replicas if not has_left(replica)]
     voters = [replica for replica in replicas if replica.role != "observer"]
-    silent = [
-        f"{replica.role} {replica.node_id}"
+    lagging = [
+        replica
         for replica in replicas
         if replica.role != "leader" and newest - (replica.last_caught_up_ms or 0) > QUORUM_SILENCE_MS
     ]
-    if silent:
-        fix = "check these nodes: they are not fetching the metadata log."
-        behind = f"lagging for more than {QUORUM_SILENCE_MS // 1000} s: {shown_names(silent)}"
-        return [problem("quorum", behind, fix)]
+    if any(replica.last_caught_up_ms is None for replica in lagging):
+        # The leader may have been elected a moment ago, so the duration is unknown.
+        return [_behind("not caught up with the current leader", lagging)]
+    if lagging:
+        return [_behind(f"lagging for more than {QUORUM_SILENCE_MS // 1000} s", lagging)]
+    if absent := observation.absent_voters():
+        return [_behind("no fetch during the check", absent)]
     counts = f"{count_text(len(voters), 'voter')}, {count_text(len(replicas) - len(voters), 'observer')}"
     rows = [ok("quorum", f"leader {quorum.leader}, {counts}")]
     if len(voters) == 2:
         rows.append(warning("quorum", "two voters tolerate no failure", "run one voter, or three."))
     return rows
+
+
+def _behind(finding: str, replicas: list[QuorumReplica]) -> HealthRow:
+    names = shown_names([f"{replica.role} {replica.node_id}" for replica in replicas])
+    return problem("quorum", f"{finding}: {names}", "check these nodes: they are not fetching the metadata log.")
 
 
 def _clock(quorum: Quorum, now_ms: int) -> list[HealthRow]:

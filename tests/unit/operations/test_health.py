@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any, cast
@@ -145,6 +145,12 @@ class Cluster:
         return {place: [] for place in places}
 
 
+@pytest.fixture(autouse=True)
+def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(quorum_health, "POLL_SECONDS", 0.001)
+    monkeypatch.setattr(quorum_health, "VOTER_SECONDS", 0.05)
+
+
 def judged(cluster: Cluster) -> list[HealthRow]:
     return asyncio.run(judge_cluster(cast(Any, cluster), cast(Any, cluster), deep=True)).checks
 
@@ -192,7 +198,7 @@ def test_no_majority_of_the_controllers(monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.setattr(cluster, "describe_quorum", wait)
     check, text = found(cluster)
     assert check == "error controller"
-    assert text.startswith("no controller responds | a majority of the voters must be running")
+    assert text.startswith("no controller with a majority responds | a majority of the voters must be running")
     assert [row.severity for row in judged(cluster) if row.check == "controller"] == ["error"]
 
 
@@ -201,6 +207,19 @@ def described(*fetches_ms: int, leader: int = 1) -> QuorumDescription:
     voters = tuple(replica(number, at_ms) for number, at_ms in enumerate(fetches_ms, start=1))
     observers = (replica(9, max(fetches_ms)),)
     return QuorumDescription(leader=leader, leader_epoch=leader, high_watermark=9, voters=voters, observers=observers)
+
+
+def in_turn(responses: Sequence[QuorumDescription | KafkaError]) -> Callable[[], Awaitable[QuorumDescription]]:
+    """Return a ``describe_quorum`` that gives these responses, and then repeats the last."""
+    remaining = iter(responses)
+
+    async def describe() -> QuorumDescription:
+        response = next(remaining, responses[-1])
+        if isinstance(response, KafkaError):
+            raise response
+        return response
+
+    return describe
 
 
 RESIGNED = KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -226,18 +245,38 @@ def test_a_majority_must_fetch_during_the_check(
     monkeypatch: pytest.MonkeyPatch, responses: list[QuorumDescription | KafkaError], severity: str
 ) -> None:
     cluster = Cluster()
-    remaining = iter(responses)
-
-    async def describe() -> QuorumDescription:
-        response = next(remaining, responses[-1])
-        if isinstance(response, KafkaError):
-            raise response
-        return response
-
-    monkeypatch.setattr(quorum_health, "POLL_SECONDS", 0.001)
     monkeypatch.setattr(quorum_health, "QUORUM_SECONDS", 0.1 if severity == "error" else 60)
-    monkeypatch.setattr(cluster, "describe_quorum", describe)
+    monkeypatch.setattr(cluster, "describe_quorum", in_turn(responses))
     assert [row.severity for row in judged(cluster) if row.check == "controller"] == [severity]
+
+
+@pytest.mark.parametrize(
+    ("before_ms", "after_ms", "finding"),
+    [
+        (59_900, 60_400, "leader 1, 3 voters, 1 observer"),
+        (59_900, 59_900, "no fetch during the check: voter 3"),
+        (-1, -1, "not caught up with the current leader: voter 3"),
+    ],
+)
+def test_the_check_waits_for_the_last_voter(
+    monkeypatch: pytest.MonkeyPatch, before_ms: int, after_ms: int, finding: str
+) -> None:
+    cluster = Cluster()
+    responses = [described(60_000, 60_000, before_ms), described(60_500, 60_500, after_ms)]
+    monkeypatch.setattr(quorum_health, "VOTER_SECONDS", 0.05 if before_ms == after_ms else 60)
+    monkeypatch.setattr(cluster, "describe_quorum", in_turn(responses))
+    assert [row.finding for row in judged(cluster) if row.check == "quorum"] == [finding]
+
+
+def test_a_broker_that_is_fenced_while_the_check_waits_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster()
+
+    async def cluster_ids(*_: object) -> dict[str, str]:
+        cluster.brokers[2] = replace(cluster.brokers[2], fenced=True)
+        return {"h1:9092": "c"}
+
+    monkeypatch.setattr(calls, "cluster_ids", cluster_ids)
+    assert found(cluster)[1].startswith("fenced: 2")
 
 
 @pytest.mark.parametrize(
@@ -247,7 +286,7 @@ def test_a_majority_must_fetch_during_the_check(
         (9, None, 9, ["node 9"]),
         (3, ErrorCode.UNSUPPORTED_VERSION, 1, ["broker 1"]),
         (3, ErrorCode.CLUSTER_AUTHORIZATION_FAILED, -1, []),
-        (3, ErrorCode.REQUEST_TIMED_OUT, -1, ["no controller responds"]),
+        (3, ErrorCode.REQUEST_TIMED_OUT, -1, ["no controller with a majority responds"]),
     ],
 )
 def test_the_controller_is_the_leader_of_the_quorum(
