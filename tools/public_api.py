@@ -42,6 +42,8 @@ PINNED = Path(__file__).resolve().parent.parent / "tests" / "data" / "releases" 
 HEADER = "# The public interface of all releases. Written by `tools/public_api.py --pin`, which explains the format.\n"
 
 MODULES = (
+    "ottla.analytics",
+    "ottla.analytics.postgres",
     "ottla.client",
     "ottla.client.sync",
     "ottla.client.telemetry",
@@ -57,6 +59,8 @@ OTHER_NAMES = (
     # Entry points.
     "ottla.cli.main.main",
     "ottla.testing.plugin.kafka",
+    "ottla.testing.plugin.kafka_cluster",
+    "ottla.testing.plugin.secure_kafka",
     # Exceptions that the documentation names.
     "ottla.formats.avro_schema.AvroError",
     "ottla.formats.json_schema.JsonSchemaError",

@@ -6,7 +6,8 @@ import pytest
 
 from public_api import PINNED, current_interface, incompatibilities, parse, render
 
-TELEMETRY = "ottla.client.telemetry."
+EXTRAS = {"ottla.client.telemetry.": "opentelemetry.trace", "ottla.analytics.": "duckdb"}
+"""The names that need an extra, and a module that it installs."""
 
 
 @pytest.fixture(scope="module")
@@ -15,12 +16,13 @@ def problems() -> list[str]:
 
 
 def test_everything_that_a_release_published_is_still_there(problems: list[str]) -> None:
-    assert [problem for problem in problems if TELEMETRY not in problem] == []
+    assert [problem for problem in problems if not any(prefix in problem for prefix in EXTRAS)] == []
 
 
-def test_the_names_of_the_opentelemetry_extra_are_still_there(problems: list[str]) -> None:
-    pytest.importorskip("opentelemetry.trace")
-    assert [problem for problem in problems if TELEMETRY in problem] == []
+@pytest.mark.parametrize("prefix", EXTRAS)
+def test_the_names_of_an_extra_are_still_there(problems: list[str], prefix: str) -> None:
+    pytest.importorskip(EXTRAS[prefix])
+    assert [problem for problem in problems if prefix in problem] == []
 
 
 def test_pinning_a_release_keeps_the_lines_of_earlier_ones() -> None:
