@@ -107,7 +107,7 @@ def test_ksql_python_ng_creates_inserts_pulls_and_pushes(url: str, client: Any) 
 def test_ksql_python_ng_builds_statements_and_closes_queries(client: Any) -> None:
     from ksql import errors, utils
 
-    assert client.get_ksql_version() == __version__
+    assert client.get_ksql_version() == f"8.0.0-ottla-{__version__}"
     assert "ksql.service.id" in [entry["name"] for entry in client.get_properties()]
     client.ksql("CREATE STREAM c (id INT) WITH (KAFKA_TOPIC='c', VALUE_FORMAT='JSON', PARTITIONS=1);")
     assert client.create_stream("c_again", ["id INT"], "c")

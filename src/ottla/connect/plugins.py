@@ -6,13 +6,17 @@ A package declares a plugin as an entry point whose name is the class name. Noth
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from importlib import import_module
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from msgspec import Struct
 
 from ottla import __version__
+from ottla.services.served_versions import APACHE_KAFKA, DEBEZIUM, served_version
 
 T = TypeVar("T")
+
+_ORIGINALS: Final = {"org.apache.kafka.": APACHE_KAFKA, "io.debezium.": DEBEZIUM}
+"""The release that the built-in plugins of a Java package follow. The others follow no particular one."""
 
 
 class Plugin(Struct, Generic[T], frozen=True):
@@ -50,7 +54,7 @@ class Plugins(Generic[T]):
         The entry point group is ``ottla.connect.KINDs``, such as ``ottla.connect.connectors``.
         """
         self.kind = kind
-        self.builtin: list[Plugin[T]] = [Plugin(name, target) for name, target in builtin.items()]
+        self.builtin: list[Plugin[T]] = [Plugin(name, target, _version_of(name)) for name, target in builtin.items()]
         self._aliases = aliases or {}
 
     def __iter__(self) -> Iterator[Plugin[T]]:
@@ -84,3 +88,10 @@ class Plugins(Generic[T]):
 
         found = entry_points(group=f"ottla.connect.{self.kind}s")
         return [Plugin(entry.name, entry.value, entry.dist.version if entry.dist else "") for entry in found]
+
+
+def _version_of(builtin_class: str) -> str:
+    for package, original in _ORIGINALS.items():
+        if builtin_class.startswith(package):
+            return served_version(original)
+    return __version__

@@ -12,7 +12,6 @@ from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 
-from ottla import __version__
 from ottla.client import Admin
 from ottla.connect.config.connector_config import kind_of, masked
 from ottla.connect.config.connector_settings import OFFSETS_TOPIC
@@ -32,6 +31,7 @@ from ottla.services.health_path import HEALTH_PATH
 from ottla.services.http import HttpError, flag, json_response, path_value, read_json
 from ottla.services.security.peers import TEAMS_HEADER
 from ottla.services.security.routes import HttpRoute, Rule, administrator, authenticated, caller_of
+from ottla.services.served_versions import APACHE_KAFKA, served_version
 from ottla.services.topic_machine import TopicRecord
 
 log = get_logger(__name__)
@@ -110,7 +110,8 @@ class ConnectApi:
     # The worker
 
     async def _root(self, request: Request) -> Response:
-        response = json_response({"version": __version__, "commit": "", "kafka_cluster_id": await self._cluster_id()})
+        version = served_version(APACHE_KAFKA)
+        response = json_response({"version": version, "commit": "", "kafka_cluster_id": await self._cluster_id()})
         if caller_of(request).is_restricted and self._connect.settings.restrictions.teams:
             response.headers[TEAMS_HEADER] = "true"
         return response

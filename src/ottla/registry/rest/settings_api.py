@@ -6,7 +6,6 @@ from typing import Any, Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from ottla import __version__
 from ottla.registry import errors
 from ottla.registry.errors import RegistryError
 from ottla.registry.rest.api import Handler, Submit
@@ -17,6 +16,7 @@ from ottla.registry.store.records import TOPIC
 from ottla.registry.store.settings import Config
 from ottla.registry.store.subjects import Subjects
 from ottla.services.http import flag, path_value, read_json
+from ottla.services.served_versions import CONFLUENT_PLATFORM, served_version
 
 GROUP: Final = "schema-registry"
 """What Confluent's registry calls itself unless its configuration names another group."""
@@ -122,7 +122,7 @@ class SettingsApi:
         return answer({"scope": {"path": [], "clusters": clusters}})
 
     async def _version(self, _: Request) -> Response:
-        return answer({"version": __version__, "commitId": ""})
+        return answer({"version": served_version(CONFLUENT_PLATFORM), "commitId": ""})
 
     async def _deployment(self, _: Request) -> Response:
         return answer({"attributes": []})

@@ -9,12 +9,12 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 
-from ottla import __version__
 from ottla.client import KafkaError
 from ottla.client._internal import decode_assignment_user_data
 from ottla.runtime.slicing import time_sliced
 from ottla.services.http import HttpError, json_response, path_value
 from ottla.services.security.routes import caller_of
+from ottla.services.served_versions import CONFLUENT_PLATFORM, served_version
 from ottla.sql.errors import ReadOnly, SqlError
 from ottla.sql.execution.authorization import read_only_error, visible_catalog
 from ottla.sql.execution.engine import Engine
@@ -43,7 +43,7 @@ class StatusRoutes:
 
     async def info(self, _: Request) -> Response:
         info = {
-            "version": __version__,
+            "version": served_version(CONFLUENT_PLATFORM),
             "kafkaClusterId": await self._cluster_id(),
             "ksqlServiceId": SERVICE_ID,
             "serverStatus": "RUNNING" if self._engine.not_ready() is None else "INITIALIZING",
@@ -51,7 +51,7 @@ class StatusRoutes:
         return _response({"KsqlServerInfo": info})
 
     async def metadata(self, _: Request) -> Response:
-        return _response({"version": __version__, "clusterId": await self._scope()})
+        return _response({"version": served_version(CONFLUENT_PLATFORM), "clusterId": await self._scope()})
 
     async def metadata_id(self, _: Request) -> Response:
         return _response(await self._scope())

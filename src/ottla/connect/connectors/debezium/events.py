@@ -18,8 +18,9 @@ from ottla.connect.connectors.debezium.options import capture_options
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
 from ottla.connect.connectors.debezium.value_types import INT64, STRING, enum_type, named_struct, optional
 from ottla.runtime.logging import get_logger
+from ottla.services.served_versions import DEBEZIUM
 
-FORMAT_VERSION: Final = "3.7.1.Final"
+FORMAT_VERSION: Final = DEBEZIUM
 """The release of Debezium whose events these equal. It is the value of ``source.version``."""
 
 PREFIX_HEADER: Final = "__debezium.context.connectorLogicalName"
