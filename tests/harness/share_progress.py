@@ -30,13 +30,22 @@ Deliveries = dict[tuple[int, int], int]
 class WorkQueue:
     """``pending`` has the records that are not done, with the count of their next delivery."""
 
-    def __init__(self, node, rng: Random) -> None:
+    def __init__(self, node, rng: Random, *, saved: dict | None = None) -> None:
+        """Create the topic and the group's settings on ``node``, unless the queue continues from ``saved``."""
         self.pending: Deliveries = {}
         self._rng = rng
         self._end_offset = 0
+        if saved is not None:
+            self.pending = {(partition, offset): count for partition, offset, count in saved["pending"]}
+            self._end_offset = saved["end_offset"]
+            return
         with Admin(node.bootstrap) as admin:
             admin.create_topic(TOPIC, partitions=PARTITIONS)
             assert not any(admin.alter_configs({ConfigResource("group", GROUP): GROUP_SETTINGS}).values())
+
+    def saved(self) -> dict:
+        """Return the progress as a JSON value."""
+        return {"pending": [[*record, count] for record, count in self.pending.items()], "end_offset": self._end_offset}
 
     def work(self, node, *, leader=None) -> None:
         """Add records, check that a new member gets exactly the pending ones, and acknowledge them at random.

@@ -12,7 +12,19 @@ import tempfile
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-SUBJECTS = ("services", "streams", "sql", "broker", "connectors", "change_capture")
+SUBJECTS = (
+    "services",
+    "streams",
+    "sql",
+    "broker",
+    "connectors",
+    "change_capture",
+    "fingerprints",
+    "event_time",
+    "shares",
+    "key_index",
+    "backup",
+)
 
 
 def main() -> None:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import json
 
-from harness import mariadb, postgres  # type: ignore[import-not-found]
-from release_fixture import places
+from harness import mariadb  # type: ignore[import-not-found]
+from release_fixture import places, postgres_source
 from release_fixture.connectors import JSON
 from release_fixture.release import Release, wait_until
 from release_fixture.topics import read
@@ -19,47 +19,33 @@ STREAMED = (
     "ALTER TABLE items ADD COLUMN price INT",
     "INSERT INTO items VALUES (3, 'salt', 30)",
 )
-COMMON = {"database.hostname": "127.0.0.1", "database.user": "test", "poll.interval.ms": "100", **JSON}
 CONNECTORS = {
-    "postgres": {
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-        "database.port": places.place("postgres"),
-        "database.dbname": "postgres",
-        "topic.prefix": "postgres",
-        "slot.name": "pinned",
-        "publication.name": "pinned",
-        **COMMON,
-    },
+    "postgres": postgres_source.CONNECTOR | JSON,
     "mariadb": {
         "connector.class": "io.debezium.connector.mariadb.MariaDbConnector",
+        "database.hostname": "127.0.0.1",
         "database.port": places.place("mariadb"),
+        "database.user": "test",
         "database.password": mariadb.PASSWORD,
         "database.server.id": "77",
         "database.include.list": "shop",
         "topic.prefix": "mariadb",
-        **COMMON,
+        "poll.interval.ms": "100",
+        **JSON,
     },
 }
 TOPICS = {"postgres": "postgres.public.items", "mariadb": "mariadb.shop.items"}
-WAL_SEGMENTS_SKIPPED = 4
-"""The offset is then beyond the WAL that a new server needs for the same statements."""
 
 
 def write(release: Release) -> None:
     """Capture the same changes from both servers."""
     release.configure(places.PROPERTIES)
     with (
-        postgres.postgres_server(postgres.programs()) as postgres_server,
+        postgres_source.captured_server() as postgres_server,
         mariadb.mariadb_server(mariadb.program()) as mariadb_server,
-        postgres_server.connect() as postgres_session,
         mariadb_server.connect() as mariadb_session,
         release.started("connect"),
     ):
-
-        def execute(statements: tuple[str, ...]) -> None:
-            for statement in statements:
-                postgres_session.execute(statement)
-                mariadb_session.query(statement)
 
         def has_ids(*ids: int) -> bool:
             events = [
@@ -70,19 +56,18 @@ def write(release: Release) -> None:
 
         places.write_places(release.directory, postgres=postgres_server.port, mariadb=mariadb_server.port)
         release.command("topic", "create", *TOPICS.values())
-        for _ in range(WAL_SEGMENTS_SKIPPED):
-            postgres_session.execute("SELECT pg_logical_emit_message(false, 'padding', ''), pg_switch_wal()")
         mariadb_session.query("CREATE DATABASE shop")
         mariadb_session.select_db("shop")
-        execute(BEFORE_SNAPSHOT)
+        for statement in BEFORE_SNAPSHOT:
+            postgres_server.value(statement)
+            mariadb_session.query(statement)
         for name, config in CONNECTORS.items():
             release.request("connect", "PUT", f"/connectors/{name}/config", config)
         wait_until(lambda: has_ids(1), "the snapshots")
-        execute(STREAMED)
+        for statement in STREAMED:
+            mariadb_session.query(statement)
+        notes = postgres_source.commit_and_confirm(postgres_server, STREAMED)
         wait_until(lambda: has_ids(1, 2, 3), "the changes")
-        identity = "SELECT system_identifier, pg_current_wal_lsn()::text FROM pg_control_system()"
-        system_id, wal_end = postgres_session.execute(identity).fetchone()
-        notes = {"statements": BEFORE_SNAPSHOT + STREAMED, "system_id": system_id, "wal_end": wal_end}
-        release.note("databases.json", notes)
+        release.note("databases.json", {"statements": BEFORE_SNAPSHOT + STREAMED, **notes})
         release.kill_if_due()
     (release.directory / places.FILE).unlink()

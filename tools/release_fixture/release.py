@@ -99,6 +99,10 @@ class Release:
         """Run a command of `ottla` against the broker, and return its output."""
         return self._run("-m", "ottla", *arguments, "-b", self.bootstrap, stdin=stdin)
 
+    def offline_command(self, *arguments: str) -> str:
+        """Run a command of `ottla` that connects to no broker, and return its output."""
+        return self._run("-m", "ottla", *arguments)
+
     def open_transaction(self, transactional_id: str, *topics: str) -> None:
         """Write a record to each partition of the topics, in a transaction that stays open."""
         self._run(str(PROGRAMS / "open_transaction.py"), self.bootstrap, transactional_id, *topics)

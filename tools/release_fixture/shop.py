@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from ottla.client import ConfigResource, NewTopic, TopicPartition
 from ottla.client.sync import Admin, Producer
 from release_fixture.release import Release, wait_until
-from release_fixture.topics import committed_offsets, unread
+from release_fixture.topics import committed_offsets, read, unread
 
 PARTITIONS = 3
 MINUTE = 60_000
@@ -35,6 +35,8 @@ TICK = "~"
 TICK_KEYS = tuple(f"{TICK}{number}" for number in range(12))
 BLOCKER = "blocker"
 """The transactional id of the transaction that holds up the readers of repartition topics."""
+ORDER_HEADER = "__ottla.order"
+"""A repartitioned record has it if its task has written a later timestamp before."""
 
 
 class Event(NamedTuple):
@@ -159,6 +161,9 @@ class Shop:
             filled = [number for number in range(PARTITIONS) if backlog[TopicPartition(topic, number)] > 1]
             if len(filled) < 2:
                 raise RuntimeError(f"{topic} has unread records only in the partitions {filled}")
+        waiting = read(bootstrap, *self._repartitions, isolation="read_uncommitted")
+        if not any(name == ORDER_HEADER for record in waiting for name, _ in record.headers):
+            raise RuntimeError("no repartitioned record has an order time")
 
     def send_last_input(self) -> None:
         """Run step 5."""

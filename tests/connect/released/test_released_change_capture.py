@@ -1,15 +1,13 @@
 """Today's change data capture resumes from the offsets and the schema history of a release.
 
 The release's servers are gone. New ones get the same statements and an identity that fits the offsets, as after a
-failover. Their logs have the old changes too, so only the stored offsets keep a connector from repeating them.
+failover. Without its stored offsets, a connector would repeat the old changes or take another snapshot.
 `tools/release_fixture/change_capture.py` shows what is in the archives.
 """
 
 from __future__ import annotations
 
 import json
-import struct
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,12 +16,13 @@ from typing import Any
 import pytest
 
 from harness.mariadb import Mariadb, mariadb_server, program
-from harness.postgres import Postgres, programs
+from harness.postgres import programs
 from harness.processes import wait_until
 from harness.started import started
 from release_fixture.archives import archives_of, name_of, unpack
 from release_fixture.change_capture import TOPICS
 from release_fixture.places import write_places
+from release_fixture.postgres_source import matching_server
 from release_fixture.topics import read
 
 # A binlog has no column names, and the server no longer knows those of the first row: they are in the schema history.
@@ -39,33 +38,6 @@ EVENTS = [
     ("c", {"id": 4, "name": "milk", "price": 40}),
     ("c", {"id": 5, "price": 50}),
 ]
-
-
-@contextmanager
-def matching_postgres(binaries: Path, notes: dict[str, Any]) -> Iterator[Postgres]:
-    """Run a server with the system identifier of the release's, whose slot has changes before and after the offset."""
-    with tempfile.TemporaryDirectory(prefix="ottla-postgres-") as home:
-        server = Postgres(binaries, Path(home), {})
-        # The control file begins with the identifier. pg_resetwal corrects the checksum, and starts a matching WAL.
-        with Path(home, "data/global/pg_control").open("r+b") as control:
-            control.write(struct.pack("=q", notes["system_id"]))
-        server._run("pg_resetwal", "--force", "data").check_returncode()
-        try:
-            server.start()
-            with server.connect() as session:
-                session.execute("CREATE PUBLICATION pinned FOR ALL TABLES")
-                session.execute("SELECT pg_create_logical_replication_slot('pinned', 'pgoutput')")
-                for statement in notes["statements"]:
-                    session.execute(statement)
-                # The offset may have moved a little beyond the noted end before the release stopped.
-                is_behind = "SELECT pg_current_wal_lsn() <= %s::pg_lsn + 1000000"
-                while session.execute(is_behind, [notes["wal_end"]]).fetchone()[0]:
-                    session.execute("SELECT pg_logical_emit_message(false, 'padding', ''), pg_switch_wal()")
-                for statement in WHILE_STOPPED:
-                    session.execute(statement)
-            yield server
-        finally:
-            server.kill()
 
 
 @contextmanager
@@ -90,7 +62,7 @@ def bootstrap(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathF
     unpack(request.param, directory)
     notes = json.loads((directory / "databases.json").read_text())
     options = ("--config", "server.properties", "--services", "connect")
-    with matching_postgres(programs(), notes) as postgres, matching_mariadb(program(), notes) as mariadb:
+    with matching_server(programs(), notes, WHILE_STOPPED) as postgres, matching_mariadb(program(), notes) as mariadb:
         write_places(directory, postgres=postgres.port, mariadb=mariadb.port)
         with started(directory, *options, lines=2, cwd=directory) as (_, addresses):
             yield addresses["bootstrap"]
