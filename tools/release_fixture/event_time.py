@@ -78,7 +78,7 @@ def result(bootstrap: str, application: str) -> list[int]:
     values = [record.value for record in read(bootstrap, RESULTS[application]) if record.key == NAME.encode()]
     if not values:
         return []
-    newest = json.loads(values[-1])
+    newest = json.loads(values[-1] or b"")
     minutes: list[int] = newest["MINUTES"] if application == "sql" else newest
     return minutes
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Literal
 
 from ottla.client.sync import Admin, EventStore, Producer
 from release_fixture.release import Release, wait_until
@@ -37,9 +38,8 @@ def create_topic(bootstrap: str) -> None:
         admin.create_topic(TOPIC, partitions=PARTITIONS, config={"ottla.key.index": "true"})
 
 
-def event_store(bootstrap: str, *, is_compressed: bool = False) -> EventStore[str, str]:
+def event_store(bootstrap: str, *, compression: Literal["none", "gzip"] = "none") -> EventStore[str]:
     """Return a client for events that are text."""
-    compression = "gzip" if is_compressed else "none"
     return EventStore(bootstrap, TOPIC, serializer=str.encode, deserializer=bytes.decode, compression=compression)
 
 
@@ -50,8 +50,8 @@ def events_of(owner: str, rounds: Iterable[int]) -> list[str]:
 
 def append_round(bootstrap: str, number: int) -> None:
     """Append to each key, to half of them in compressed batches. The last record of the first key is aborted."""
-    for is_compressed, owners in ((False, OWNERS[::2]), (True, OWNERS[1::2])):
-        with event_store(bootstrap, is_compressed=is_compressed) as store:
+    with event_store(bootstrap) as plain, event_store(bootstrap, compression="gzip") as compressing:
+        for store, owners in ((plain, OWNERS[::2]), (compressing, OWNERS[1::2])):
             for owner in owners:
                 store.append(owner, events_of(owner, [number]), expected=store.load(owner).version)
     with Producer(bootstrap, transactional_id="hesitant") as producer:
