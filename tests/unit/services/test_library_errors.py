@@ -106,7 +106,8 @@ def test_a_database_error_has_the_class_of_its_code(state: str, number: int, exp
 
 
 def test_a_locked_database_is_retriable_and_a_violated_constraint_is_not(tmp_path: Path) -> None:
-    with closing(sqlite3.connect(tmp_path / "db")) as first, closing(sqlite3.connect(tmp_path / "db", 0)) as second:
+    path = tmp_path / "db"
+    with closing(sqlite3.connect(path)) as first, closing(sqlite3.connect(path, timeout=0)) as second:
         first.execute("CREATE TABLE numbers (number PRIMARY KEY)")
         insert = "INSERT INTO numbers VALUES (1)"
         first.execute(insert)

@@ -185,10 +185,14 @@ def _not_valid(loaded: _Loaded) -> str | None:
 def _rejection(server: ssl.SSLContext, client: ssl.SSLContext) -> str | None:
     """Perform a handshake in memory, as Apache Kafka does for its inter-broker listener. Return why it has failed."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    # This handshake has no host, which Python 3.15 refuses for a context that checks host names.
+    checks_hostname = client.check_hostname
+    client.check_hostname = False
     sides = {
         "server": client.wrap_bio(to_client, to_server),
         "client": server.wrap_bio(to_server, to_client, server_side=True),
     }
+    client.check_hostname = checks_hostname
     for _ in range(_HANDSHAKE_ROUNDS):
         for verified, side in sides.items():
             try:
