@@ -31,6 +31,20 @@ def pytest_pycollect_makemodule(module_path: Path, parent: pytest.Collector) -> 
     return ModuleWithExtra.from_parent(parent, path=module_path)
 
 
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    from ottla.analytics.database import RELEASE
+
+    if RELEASE < (2, 0) and (item.get_closest_marker("duckdb_2") or item.path.parent.name == "postgres"):
+        pytest.skip("needs DuckDB 2")
+
+
+@pytest.fixture(params=["default", "public"])
+def engine(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Repeat a test through DuckDB's public interfaces, which a newer release would get."""
+    if request.param == "public":
+        monkeypatch.setenv("OTTLA_DUCKDB_PUBLIC", "1")
+
+
 @pytest.fixture(scope="session")
 def bootstrap(cluster: clusters.Cluster) -> str:
     """The address of the cluster of `--cluster`."""

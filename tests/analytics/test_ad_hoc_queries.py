@@ -44,7 +44,7 @@ QUERIES = {
     "rollup": "SELECT city, tip, count(*) FROM {rides} GROUP BY ROLLUP (city, tip)",
     "pivot": "PIVOT {rides} ON tip USING sum(cents) GROUP BY city",
     "now": "SELECT count(*) FROM {rides} WHERE _timestamp < now() - INTERVAL 1 HOUR",
-    "interval": "SELECT id FROM {rides} WHERE _timestamp >= TIMESTAMPTZ '2025-03-31 00:00+02' - INTERVAL '90' MINUTE",
+    "interval": "SELECT id FROM {rides} WHERE _timestamp >= TIMESTAMPTZ '2025-03-31 00:00:00+02' - INTERVAL 90 MINUTE",
     "date_trunc": "SELECT date_trunc('day', _timestamp AT TIME ZONE 'Europe/Oslo'), count(*) FROM {rides} GROUP BY 1",
     "extract": "SELECT extract(hour FROM _timestamp AT TIME ZONE 'UTC'), count(*) FROM {rides} GROUP BY 1",
     "ilike": "SELECT id FROM {rides} WHERE city ILIKE 'OS%'",

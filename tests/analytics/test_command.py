@@ -20,6 +20,7 @@ from harness.command import Ottla
 from harness.processes import wait_until
 from harness.sql_prompt import at_prompt
 from ottla.analytics import connect
+from ottla.analytics.database import RELEASE
 from ottla.cli.main import run
 from ottla.cli.query.prompt import QueryCompleter
 from ottla.cli.query.scripts import is_complete, split
@@ -110,8 +111,13 @@ def test_all_formats_have_all_rows_and_columns(query: Query, monkeypatch, count:
 
 def test_a_plan_is_drawn_and_what_cannot_be_printed_is_refused(query: Query) -> None:
     assert len(query("EXPLAIN SELECT 1").out.splitlines()) > 2
-    for value in ("1::VARIANT", "'[NaN]'::JSON"):
-        assert "VARCHAR" in query(f"SELECT {value}", code=1).err
+    assert "VARCHAR" in query("SELECT '[NaN]'::JSON", code=1).err
+    assert ("VARCHAR" if RELEASE >= (2, 0) else "VARIANT") in query("SELECT 1::VARIANT", code=1).err
+
+
+def test_the_gateway_refuses_duckdb_1(query: Query, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ottla.analytics.postgres.gateway.RELEASE", min(RELEASE, (1, 5)))
+    assert "pip install 'duckdb>=2'" in query("--serve", "--port", "0", code=1).err
 
 
 def test_a_failure_keeps_the_old_file(query: Query, tmp_path: Path) -> None:
@@ -138,6 +144,8 @@ def test_scripts_stop_at_the_first_error_and_name_its_line(query: Query) -> None
     [
         ("a $$;$$;; /* /* ; */ ; */ b; -- c", ["a $$;$$", "b"], True),
         ("a; /* b;", ["a", "/* b;"], False),
+        ("a; 'b;", ["a", "'b;"], False),
+        ("'a", ["'a"], False),
         ("a ';", ["a ';"], False),
         ("a -- ;", ["a -- ;"], False),
         ("", [], True),
@@ -304,6 +312,7 @@ def test_completion(ottla_bootstrap: str, orders: str) -> None:
             assert [found.text for found in completer.get_completions(document, CompleteEvent())] == expected
 
 
+@pytest.mark.duckdb_2
 def test_the_gateway_serves_until_it_is_terminated(environment: dict[str, str], orders: str, query: Query) -> None:
     psycopg = pytest.importorskip("psycopg")
     Path("a.csv").write_text("a,b\n1,2\n")

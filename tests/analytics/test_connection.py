@@ -14,6 +14,8 @@ import pytest
 
 from analytics.logs import moment, wait_until
 from ottla.analytics import AnalyticsError, connect
+from ottla.analytics.database import RELEASE
+from ottla.analytics.engines import uses_private_interfaces
 from ottla.client.sync import Producer
 
 RECORDS = 60_000
@@ -161,13 +163,25 @@ def test_rows_share_a_position(connection, topic):
     assert result.fetchone() is None
 
 
-def test_a_statement_with_effects_runs_once(connection):
-    assert connection.sql("CREATE TABLE t (n INT)").columns == []
-    for text in ("INSERT INTO t VALUES (1) RETURNING n", "WITH i AS (INSERT INTO t VALUES (1) RETURNING n) FROM i"):
+@pytest.mark.parametrize(
+    "text",
+    [
+        "INSERT INTO t VALUES (nextval('s')) RETURNING n",
+        "SELECT nextval('s')",
+        pytest.param("WITH i AS (INSERT INTO t VALUES (nextval('s')) RETURNING n) FROM i", marks=pytest.mark.duckdb_2),
+    ],
+)
+def test_a_statement_with_effects_runs_once(engine, connection, text):
+    assert connection.sql("CREATE SEQUENCE s; CREATE TABLE t (n INT)").columns == []
+    if uses_private_interfaces() or not text.startswith("INSERT"):
         assert len(connection.describe(text)) == 1
-        result = connection.sql(text)
-        assert len(result.arrow()) == len(result.fetchall()) == 1
-    assert connection.sql("SELECT count(*) FROM t").fetchone() == (2,)
+    else:
+        with pytest.raises(AnalyticsError, match="only a query"):
+            connection.describe(text)
+    result = connection.sql(text)
+    assert len(result.arrow()) == len(result.fetchall()) == 1
+    assert connection.sql("SELECT nextval('s')").fetchall() == [(2,)]
+    assert connection.sql("INSERT INTO t VALUES (5)").columns == []
 
 
 def test_a_displaced_result_never_seems_complete(connection, topic):
@@ -215,7 +229,10 @@ def test_a_sandbox_reads_topics_and_no_files(ottla_bootstrap, topic, tmp_path, m
             "FROM json_execute_serialized_sql(json_serialize_sql('SELECT 1'))",
             f"EXPLAIN ANALYZE COPY (SELECT 1) TO '{spill}/out.csv'",
         ):
-            with pytest.raises((duckdb.PermissionException, duckdb.InvalidInputException)):
+            # DuckDB 1.5 does not parse COPY in a common table expression.
+            is_unknown = RELEASE < (2, 0) and text.startswith("WITH")
+            refusals = (duckdb.PermissionException, duckdb.InvalidInputException)
+            with pytest.raises(duckdb.ParserException if is_unknown else refusals):
                 connection.sql(text).fetchall()
     assert os.listdir() == ["local.csv"]
 

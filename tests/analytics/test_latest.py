@@ -9,6 +9,7 @@ import pytest
 from analytics.logs import START_MS, Entry, moment, numbered, write
 from harness import seeds
 from ottla.analytics import BadRecordError, connect
+from ottla.analytics.database import RELEASE
 from ottla.client.sync import Producer
 
 UNAVAILABLE = "__debezium_unavailable_value"
@@ -124,7 +125,8 @@ def test_change_events_that_do_not_tell_a_row_are_an_error(ottla_bootstrap, make
     topic = make_ottla_topic(2)
     write(ottla_bootstrap, topic, [event("u", 1, {"id": 1, "note": UNAVAILABLE}, 0, None)])
     with connect(ottla_bootstrap) as connection:
-        assert connection.sql(f"SELECT id FROM latest.{topic}").fetchall() == [(1,)]
+        if RELEASE >= (2, 0):  # DuckDB 1.5 also computes the column that is not selected.
+            assert connection.sql(f"SELECT id FROM latest.{topic}").fetchall() == [(1,)]
         with pytest.raises(duckdb.Error, match=r"offset 0: .* unchanged value of note"):
             connection.sql(f"FROM latest.{topic}").fetchall()
         write(ottla_bootstrap, topic, [event("t", None, None, 1, None)])

@@ -23,7 +23,7 @@ def broker():
 
 
 @pytest.fixture
-def connection(broker):
+def connection(broker, engine):
     with connect(broker.bootstrap_servers) as connection:
         yield connection
 

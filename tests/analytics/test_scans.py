@@ -1,5 +1,7 @@
 """Scans return what DuckDB returns for a table of the same records, and fetch little more than they need."""
 
+import json
+import math
 from random import Random
 
 import duckdb
@@ -9,7 +11,9 @@ import pytest
 from analytics.logs import START_MS, Entry, fetched_offsets, moment, numbered, send, wait_stable, write
 from harness import seeds
 from ottla.analytics import BadRecordError, connect
+from ottla.analytics.engines import uses_private_interfaces
 from ottla.client.sync import Admin, Producer
+from ottla.formats import AvroSerializer
 from ottla.model import TopicPartition
 
 LONG = 100_000
@@ -35,7 +39,7 @@ def random_condition(random: Random, depth: int) -> str:
 
 
 @pytest.mark.parametrize("count", [40, pytest.param(500, marks=pytest.mark.soak)])
-def test_generated_conditions_equal_a_native_table(bootstrap, make_topic, count):
+def test_generated_conditions_equal_a_native_table(bootstrap, make_topic, count, engine):
     random = Random(seeds.seed())
     topic = make_topic(4)
     rows = []
@@ -105,16 +109,33 @@ def long_topic(ottla_bootstrap, make_ottla_topic):
         ("WHERE _timestamp > now() - INTERVAL 1 HOUR", None, 50, 0.04),
         ("WHERE _timestamp > $since AND n = 1", {"since": moment(START_MS)}, 50, 0.04),
         ("WHERE _partition = ?", [1], 7, 0.04),
-        (f"WHERE _partition = 1 OR (_partition = 0 AND _offset >= {LONG})", None, 57, 0.04),
+        (f"WHERE _offset >= {LONG}", None, 50, 0.04),
         ("WHERE _offset BETWEEN 1000 AND 1009", None, 10, 0.25),
         ("LIMIT 5", None, 5, 0.25),
         ("WHERE n = 1 LIMIT 5", None, 5, 0.25),
     ],
 )
-def test_conditions_and_limits_reduce_fetches(ottla_bootstrap, long_topic, clause, parameters, rows, share):
+def test_conditions_and_limits_reduce_fetches(ottla_bootstrap, long_topic, clause, parameters, rows, share, engine):
     with connect(ottla_bootstrap) as connection, fetched_offsets() as fetched:
         assert len(connection.sql(f"FROM {long_topic} {clause}", parameters).arrow()) == rows
     assert fetched[long_topic] < share * LONG
+
+
+def test_alternatives_on_several_columns(ottla_bootstrap, long_topic, engine):
+    condition = f"_partition = 1 OR (_partition = 0 AND _offset >= {LONG})"
+    with connect(ottla_bootstrap) as connection, fetched_offsets() as fetched:
+        assert len(connection.sql(f"FROM {long_topic} WHERE {condition}").arrow()) == 57
+    if uses_private_interfaces():
+        assert fetched[long_topic] < 0.04 * LONG
+
+
+def test_nan_is_greater_than_every_number(ottla_bootstrap, make_ottla_topic, registry_url, engine):
+    topic = make_ottla_topic()
+    schema = {"type": "record", "name": "Row", "fields": [{"name": "x", "type": "double"}]}
+    with Producer(ottla_bootstrap, value_serializer=AvroSerializer(registry_url, json.dumps(schema))) as producer:
+        producer.send_many(topic, [{"x": 1.0}, {"x": math.nan}, {"x": 3.0}])
+    with connect(ottla_bootstrap, registry=registry_url) as connection:
+        assert connection.sql(f"SELECT _offset FROM {topic} WHERE x > 2").fetchall() == [(1,), (2,)]
 
 
 def test_progress_ends_at_the_expected_offsets(ottla_bootstrap, long_topic):
@@ -169,6 +190,6 @@ def test_fields_outside_the_sample_widen_the_columns(ottla_bootstrap, make_ottla
         with connect(ottla_bootstrap, **settings) as connection:
             assert "d" in [column.name for column in connection.columns(topic)]
     with connect(ottla_bootstrap) as connection:
-        connection.sql("SET max_streaming_buffer_size = '1KB'")
+        connection.sql("SET streaming_buffer_size = '1KB'")
         with pytest.raises(BadRecordError, match="--infer all"):
             connection.sql(f"FROM {topic}").batches().read_all()

@@ -2,6 +2,7 @@
 
 ``connection`` and ``result`` are the interface. A ``session`` runs each ``statement`` in DuckDB, where ``catalog`` has
 declared the topics as views. DuckDB pulls their rows from ``scans``, which fetches records for ``decoding``.
+``engines`` hides the differences between DuckDB's releases.
 """
 
 try:

@@ -13,11 +13,13 @@ from typing import Final
 import duckdb
 import pyarrow as pa
 
-from ottla.analytics.database import identifier, nodes, register
+from ottla.analytics.database import identifier
+from ottla.analytics.engines.interface import Engine
 from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.latest import changes_schema, latest_query
 from ottla.analytics.scans.metadata import METADATA
-from ottla.analytics.scans.predicates import condition_of
+from ottla.analytics.scans.predicates import Condition
 from ottla.analytics.scans.scan import Scan
 from ottla.analytics.scans.table import Table, open_table
 from ottla.analytics.settings import TableSettings
@@ -36,8 +38,11 @@ class OutdatedViewError(AnalyticsError):
 class Catalog:
     """The views of one connection. They read the tables of ``statement``."""
 
-    def __init__(self, database: duckdb.DuckDBPyConnection, settings: TableSettings, statement: Statement) -> None:
+    def __init__(
+        self, database: duckdb.DuckDBPyConnection, engine: Engine, settings: TableSettings, statement: Statement
+    ) -> None:
         self.database = database
+        self.engine = engine
         self.settings = settings
         self.statement = statement
         self._names: dict[str, str] = {}
@@ -124,19 +129,21 @@ class Catalog:
 
 
 class TopicView:
-    """The view ``public.NAME`` or ``latest.NAME``, and the ``database.Source`` that it reads."""
+    """The view ``public.NAME`` or ``latest.NAME``, and the ``Source`` that it reads."""
+
+    has_positions = True
 
     def __init__(self, catalog: Catalog, topic: str, name: str, *, latest: bool) -> None:
         self._catalog = catalog
         self._topic = topic
         self._latest = latest
         self._name = qualified(name, latest=latest)
-        self._handle = register(catalog.database, topic, self)
+        self._handle = catalog.engine.register(topic, self)
         self._declared_query = ""
 
     def create(self) -> None:
         query = self._query()
-        self._catalog.database.execute(f"CREATE OR REPLACE VIEW {self._name} WITH (DEFER_BINDING) AS {query}")
+        self._catalog.engine.create_view(self._name, query, self._handle)
         self._declared_query = query
 
     def drop(self) -> None:
@@ -149,24 +156,21 @@ class TopicView:
     def is_outdated(self) -> bool:
         return self._declared_query != self._query()
 
+    @property
+    def execution(self) -> Execution:
+        return self._catalog.statement.execution
+
     def schema(self) -> pa.Schema:
-        with self._catalog.statement.execution.recording_failure():
+        with self.execution.recording_failure():
             decoder = self._catalog.table(self._topic).decoder
         return changes_schema(decoder) if self._latest else pa.schema([*decoder.schema, *METADATA])
 
     def estimated_rows(self) -> int:
-        with self._catalog.statement.execution.recording_failure():
+        with self.execution.recording_failure():
             return sum(map(len, self._catalog.table(self._topic).snapshot.ranges.values()))
 
-    def accepts(self, predicate: nodes.Node) -> bool:
-        try:
-            condition_of(predicate)
-        except nodes.Untranslatable:
-            return False
-        return True
-
-    def scan(self, schema: pa.Schema, predicates: Sequence[nodes.Node]) -> Iterator[pa.RecordBatch]:
-        execution = self._catalog.statement.execution
+    def scan(self, schema: pa.Schema, conditions: Sequence[Condition]) -> Iterator[pa.RecordBatch]:
+        execution = self.execution
         with execution.recording_failure():
             if self.is_outdated():
                 raise OutdatedViewError(self._name)
@@ -175,7 +179,7 @@ class TopicView:
                 self._catalog.table(self._topic),
                 self._catalog.settings,
                 schema=schema,
-                conditions=[condition_of(predicate) for predicate in predicates],
+                conditions=conditions,
                 changes=self._latest,
             ).batches()
 

@@ -11,15 +11,7 @@ import duckdb
 from duckdb import StatementType
 
 from ottla.analytics.catalog import qualified, table_names
-from ottla.analytics.database import (
-    Column,
-    Parameters,
-    arrow_type,
-    bind,
-    columns_of,
-    may_write_files,
-    register_collection,
-)
+from ottla.analytics.database import Column, Parameters, Parsed, arrow_type, may_write_files, parse
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.files.csv import CsvSettings
 from ottla.analytics.files.views import CsvViews
@@ -200,18 +192,18 @@ class Connection:
     def _statement(self, text: str, parameters: Values = None) -> Statement:
         return Statement(self._session.cluster, text, _copied(parameters))
 
-    def _parse(self, text: str) -> list[duckdb.Statement]:
+    def _parse(self, text: str) -> list[Parsed]:
         script = self._statement(text)
 
-        def parse() -> list[duckdb.Statement]:
+        def split() -> list[Parsed]:
             try:
-                return self.database.extract_statements(text)
+                return parse(self.database, text)
             except duckdb.ParserException:
                 # The names of the topics may explain the error.
                 self._declare_topics(script)
                 raise
 
-        statements = self._session.run(script, parse)
+        statements = self._session.run(script, split)
         if not statements:
             raise duckdb.ParserException("the text has no statement")
         if any(parsed.type == StatementType.TRANSACTION for parsed in statements):
@@ -220,15 +212,15 @@ class Connection:
             raise duckdb.PermissionException("a sandboxed connection cannot use files or dynamic SQL")
         return statements
 
-    def _start(self, parsed: duckdb.Statement, parameters: Values, skipped: Mapping[str, int]) -> Result:
-        statement = self._statement(parsed.query, parameters)
+    def _start(self, parsed: Parsed, parameters: Values, skipped: Mapping[str, int]) -> Result:
+        statement = self._statement(parsed.text, parameters)
 
         def start() -> list[Column]:
             self._declare_topics(statement)
             if parsed.type == StatementType.SELECT:
-                signature = bind(self.database, statement.text, values=statement.parameters)
+                signature = self._session.engine.bind(statement.text, statement.parameters)
                 if not signature.writes and not may_write_files(parsed):
-                    return columns_of(signature)
+                    return signature.columns
             return self._execute(statement)
 
         columns = self._session.run(statement, start)
@@ -236,21 +228,17 @@ class Connection:
 
     def _describe(self, statement: Statement) -> list[Column]:
         self._declare_topics(statement)
-        signature = bind(self.database, statement.text, values=statement.parameters)
-        if signature.deferred:
+        signature = self._session.engine.bind(statement.text, statement.parameters)
+        if signature.is_deferred:
             raise AnalyticsError("the columns of this statement depend on its parameters, or on the values of a PIVOT")
-        return columns_of(signature)
+        return signature.columns
 
     def _execute(self, statement: Statement) -> list[Column]:
         """Run a statement that may have effects, and store its rows."""
-        output = self._session.submit(statement, "rows")
-        columns = columns_of(output)
-        if columns:
-            statement.stored_rows = register_collection(self.database, output)
-        else:
-            output.drain()
+        output = self._session.submit(statement, "stored")
+        statement.stored_rows = output.store()
         statement.verify()
-        return columns
+        return output.columns
 
     def _declare_topics(self, statement: Statement) -> None:
         topics = statement.execution.request(self._session.cluster.topics())

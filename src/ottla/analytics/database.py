@@ -1,25 +1,24 @@
-"""Opens DuckDB, and holds every use of its private interface (decision 0116)."""
+"""Opens DuckDB, splits its statements, and quotes names and text for it."""
 
 import re
-from collections.abc import Iterator, Sequence
-from typing import Any, Final, Protocol
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import Any, Final
 
 import duckdb
 import pyarrow as pa
-from duckdb._seam import Result as Output
-from duckdb._seam import Signature, SourceHandle, bind, register_collection, register_source, submit
-from duckdb._sources import ArrowScanSource, nodes
 from duckdb.sqltypes import DuckDBPyType
 from msgspec import Struct
 
-__all__ = ["Output", "Signature", "SourceHandle", "bind", "nodes", "register_collection", "submit"]
+RELEASE: Final = tuple(map(int, duckdb.__version__.split(".")[:2]))
+"""The major and minor version of DuckDB."""
 
 Parameters = list[Any] | dict[str, Any] | None
 
 _ERROR_CLASSES: Final = {name.lower(): kind for name, kind in vars(duckdb).items() if name.endswith("Exception")}
 
 _TOKEN_START: Final = re.compile(rb'"?(\w+|.)')
-_NESTED_STATEMENT: Final = re.compile(rb"\b(as|materialized)( \()+ copy\b|\b(query|json_execute_serialized_sql) \(")
+_NESTED_STATEMENT: Final = re.compile(r"\b(as|materialized)( \()+ copy\b|\b(query|json_execute_serialized_sql) \(")
 
 SANDBOX_SPILL_MAX: Final = "16GiB"
 _SANDBOX: Final = f"""
@@ -41,20 +40,11 @@ class Column(Struct, frozen=True, kw_only=True):
     type: DuckDBPyType
 
 
-class Source(Protocol):
-    """Rows that DuckDB can scan any number of times. DuckDB calls the methods from any of its threads."""
+class Parsed(Struct, frozen=True, kw_only=True):
+    """One statement of a text."""
 
-    def schema(self) -> pa.Schema:
-        """Return the columns. Called whenever a statement that uses the source is bound."""
-
-    def estimated_rows(self) -> int:
-        """Return a number of rows by which to order joins."""
-
-    def accepts(self, predicate: nodes.Node) -> bool:
-        """Return True if ``scan`` applies the predicate. DuckDB applies only the others."""
-
-    def scan(self, schema: pa.Schema, predicates: Sequence[nodes.Node]) -> Iterator[pa.RecordBatch]:
-        """Yield these columns of the rows that satisfy all predicates."""
+    text: str
+    type: duckdb.StatementType
 
 
 def open_database(
@@ -79,33 +69,41 @@ def open_database(
     return database
 
 
-def may_write_files(statement: duckdb.Statement) -> bool:
+def parse(database: duckdb.DuckDBPyConnection, text: str) -> list[Parsed]:
+    """Return the statements of a text. Raises ``duckdb.ParserException``."""
+    statements = database.extract_statements(text)
+    if all(statement.query for statement in statements):
+        return [Parsed(text=statement.query, type=statement.type) for statement in statements]
+    # DuckDB 1.5 expands a PIVOT into several statements without text.
+    data = text.encode()
+    ends = [position + 1 for position, _ in duckdb.tokenize(text) if data.startswith(b";", position)]
+    parsed = []
+    for start, end in pairwise([0, *ends, len(data)]):
+        part = data[start:end].decode()
+        if expanded := database.extract_statements(part):
+            parsed.append(Parsed(text=part, type=expanded[0].type))
+    return parsed
+
+
+def may_write_files(statement: Parsed) -> bool:
     """Return True if a statement is or contains COPY or the like, or runs SQL from a string.
 
     DuckDB's sandbox would let it write to the spill directory.
     """
-    text = statement.query.encode()
-    words = []
-    for position, kind in duckdb.tokenize(statement.query):
-        if kind != duckdb.token_type.comment and (token := _TOKEN_START.match(text, position)):
-            words.append(token[1].lower())
-    if statement.type != duckdb.StatementType.SELECT and not {b"copy", b"attach", b"export"}.isdisjoint(words):
+    words = words_of(statement.text)
+    if statement.type != duckdb.StatementType.SELECT and not {"copy", "attach", "export"}.isdisjoint(words):
         return True
-    return _NESTED_STATEMENT.search(b" ".join(words)) is not None
+    return _NESTED_STATEMENT.search(" ".join(words)) is not None
 
 
-def register(database: duckdb.DuckDBPyConnection, name: str, source: Source) -> SourceHandle:
-    """Make a source readable by the name of the returned handle, while that exists. EXPLAIN shows ``name``."""
-    return register_source(database, _ArrowSource(source), name)
-
-
-def columns_of(output: Output | Signature) -> list[Column]:
-    """Return the columns of a running or bound statement: none unless it returns rows."""
-    if output.return_type != "query_result":
-        return []
-    if isinstance(output, Signature):
-        return [Column(name=name, type=kind) for name, kind in zip(output.names, output.types, strict=True)]
-    return [Column(name=name, type=kind) for name, kind, *_ in output.description]
+def words_of(text: str) -> list[str]:
+    """Return the first word or sign of each token, in lower case. A string is only its quote."""
+    data = text.encode()  # Positions count bytes.
+    words = []
+    for position, kind in duckdb.tokenize(text):
+        if kind != duckdb.token_type.comment and (token := _TOKEN_START.match(data, position)):
+            words.append(token[1].decode(errors="replace").lower())
+    return words
 
 
 def batches_of(reader: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
@@ -136,28 +134,3 @@ def identifier(name: str) -> str:
 
 def literal(text: str) -> str:
     return "'" + text.replace("'", "''") + "'"
-
-
-class _ArrowSource(ArrowScanSource):
-    obj: Source
-
-    def __arrow_c_schema__(self) -> object:
-        return self.obj.schema().__arrow_c_schema__()
-
-    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
-        """Return all rows. DuckDB recognizes Arrow objects by this method, and then calls ``stream``."""
-        capsule, _ = self.stream(None, ())
-        return capsule
-
-    def rows(self) -> int:
-        return self.obj.estimated_rows()
-
-    def accepts(self, predicate: nodes.Node) -> bool:
-        return self.obj.accepts(predicate)
-
-    def stream(self, columns: Sequence[int] | None, filters: Sequence[nodes.Node]) -> tuple[object, bool]:
-        schema = self.obj.schema()
-        if columns is not None:
-            schema = pa.schema([schema.field(index) for index in columns])
-        reader = pa.RecordBatchReader.from_batches(schema, self.obj.scan(schema, filters))
-        return reader.__arrow_c_stream__(), columns is not None

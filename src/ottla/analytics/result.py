@@ -3,14 +3,15 @@
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack
 
 import pyarrow as pa
 
 from ottla.analytics import exactness, frames
-from ottla.analytics.database import Column, Output, batches_of, bind, columns_of
+from ottla.analytics.database import Column, batches_of
+from ottla.analytics.engines.interface import BATCH_ROWS, Form, Output
 from ottla.analytics.errors import AnalyticsError
-from ottla.analytics.session import BATCH_ROWS, Session
+from ottla.analytics.session import Session
 from ottla.analytics.statement import Statement
 from ottla.analytics.writing.records import WriteOptions
 
@@ -129,14 +130,16 @@ class Result:
         for batch in filter(len, self._batches(lossless=True)):
             for values, column in zip(batch.columns, self.columns, strict=True):
                 exactness.check_microseconds(values, column, timestamps=True)
-            yield converter.from_arrow(pa.table(batch)).fetchall()
+            # DuckDB 1.5 cannot read a table with a repeated name.
+            table = pa.table(batch).rename_columns(frames.unique_names(batch.schema.names))
+            yield converter.from_arrow(table).fetchall()
 
     def _current_columns(self) -> list[Column]:
         """Return the columns of the next run. Records may have widened them since the last one."""
         statement = self._statement
         if statement.stored_rows is not None or not any(table.widenings for table in statement.tables.values()):
             return self.columns
-        return columns_of(bind(self._session.database, statement.text, values=statement.parameters))
+        return self._session.engine.bind(statement.text, statement.parameters).columns
 
     def _batches(self, *, lossless: bool) -> Iterator[pa.RecordBatch]:
         """Yield at least one batch, so that an empty result has a schema."""
@@ -152,11 +155,11 @@ class Result:
         if is_empty:
             yield pa.RecordBatch.from_arrays([pa.nulls(0, kind) for kind in reader.schema.types], schema=reader.schema)
 
-    def _submit(self, form: Literal["rows", "stream"]) -> Output:
+    def _submit(self, form: Form) -> Output:
         if self._is_closed:
             raise AnalyticsError("the result is closed")
         output = self._session.submit(self._statement, form)
-        self.columns = columns_of(output)
+        self.columns = output.columns
         return output
 
 

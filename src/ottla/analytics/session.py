@@ -12,13 +12,15 @@ from concurrent.futures import Future, wait
 from contextlib import ExitStack, suppress
 from shutil import rmtree
 from tempfile import mkdtemp
-from typing import Final, Literal, TypeVar
+from typing import Final, TypeVar
 
 import duckdb
 
 from ottla.analytics.catalog import Catalog, OutdatedViewError
-from ottla.analytics.database import Output, open_database, submit
+from ottla.analytics.database import open_database
 from ottla.analytics.decoding import WiderColumnsError
+from ottla.analytics.engines import engine_for
+from ottla.analytics.engines.interface import Form, Output
 from ottla.analytics.errors import AnalyticsError, BadRecordError
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import CANCEL_CHECK_SECONDS
@@ -27,7 +29,6 @@ from ottla.analytics.statement import Statement
 
 T = TypeVar("T")
 
-BATCH_ROWS: Final = 8192
 _WIDER_COLUMNS_ADVICE: Final = 'rows with the earlier columns were already returned, so use infer="all" (--infer all)'
 
 
@@ -47,7 +48,8 @@ class Session:
             self.cluster = Cluster(clients)
             resources.callback(self.cluster.close)
             self._resources = resources.pop_all()
-        self.catalog = Catalog(self.database, tables, Statement(self.cluster, ""))
+        self.engine = engine_for(self.database)
+        self.catalog = Catalog(self.database, self.engine, tables, Statement(self.cluster, ""))
         self.outputs = ExitStack()
         """DuckDB's open results of the current run."""
         self.run_number = 0
@@ -100,13 +102,13 @@ class Session:
         check_open()
         return self._exclusively(step)
 
-    def submit(self, statement: Statement, form: Literal["rows", "stream"]) -> Output:
+    def submit(self, statement: Statement, form: Form) -> Output:
         """Start a statement in DuckDB, from an action of ``run``. Its output is open until the run ends."""
         if statement.stored_rows is None:
-            output = submit(self.database, statement.text, statement.parameters, form, BATCH_ROWS)
+            output = self.engine.submit(statement.text, statement.parameters, form)
         else:
-            output = submit(self.database, f"FROM {statement.stored_rows.name}", None, form, BATCH_ROWS)
-        self.outputs.callback(_close, output)
+            output = self.engine.submit(f"FROM {statement.stored_rows.name}", None, form)
+        self.outputs.callback(output.close)
         return output
 
     def finish(self, statement: Statement) -> None:
@@ -178,12 +180,6 @@ class Session:
         if threading.current_thread() is threading.main_thread():
             return _in_thread(locked, self.interrupt)
         return locked()
-
-
-def _close(output: Output) -> None:
-    # An output that was drained or converted has closed itself.
-    with suppress(duckdb.InvalidInputException):
-        output.close()
 
 
 def _in_thread(action: Callable[[], T], interrupt: Callable[[], None]) -> T:

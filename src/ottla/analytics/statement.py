@@ -1,6 +1,7 @@
 """One SQL statement, and the topics that it has opened."""
 
-from ottla.analytics.database import Parameters, SourceHandle
+from ottla.analytics.database import Parameters
+from ottla.analytics.engines.interface import Handle
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.table import Table
@@ -14,7 +15,7 @@ class Statement:
         self.parameters = parameters
         self.tables: dict[str, Table] = {}
         self.execution = Execution(cluster)
-        self.stored_rows: SourceHandle | None = None
+        self.stored_rows: Handle | None = None
         """The result of a statement that must run only once, because it is not a plain query."""
         self._is_interrupted = False
 

@@ -86,7 +86,13 @@ def test_all_avro_versions_are_merged(topic, sampled):
     [
         (logical("bytes", "decimal", precision=9, scale=2), Decimal("-1.50"), "DECIMAL(9,2)", "-1.50"),
         (logical("bytes", "decimal", precision=64, scale=1), Decimal("9" * 37), "DECIMAL(38,1)", "9" * 37 + ".0"),
-        (logical("long", "timestamp-nanos"), -1, "TIMESTAMPTZ_NS", "1969-12-31 23:59:59.999999999+00"),
+        pytest.param(
+            logical("long", "timestamp-nanos"),
+            -1,
+            "TIMESTAMPTZ_NS",
+            "1969-12-31 23:59:59.999999999+00",
+            marks=pytest.mark.duckdb_2,
+        ),
         (logical("long", "local-timestamp-nanos"), 1, "TIMESTAMP_NS", "1970-01-01 00:00:00.000000001"),
         (logical("long", "local-timestamp-millis"), 1, "TIMESTAMP", "1970-01-01 00:00:00.001"),
         (logical("long", "time-micros"), 1, "TIME", "00:00:00.000001"),
@@ -151,6 +157,7 @@ def test_a_refreshed_decoder_has_new_versions_and_keeps_its_widening(topic):
     assert rows == [{"_key": None, "a": 2**64 - 1, "renamed": "x", "c": "", "reused": False}]
 
 
+@pytest.mark.duckdb_2
 def test_protobuf_types(topic):
     body = """import "google/protobuf/timestamp.proto"; import "google/type/timeofday.proto";
         import "confluent/type/decimal.proto"; import "google/protobuf/struct.proto";

@@ -12,9 +12,11 @@ from typing import Final
 import pyarrow as pa
 
 from ottla.analytics.catalog import Catalog, qualified
-from ottla.analytics.database import SourceHandle, nodes, register
+from ottla.analytics.engines.interface import Handle
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.files.csv import CsvSettings, read_csv
+from ottla.analytics.scans.execution import Execution
+from ottla.analytics.scans.predicates import Condition
 
 _QUOTED_FILE: Final = re.compile(r"""(['"])((?:(?!\1).|\1\1)*\.[ct]sv)\1""", re.IGNORECASE)
 
@@ -25,7 +27,7 @@ class CsvViews:
     def __init__(self, catalog: Catalog, settings: CsvSettings) -> None:
         self._catalog = catalog
         self._settings = settings
-        self._handles: dict[str, SourceHandle] = {}
+        self._handles: dict[str, Handle] = {}
 
     def declare(self, statement: str, topics: Collection[str]) -> None:
         """Declare the files that a statement may need. A topic hides a file of the same name."""
@@ -40,14 +42,16 @@ class CsvViews:
     def _create(self, path: str) -> None:
         if path.lower() in map(str.lower, self._handles):
             raise AnalyticsError(f"the name of {path} differs from another file's only in case, which SQL ignores")
-        database = self._catalog.database
-        handle = register(database, path, _CsvSource(path, self._settings, self._catalog))
-        database.execute(f"CREATE VIEW {qualified(path, latest=False)} WITH (DEFER_BINDING) AS FROM {handle.name}")
+        engine = self._catalog.engine
+        handle = engine.register(path, _CsvSource(path, self._settings, self._catalog))
+        engine.create_view(qualified(path, latest=False), f"FROM {handle.name}", handle)
         self._handles[path] = handle
 
 
 class _CsvSource:
-    """A ``database.Source`` that keeps a file's table until the file changes."""
+    """A ``Source`` that keeps a file's table until the file changes."""
+
+    has_positions = False
 
     def __init__(self, path: str, settings: CsvSettings, catalog: Catalog) -> None:
         self._path = path
@@ -56,8 +60,12 @@ class _CsvSource:
         self._version: tuple[int, ...] = ()
         self._table = pa.table({})
 
+    @property
+    def execution(self) -> Execution:
+        return self._catalog.statement.execution
+
     def schema(self) -> pa.Schema:
-        execution = self._catalog.statement.execution
+        execution = self.execution
         with execution.recording_failure():
             status = Path(self._path).expanduser().stat()
             version = (status.st_ino, status.st_size, status.st_ctime_ns)
@@ -69,9 +77,6 @@ class _CsvSource:
     def estimated_rows(self) -> int:
         return len(self._table)
 
-    def accepts(self, predicate: nodes.Node) -> bool:
-        return False
-
-    def scan(self, schema: pa.Schema, predicates: Sequence[nodes.Node]) -> Iterator[pa.RecordBatch]:
+    def scan(self, schema: pa.Schema, conditions: Sequence[Condition]) -> Iterator[pa.RecordBatch]:
         batches: list[pa.RecordBatch] = self._table.select(schema.names).to_batches()
         return iter(batches)

@@ -16,6 +16,8 @@ from contextlib import closing, contextmanager, suppress
 from typing import Final, Protocol, Self
 
 from ottla.analytics.connection import Connection
+from ottla.analytics.database import RELEASE
+from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.postgres import messages
 from ottla.analytics.postgres.cancellation import Cancellation
 from ottla.analytics.postgres.channel import Channel, Disconnected
@@ -68,10 +70,14 @@ class Gateway:
         with Gateway(partial(connect, "localhost:9092", sandboxed=True), GatewaySettings(password=secret)) as gateway:
             gateway.serve_forever()
 
+    Raises ``AnalyticsError`` with DuckDB 1.5.
     Entering raises ``ValueError`` if the connections are not sandboxed, and ``OSError`` if the port is in use.
     """
 
     def __init__(self, connect: Connect, settings: GatewaySettings) -> None:
+        if RELEASE < (2, 0):
+            # Queries are checked and translated as DuckDB's syntax trees, which have another form in 1.5.
+            raise AnalyticsError("the gateway for PostgreSQL clients needs DuckDB 2: pip install 'duckdb>=2'")
         self._connect = connect
         self._settings = settings
         self._authenticator = Authenticator(settings.user, settings.password)

@@ -4,7 +4,7 @@ A scan takes over only comparisons of these columns with constants, joined by AN
 which Arrow and DuckDB cannot disagree. DuckDB evaluates all other conditions itself.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import reduce
 from typing import Final
 
@@ -12,13 +12,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from msgspec import Struct
 
-from ottla.analytics.database import nodes
-from ottla.analytics.scans.metadata import OFFSET, PARTITION, POSITIONS, TIMESTAMP
+from ottla.analytics.scans.metadata import OFFSET, PARTITION
 
 _END: Final = 2**63
-_DEPTH_MAX: Final = 100
-"""Deeper conditions are left to DuckDB, which has no recursion limit."""
-_COMPARISONS: Final = frozenset(("=", "!=", "<", "<=", ">", ">="))
 
 
 class Between(Struct, frozen=True, kw_only=True):
@@ -42,7 +38,14 @@ class Or(Struct, frozen=True, kw_only=True):
     terms: "Sequence[Condition]"
 
 
-Condition = Between | OneOf | And | Or
+class Opaque(Struct, frozen=True, kw_only=True):
+    """A condition whose parts are unknown, with its own ``bounds_of`` and ``matches``."""
+
+    bounds: "Callable[[int], Bounds | None]"
+    matches: Callable[[pa.RecordBatch], pa.BooleanArray]
+
+
+Condition = Between | OneOf | And | Or | Opaque
 
 
 class Bounds(Struct, frozen=True, kw_only=True):
@@ -51,20 +54,6 @@ class Bounds(Struct, frozen=True, kw_only=True):
     start: int = 0
     stop: int = _END
     since_ms: int = 0
-
-
-def condition_of(node: nodes.Node, depth: int = 0) -> Condition:
-    """Translate a predicate of DuckDB. Raises ``nodes.Untranslatable``."""
-    match node:
-        case nodes.Binary(op="AND" | "OR") if depth < _DEPTH_MAX:
-            terms = [condition_of(node.left, depth + 1), condition_of(node.right, depth + 1)]
-            return And(terms=terms) if node.op == "AND" else Or(terms=terms)
-        case nodes.Binary(left=nodes.Col(parts=[column])) if column in POSITIONS.names and node.op in _COMPARISONS:
-            return _comparison(node.op, _equal_to(column, node.right))
-        case nodes.In(operand=nodes.Col(parts=[column])) if column in POSITIONS.names:
-            points = [_equal_to(column, value) for value in node.values]
-            return OneOf(column=column, values=frozenset(point.start for point in points if point.start < point.stop))
-    raise nodes.Untranslatable(node)
 
 
 def bounds_of(condition: Condition, partition: int) -> Bounds | None:
@@ -83,6 +72,8 @@ def bounds_of(condition: Condition, partition: int) -> Bounds | None:
             return reduce(_intersection, (bounds_of(term, partition) for term in condition.terms))
         case Or():
             return reduce(_hull, (bounds_of(term, partition) for term in condition.terms), None)
+        case Opaque():
+            return condition.bounds(partition)
 
 
 def matches(condition: Condition, positions: pa.RecordBatch) -> pa.BooleanArray:
@@ -100,31 +91,8 @@ def matches(condition: Condition, positions: pa.RecordBatch) -> pa.BooleanArray:
             return reduce(pc.and_, (matches(term, positions) for term in condition.terms))
         case Or():
             return reduce(pc.or_, (matches(term, positions) for term in condition.terms))
-
-
-def _equal_to(column: str, constant: nodes.Node) -> Between:
-    """Return the values that equal a constant: none for a time between two milliseconds."""
-    if not isinstance(constant, nodes.Lit) or not isinstance(constant.value, int):
-        raise nodes.Untranslatable(constant)
-    # DuckDB's timestamps are in microseconds.
-    floor, fraction = divmod(constant.value, 1000 if column == TIMESTAMP.name else 1)
-    return Between(column=column, start=floor + 1 if fraction else floor, stop=floor + 1)
-
-
-def _comparison(operator: str, equal: Between) -> Condition:
-    match operator:
-        case "=":
-            return equal
-        case "<":
-            return Between(column=equal.column, stop=equal.start)
-        case "<=":
-            return Between(column=equal.column, stop=equal.stop)
-        case ">":
-            return Between(column=equal.column, start=equal.stop)
-        case ">=":
-            return Between(column=equal.column, start=equal.start)
-        case _:
-            return Or(terms=[_comparison("<", equal), _comparison(">", equal)])
+        case Opaque():
+            return condition.matches(positions)
 
 
 def _intersection(left: Bounds | None, right: Bounds | None) -> Bounds | None:

@@ -27,10 +27,11 @@ def serve(options: QueryOptions) -> None:
     connect = partial(options.connector(), sandboxed=True)
     # A wrong address or login fails here, and not at the first client.
     with explained(), connect() as connection:
+        gateway = Gateway(connect, settings)
         connection.topics()
     with suppress(KeyboardInterrupt), ExitStack() as stack:
         try:
-            gateway = stack.enter_context(Gateway(connect, settings))
+            stack.enter_context(gateway)
         except OSError as error:
             if error.errno != errno.EADDRINUSE:
                 raise

@@ -32,13 +32,9 @@ def read_statements(argument: str | None, files: Sequence[str], encoding: str | 
 
 def split(script: str, name: str = "") -> list[Statement]:
     """Return the statements of a script. The last one needs no semicolon."""
-    terminated = f"{script}\n;"
     data = script.encode()  # The tokenizer counts bytes.
-    tokens = duckdb.tokenize(terminated)
-    # The last token is the added semicolon, or else a string or comment that is not closed, for DuckDB to report.
-    positions = [position for position, kind in tokens[:-1] if kind != duckdb.token_type.comment] + [tokens[-1][0]]
     statements = []
-    remaining = iter(positions)
+    remaining = iter(_token_positions(script))
     for start in remaining:
         if start < len(data) and not data.startswith(b";", start):
             end = next((position for position in remaining if data.startswith(b";", position)), len(data))
@@ -51,6 +47,19 @@ def is_complete(text: str) -> bool:
     """Return True if a word after the text would begin a new statement."""
     statements = split(f"{text}\nnext")
     return bool(statements) and statements[-1].text == "next"
+
+
+def _token_positions(script: str) -> list[int]:
+    """Return where the tokens begin. A string or comment that is not closed is one, for DuckDB to report."""
+    data = script.encode()
+    tokens = duckdb.tokenize(f"{script}\n;")
+    positions = [position for position, kind in tokens[:-1] if kind != duckdb.token_type.comment]
+    positions += [position for position, _ in tokens[-1:]]
+    # DuckDB 1.5 has no token for it, so it is missing where it begins a statement.
+    if not positions or data.startswith(b";", positions[-1]):
+        rest = data[positions[-1] + 1 :] if positions else data
+        positions.append(len(data) - len(rest.lstrip()))
+    return positions
 
 
 def _names_file(argument: str) -> bool:
