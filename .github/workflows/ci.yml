@@ -5,13 +5,19 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "17 1 * * *"
   workflow_dispatch:
+    inputs:
+      soak:
+        description: Also run tools/soak
+        type: boolean
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 defaults:
@@ -26,7 +32,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13"]
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -41,33 +47,70 @@ jobs:
   full:
     name: All checks and suites
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 120
+    # The tests expect Debian 12's PostgreSQL, MariaDB and Chromium. An init process reaps the servers that they kill.
+    container:
+      image: python:3.11-bookworm
+      options: --init --shm-size 2g
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-node@v5
         with:
-          python-version: "3.11"
-          cache: pip
-      - uses: actions/setup-java@v5
+          node-version: "22"
+      - uses: ./.github/actions/servers
+      - run: .ci/run --no-skips
+
+  soak-parts:
+    name: Parts of tools/soak
+    if: github.event_name == 'schedule' || inputs.soak
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v5
         with:
-          distribution: temurin
-          java-version: "17"
-      - name: Cache Apache Kafka's jars
-        uses: actions/cache@v4
+          persist-credentials: false
+      - id: list
+        run: |
+          parts=$(tools/soak --list | jq --raw-input --null-input --compact-output '[inputs]')
+          echo "parts=$parts" >>"$GITHUB_OUTPUT"
+
+  soak:
+    name: tools/soak ${{ matrix.part }}
+    needs: soak-parts
+    runs-on: ubuntu-24.04
+    timeout-minutes: 355
+    container:
+      image: python:3.11-bookworm
+      options: --init --shm-size 2g
+    strategy:
+      fail-fast: false
+      max-parallel: 8
+      matrix:
+        part: ${{ fromJSON(needs.soak-parts.outputs.parts) }}
+    steps:
+      - uses: actions/checkout@v5
         with:
-          path: ~/.cache/ottla-oracle
-          key: oracle-${{ hashFiles('tools/oracle.py') }}
-      # The runner image has Maven, PostgreSQL and Chrome.
-      - run: .ci/run
+          persist-credentials: false
+      - uses: ./.github/actions/servers
+      - name: Install the servers and jars
+        run: |
+          tools/servers install /opt/servers iceberg
+          tools/servers environment /opt/servers >>"$GITHUB_ENV"
+          missing=$(tools/servers missing /opt/servers)
+          [ -z "$missing" ] || { echo "not installed: $missing" >&2; exit 1; }
+      - run: python -m venv .venv && .venv/bin/pip install -q -e '.[dev,interop,arrow]'
+      - run: tools/soak "$PART"
         env:
-          OTTLA_CHROMIUM: /usr/bin/google-chrome
+          PART: ${{ matrix.part }}
 
   wheels:
     name: Compiled wheels on ${{ matrix.runner }}
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 30
+    timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
@@ -77,7 +120,7 @@ jobs:
         with:
           persist-credentials: false
       # Configured in pyproject.toml.
-      - uses: pypa/cibuildwheel@v3.2.1
+      - uses: pypa/cibuildwheel@v4.4.0
       - uses: actions/upload-artifact@v5
         with:
           name: wheels-${{ matrix.runner }}
