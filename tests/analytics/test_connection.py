@@ -173,10 +173,10 @@ def test_rows_share_a_position(connection, topic):
 )
 def test_a_statement_with_effects_runs_once(engine, connection, text):
     assert connection.sql("CREATE SEQUENCE s; CREATE TABLE t (n INT)").columns == []
-    if uses_private_interfaces() or not text.startswith("INSERT"):
+    if uses_private_interfaces() or text.startswith("SELECT"):
         assert len(connection.describe(text)) == 1
     else:
-        with pytest.raises(AnalyticsError, match="only a query"):
+        with pytest.raises(AnalyticsError, match="only a plain query"):
             connection.describe(text)
     result = connection.sql(text)
     assert len(result.arrow()) == len(result.fetchall()) == 1

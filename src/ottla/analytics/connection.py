@@ -229,8 +229,8 @@ class Connection:
     def _describe(self, statement: Statement) -> list[Column]:
         self._declare_topics(statement)
         signature = self._session.engine.bind(statement.text, statement.parameters)
-        if signature.is_deferred:
-            raise AnalyticsError("the columns of this statement depend on its parameters, or on the values of a PIVOT")
+        if signature.why_unknown:
+            raise AnalyticsError(signature.why_unknown)
         return signature.columns
 
     def _execute(self, statement: Statement) -> list[Column]:

@@ -11,6 +11,7 @@ from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.predicates import Condition
 
 BATCH_ROWS: Final = 8192
+DEFERRED: Final = "the columns of this statement depend on its parameters, or on the values of a PIVOT"
 
 Form = Literal["rows", "stream", "stored"]
 """How an output will be read: with ``fetchmany``, ``arrow_reader`` or ``store``."""
@@ -49,8 +50,8 @@ class Signature(Struct, frozen=True, kw_only=True):
 
     columns: list[Column]
     writes: bool
-    is_deferred: bool = False
-    """Whether the columns are known only once the statement runs."""
+    why_unknown: str = ""
+    """The reason if the columns are known only once the statement runs."""
 
 
 class Output(Protocol):

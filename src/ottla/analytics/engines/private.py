@@ -10,7 +10,7 @@ from duckdb import _seam
 from duckdb._sources import ArrowScanSource, nodes
 
 from ottla.analytics.database import Column, Parameters
-from ottla.analytics.engines.interface import BATCH_ROWS, Form, Handle, Output, Signature, Source
+from ottla.analytics.engines.interface import BATCH_ROWS, DEFERRED, Form, Handle, Output, Signature, Source
 from ottla.analytics.scans.metadata import POSITIONS, TIMESTAMP
 from ottla.analytics.scans.predicates import And, Between, Condition, OneOf, Or
 
@@ -36,7 +36,7 @@ class PrivateEngine:
         columns = []
         if bound.return_type == "query_result":
             columns = [Column(name=name, type=kind) for name, kind in zip(bound.names, bound.types, strict=True)]
-        return Signature(columns=columns, writes=bound.writes, is_deferred=bound.deferred)
+        return Signature(columns=columns, writes=bound.writes, why_unknown=DEFERRED if bound.deferred else "")
 
     def submit(self, text: str, parameters: Parameters, form: Form) -> Output:
         result = _seam.submit(self._database, text, parameters, "stream" if form == "stream" else "rows", BATCH_ROWS)

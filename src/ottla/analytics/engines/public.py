@@ -20,7 +20,7 @@ from duckdb import ExpectedResultType, StatementType
 
 from ottla.analytics.database import RELEASE, Column, Parameters, batches_of, words_of
 from ottla.analytics.engines.datasets import SourceDataset
-from ottla.analytics.engines.interface import BATCH_ROWS, Form, Handle, Output, Signature, Source
+from ottla.analytics.engines.interface import BATCH_ROWS, DEFERRED, Form, Handle, Output, Signature, Source
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.exactness import check_arrow
 from ottla.client import KafkaError
@@ -33,7 +33,7 @@ _LISTS_COLUMNS: Final = re.compile(
     r"\binformation_schema \. columns\b|\b(duckdb_columns|pg_attribute|show all|show_tables_expanded)\b"
     r"|^(show|desc|describe)( ;)?$"
 )
-_WRITES: Final = re.compile(r"\bnextval \(|\b(as|materialized)( \()+ (insert|update|delete|merge)\b")
+_NESTED_WRITE: Final = re.compile(r"\b(as|materialized)( \()+ (insert|update|delete|merge)\b")
 
 
 class _Registration:
@@ -74,14 +74,14 @@ class PublicEngine:
 
     def bind(self, text: str, parameters: Parameters) -> Signature:
         *earlier, parsed = self._database.extract_statements(text)
-        if earlier or (parsed.type != StatementType.SELECT and "pivot" in words_of(text)):
-            return Signature(columns=[], writes=True, is_deferred=True)
-        if parsed.type != StatementType.SELECT:
-            raise AnalyticsError(f"with DuckDB {duckdb.__version__}, only a query can be described without running it")
-        if parsed.named_parameters and not parameters:
-            # As a query, it runs at once, and DuckDB names the missing parameters.
-            return Signature(columns=[], writes=True, is_deferred=True)
-        writes = _WRITES.search(" ".join(words_of(text))) is not None
+        words = " ".join(words_of(text))
+        # Reported as writing, a statement runs at once. DuckDB then names any missing parameters.
+        if earlier or (parsed.named_parameters and not parameters):
+            return Signature(columns=[], writes=True, why_unknown=DEFERRED)
+        if parsed.type != StatementType.SELECT or _NESTED_WRITE.search(words):
+            reason = f"with DuckDB {duckdb.__version__}, only a plain query can be described without running it"
+            return Signature(columns=[], writes=True, why_unknown=reason)
+        writes = "nextval (" in words
         columns = self._with_sources(text, lambda: self._columns(text, parameters, writes=writes))
         return Signature(columns=columns, writes=writes)
 
