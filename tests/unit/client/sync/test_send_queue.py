@@ -73,6 +73,7 @@ def test_closing_fails_records_that_the_loop_has_not_taken(portal: Portal) -> No
         put(send_queue, 1)
 
 
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 def test_a_child_process_leaves_the_records_to_its_parent(portal: Portal) -> None:
     records = Records()
     send_queue = SendQueue(portal, records.send)
