@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.tables import each_row
 from ottla.config.definitions import (
     EXTENSION_PREFIXES,
     TOPIC_SYNONYMS,
@@ -43,7 +44,7 @@ def find(table: str, name: str) -> ConfigKey:
     return key
 
 
-@pytest.mark.parametrize("fact", FACTS, ids=lambda fact: f"{fact[0]}:{fact[1]}")
+@each_row("fact", FACTS)
 def test_key_is_as_in_kafka(fact: list[str]) -> None:
     table, name, kind, default, importance, mode, internal = fact
     key = find(table, name)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from harness.tables import each_row
 from ottla.connect.runtime.group_protocol import (
     Assignment,
     WorkerState,
@@ -34,7 +35,7 @@ def test_an_assignment_is_written_and_read_as_by_apache_kafka() -> None:
     assert read_assignment(ASSIGNMENT) == assignment
 
 
-@pytest.mark.parametrize("length", range(len(ASSIGNMENT)))
+@each_row("length", range(len(ASSIGNMENT)))
 def test_an_assignment_that_is_cut_off_is_refused(length: int) -> None:
     with pytest.raises(ValueError, match="truncated"):
         read_assignment(ASSIGNMENT[:length])

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from harness.tables import each_row
 from ottla.formats.json_schema import JsonResolver, parse_json_schema
 from ottla.registry.compatibility import json_schema, walk
 
@@ -284,14 +285,14 @@ def problems(old: Any, new: Any, *, lenient: bool = False) -> list[str]:
     return json_schema.problems(after, before, JsonResolver(after), JsonResolver(before), lenient=lenient)
 
 
-@pytest.mark.parametrize(("old", "new", "reason"), EVERY)
+@each_row(("old", "new", "reason"), EVERY)
 def test_a_schema_may_follow_another_or_not(old: Any, new: Any, reason: str) -> None:
     found = problems(old, new)
     assert bool(found) == bool(reason), found
     assert reason in "; ".join(found)
 
 
-@pytest.mark.parametrize("schema", [one for old, new, _ in EVERY for one in (old, new)])
+@each_row("schema", [one for old, new, _ in EVERY for one in (old, new)])
 def test_every_schema_may_follow_itself(schema: Any) -> None:
     assert problems(schema, schema) == []
 

@@ -7,6 +7,7 @@ import base64
 import pytest
 from tests.unit.registry.store.test_subjects import Registry, normal
 
+from harness.tables import each_row
 from ottla.formats.proto.names import Names
 from ottla.formats.proto.parser import parse_proto
 from ottla.registry.compatibility import protobuf
@@ -86,7 +87,7 @@ def problems(old: str, new: str) -> list[str]:
     return protobuf.problems(Names(parse_proto(new)), Names(parse_proto(old)))
 
 
-@pytest.mark.parametrize(("old", "new", "reason"), [*CASES, *REQUIRED])
+@each_row(("old", "new", "reason"), [*CASES, *REQUIRED])
 def test_a_message_may_follow_another_or_not(old: str, new: str, reason: str) -> None:
     found = problems(f"message A {{ {old} }}", f"message A {{ {new} }}")
     assert len(found) == bool(reason), found

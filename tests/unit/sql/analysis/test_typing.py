@@ -9,13 +9,14 @@ from typing import Any
 import pytest
 from tests.harness.sql_expressions import compiled, typed
 
+from harness.tables import each_row
 from ottla.sql.analysis.expressions import coerce
 from ottla.sql.codegen.expressions import constants
 from ottla.sql.errors import SqlError
 from ottla.sql.types import Dialect
 
 
-@pytest.mark.parametrize(
+@each_row(
     ("text", "message"),
     [
         ("1 +\n  x", "line 2:3: unknown column 'X'"),

@@ -16,6 +16,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from tests.harness.sql_expressions import compiled, nested, typed, value_of
 
+from harness.tables import each_row
+
 INT_MIN, INT_MAX = -(2**31), 2**31 - 1
 ARITHMETIC = [
     ("i + 1", "INTEGER", 8),
@@ -258,7 +260,7 @@ LAMBDAS = [
 ]
 
 
-@pytest.mark.parametrize(
+@each_row(
     ("text", "data_type", "value"),
     ARITHMETIC
     + [(text, "BOOLEAN", value) for value, texts in CONDITIONS.items() for text in texts]

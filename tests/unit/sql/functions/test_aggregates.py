@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from harness.tables import each_row
 from ottla.formats.types.model import DataType
 from ottla.sql.analysis.expressions import analyze
 from ottla.sql.codegen.expressions import row_function
@@ -147,7 +148,7 @@ RESULTS: list[tuple[str, list[Any], str, Any]] = [
 ]
 
 
-@pytest.mark.parametrize(("text", "values", "data_type", "expected"), RESULTS, ids=[case[0] for case in RESULTS])
+@each_row(("text", "values", "data_type", "expected"), RESULTS)
 def test_result(text: str, values: list[Any], data_type: str, expected: Any) -> None:
     aggregation = Aggregation(text)
     result = aggregation.result(aggregation.state(rows_of(values), stored=True))
@@ -168,7 +169,16 @@ def assert_same(first: Any, second: Any) -> None:
     if isinstance(first, float):
         assert first == pytest.approx(second, abs=1e-6, nan_ok=True)
     else:
-        assert repr(first) == repr(second) or (isinstance(first, dict) and first == second)
+        assert repr(with_sorted_maps(first)) == repr(with_sorted_maps(second))
+
+
+def with_sorted_maps(value: Any) -> Any:
+    """The order of a map's entries has no meaning, also inside an array."""
+    if isinstance(value, dict):
+        return {key: with_sorted_maps(value[key]) for key in sorted(value, key=repr)}
+    if isinstance(value, list):
+        return [with_sorted_maps(element) for element in value]
+    return value
 
 
 @pytest.mark.parametrize("text", CALLS)

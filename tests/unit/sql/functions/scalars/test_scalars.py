@@ -10,6 +10,7 @@ from typing import Any, NoReturn
 import pytest
 from msgspec.structs import astuple
 
+from harness.tables import each_row
 from ottla.sql.analysis.expressions import analyze
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.functions.scalars import regular_expressions
@@ -20,7 +21,7 @@ from ottla.sql.types import Dialect
 
 HERE = Path(__file__).parent
 CASES = [
-    pytest.param(*line.split(" | "), id=f"{path.stem}:{number}")
+    (f"{path.name}:{number}", *line.split(" | "))
     for path in sorted(HERE.glob("*.txt"))
     for number, line in enumerate(path.read_text(encoding="utf-8").splitlines(), 1)
 ]
@@ -44,8 +45,8 @@ def literal(text: str) -> str:
     return "'" + text.replace("'", "''") + "'"
 
 
-@pytest.mark.parametrize(("expression", "expected_type", "expected"), CASES)
-def test_function(expression: str, expected_type: str, expected: str) -> None:
+@each_row(("line", "expression", "expected_type", "expected"), CASES)
+def test_function(line: str, expression: str, expected_type: str, expected: str) -> None:
     data_type, value, errors = evaluate(expression)
     assert data_type == expected_type
     if expected.startswith("error: "):
@@ -55,14 +56,14 @@ def test_function(expression: str, expected_type: str, expected: str) -> None:
         assert (repr(value), errors) == (expected.replace(r"\ufffd", "\ufffd"), [])
 
 
-@pytest.mark.parametrize("case", [case[1:] for case in JAVA if case[0] == "replace"], ids=lambda case: ascii(case[1:3]))
+@each_row("case", [case[1:] for case in JAVA if case[0] == "replace"])
 def test_patterns_and_replacements_mean_what_they_mean_in_java(case: list[Any]) -> None:
     *arguments, expected = case
     _, value, _ = evaluate(f"REGEXP_REPLACE({', '.join(map(literal, arguments))})")
     assert value == expected
 
 
-@pytest.mark.parametrize(("text", "expected"), [case[1:] for case in JAVA if case[0] == "uri"])
+@each_row(("text", "expected"), [case[1:] for case in JAVA if case[0] == "uri"])
 def test_uris_have_the_components_that_they_have_in_java(text: str, expected: list[Any] | None) -> None:
     if expected is None:
         with pytest.raises(ValueError, match="is not a valid URI"):
