@@ -5,6 +5,11 @@ threads sleep. So timers fire in the same order on a busy machine as on an idle 
 because a thread had to wait for a core, and after `asyncio.sleep` the work that was under way is done.
 
 The clock does not wait for other processes. The clocks of the module `time` are ahead of it.
+
+In a test with the marker `fast_clock`, the clock does not wait for timers either: each idle millisecond counts as
+`JUMP_SECONDS`, unless a thread that was started after the loop is alive. The marker is for tests in which the loop is
+at both ends of every socket, such as those with a `ScriptedCluster`. They must not wait for a child process or for a
+fixture's thread, or compare the clock with those of the module `time`.
 """
 
 from __future__ import annotations
@@ -13,6 +18,7 @@ import asyncio
 import contextlib
 import os
 import selectors
+import sys
 import threading
 from collections.abc import Coroutine
 from time import monotonic, time_ns
@@ -22,6 +28,8 @@ TURN_SECONDS = 0.000_05
 """The most that a turn with work adds to the clock. Without it, a task that never waits would stop all timers."""
 BUSY_SECONDS_MAX = 2.0
 """How long a timer waits for other threads. A thread may be busy until the timer has fired."""
+JUMP_SECONDS = 0.05
+"""The longest jump of a fast clock. A packet that the kernel delivers late must not let a long timeout expire."""
 _POLL_SECONDS = 0.001
 
 T = TypeVar("T")
@@ -43,8 +51,9 @@ def running_loop() -> IdleTimeLoop | None:
 class IdleTimeLoop(asyncio.SelectorEventLoop):
     """An event loop whose `time` counts the seconds in which the process was idle."""
 
-    def __init__(self) -> None:
-        self._clock = _IdleTimeSelector()
+    def __init__(self, *, fast: bool = False) -> None:
+        # Other systems deliver the packets of local sockets in the background.
+        self._clock = _IdleTimeSelector(fast=fast and sys.platform == "linux")
         self._epoch = time_ns() / 1e9 - self._clock.now
         super().__init__(self._clock)
 
@@ -72,19 +81,31 @@ class Stopwatch:
 
 
 class _IdleTimeSelector(selectors.DefaultSelector):
-    def __init__(self) -> None:
+    def __init__(self, *, fast: bool) -> None:
         super().__init__()
+        self._fast = fast
+        self._earlier_threads = set(threading.enumerate())
         self.now = monotonic()
         self._advanced_at = self.now
 
     def select(self, timeout: float | None = None) -> _Events:
         events = super().select(0)
+        if not events and timeout and self._fast and self._earlier_threads.issuperset(threading.enumerate()):
+            return self._jump(min(timeout, JUMP_SECONDS))
         if not events and timeout != 0:
             events = self._wait_for_threads()
         self._advance(TURN_SECONDS)
         if not events and timeout != 0:
             events = super().select(timeout)
             self._advance(float("inf") if timeout is None else timeout)
+        return events
+
+    def _jump(self, seconds: float) -> _Events:
+        """Advance the clock by `seconds`, unless an event arrives within a millisecond."""
+        events = super().select(_POLL_SECONDS)
+        self._advance(TURN_SECONDS)
+        if not events:
+            self.now += seconds
         return events
 
     def _wait_for_threads(self) -> _Events:

@@ -14,15 +14,20 @@ _MONOTONIC = SystemClock.monotonic
 _NOW_MS = SystemClock.now_ms
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "fast_clock: the loop's clock jumps towards the next timer; see harness.clocks")
+
+
 @pytest.fixture(autouse=True)
-def _idle_time():
+def _idle_time(request: pytest.FixtureRequest):
     """Let `asyncio.run` use an `IdleTimeLoop`, and let the `SystemClock` of a node follow that loop."""
     ordinary = asyncio.events.new_event_loop
     test_thread = threading.current_thread()
+    fast = request.node.get_closest_marker("fast_clock") is not None
 
     def new_event_loop() -> asyncio.AbstractEventLoop:
         # Loops in other threads belong to the product.
-        return IdleTimeLoop() if threading.current_thread() is test_thread else ordinary()
+        return IdleTimeLoop(fast=fast) if threading.current_thread() is test_thread else ordinary()
 
     def monotonic(clock: SystemClock) -> float:
         loop = running_loop()

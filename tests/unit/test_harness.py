@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import inspect
 import os
 import socket
 import subprocess
@@ -15,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from harness import clocks, default_ports, processes
+from harness.tables import each_row
 from harness.work import lines_at_most
 from ottla.runtime.clock import SystemClock
 
@@ -51,6 +53,48 @@ async def test_a_task_that_never_waits_does_not_stop_timers():
     timer = asyncio.ensure_future(asyncio.sleep(0.01))
     while not timer.done():
         await asyncio.sleep(0)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only on Linux the clock jumps")
+@pytest.mark.fast_clock
+async def test_a_fast_clock_jumps_to_each_timer_and_not_past_a_socket(monkeypatch):
+    monkeypatch.setattr(clocks, "JUMP_SECONDS", 3600)
+    loop = asyncio.get_running_loop()
+    watch = clocks.Stopwatch()
+    left, right = socket.socketpair()
+    with left, right:
+        right.setblocking(False)
+        loop.call_later(1000, left.send, b"x")
+        async with asyncio.timeout(1001):
+            assert await loop.sock_recv(right, 1) == b"x"
+    assert watch.idle_seconds == pytest.approx(1000, abs=0.01)
+
+
+@pytest.mark.fast_clock
+async def test_a_fast_clock_does_not_jump_while_a_new_thread_is_alive(monkeypatch):
+    monkeypatch.setattr(clocks, "JUMP_SECONDS", 3600)
+    async with asyncio.timeout(1000):
+        await asyncio.to_thread(time.sleep, 0.05)
+
+
+def test_each_row_of_a_table_runs_and_the_failed_rows_are_named():
+    seen = []
+
+    @each_row(("number", "square"), [(1, 1), (2, 5), (3, 9), (4, None)])
+    def check(number, square, offset):
+        seen.append(number + offset)
+        if square is None:
+            pytest.skip("no answer")
+        assert number * number == square
+
+    assert list(inspect.signature(check).parameters) == ["offset"]
+    with pytest.raises(ExceptionGroup, match="2 of 4 rows failed") as raised:
+        check(offset=10)
+    assert seen == [11, 12, 13, 14]
+    assert [failure.__notes__ for failure in raised.value.exceptions] == [
+        ["in the row {'number': 2, 'square': 5}"],
+        ["in the row {'number': 4, 'square': None}"],
+    ]
 
 
 def test_a_stopwatch_refuses_an_ordinary_loop():

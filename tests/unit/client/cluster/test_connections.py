@@ -15,6 +15,8 @@ from ottla.client._cluster.cluster import Cluster
 from ottla.net.peer import PeerLimits, PeerLost
 from ottla.wire.apis import ApiKey
 
+pytestmark = pytest.mark.fast_clock
+
 
 def run(main: Awaitable[None]) -> None:
     async def limited() -> None:

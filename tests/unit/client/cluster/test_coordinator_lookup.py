@@ -25,6 +25,8 @@ from ottla.wire.messages.offset_commit_response import (
     OffsetCommitResponseTopic,
 )
 
+pytestmark = pytest.mark.fast_clock
+
 GROUP = "orders"
 
 

@@ -27,6 +27,8 @@ from ottla.wire.messages.offset_fetch_response import (
     OffsetFetchResponseTopics,
 )
 
+pytestmark = pytest.mark.fast_clock
+
 PARTITION = TopicPartition(TOPIC, 0)
 
 

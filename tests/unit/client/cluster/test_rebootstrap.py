@@ -19,6 +19,8 @@ from ottla.wire.apis import ApiKey
 from ottla.wire.messages.api_versions_response import ApiVersionsResponse
 from ottla.wire.messages.metadata_response import MetadataResponse
 
+pytestmark = pytest.mark.fast_clock
+
 
 def run(main: Awaitable[None]) -> None:
     async def limited() -> None:

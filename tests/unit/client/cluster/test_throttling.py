@@ -14,6 +14,8 @@ from ottla.client._cluster.cluster import Cluster
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages.produce_response import PartitionProduceResponse, ProduceResponse, TopicProduceResponse
 
+pytestmark = pytest.mark.fast_clock
+
 PARTITION = TopicPartition(scripted.TOPIC, 0)
 
 

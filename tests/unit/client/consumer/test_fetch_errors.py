@@ -20,6 +20,8 @@ from ottla.wire.messages.list_offsets_response import (
     ListOffsetsTopicResponse,
 )
 
+pytestmark = pytest.mark.fast_clock
+
 PARTITION = TopicPartition(scripted.TOPIC, 0)
 LEGACY = Path(__file__).parents[3] / "data" / "legacy"
 

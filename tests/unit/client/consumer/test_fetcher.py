@@ -24,6 +24,8 @@ from ottla.wire.messages.offset_for_leader_epoch_response import (
 )
 from ottla.wire.template import ResponseTemplate
 
+pytestmark = pytest.mark.fast_clock
+
 PARTITION = TopicPartition(scripted.TOPIC, 0)
 
 

@@ -15,6 +15,8 @@ from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.list_offsets_response import ListOffsetsResponse
 
+pytestmark = pytest.mark.fast_clock
+
 PARTITION = TopicPartition(TOPIC, 0)
 
 

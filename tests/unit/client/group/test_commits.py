@@ -30,6 +30,8 @@ from ottla.wire.messages.offset_fetch_response import (
     OffsetFetchResponseTopics,
 )
 
+pytestmark = pytest.mark.fast_clock
+
 PARTITION = TopicPartition(TOPIC, 0)
 OTHER_ID = Uuid(b"scripted-topic-2")
 

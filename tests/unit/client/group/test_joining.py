@@ -25,6 +25,8 @@ from ottla.wire.messages.offset_fetch_response import (
     OffsetFetchResponseTopics,
 )
 
+pytestmark = pytest.mark.fast_clock
+
 
 async def settled(cluster: ScriptedCluster) -> None:
     """Until the consumer has nothing left to ask."""

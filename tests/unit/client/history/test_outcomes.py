@@ -31,6 +31,8 @@ from ottla.wire.messages.produce_response import (
     TopicProduceResponse,
 )
 
+pytestmark = pytest.mark.fast_clock
+
 NEW = {EXPECTED_OFFSET: b"-1"}
 CONFLICT = ErrorCode.INVALID_RECORD
 
