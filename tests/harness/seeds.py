@@ -21,6 +21,7 @@ import random
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 VARIABLE = "OTTLA_SEED"
 _DRAWN_MAX = 1_000_000_000
@@ -67,6 +68,12 @@ def pytest_configure(config: pytest.Config) -> None:
     settings.load_profile("seeded" if number is None else "random")
     if number is not None and config.option.hypothesis_seed is None:
         config.option.hypothesis_seed = str(number)
+    if number is None:
+        # Hypothesis mixes in the constants of all imported modules outside `site-packages`. The examples would depend
+        # on how Ottla is installed, and on the tests that the process has run before.
+        patch = pytest.MonkeyPatch()
+        config.add_cleanup(patch.undo)
+        patch.setattr(providers, "is_local_module_file", lambda _: False, raising=False)
 
 
 def pytest_runtest_logstart(nodeid: str) -> None:

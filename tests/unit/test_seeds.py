@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -71,3 +72,12 @@ def test_the_printed_seed_repeats_a_parallel_run(tmp_path):
     assert repeated == drawn
     assert set(fixed) == {"seed-0.drawn", "seed-1.drawn", "examples.drawn"} != set(drawn)
     assert fixed["examples.drawn"] != drawn["examples.drawn"]
+
+
+@pytest.mark.slow
+def test_fixed_examples_do_not_depend_on_the_imported_modules(tmp_path, monkeypatch):
+    _, alone = run_generator_tests(tmp_path / "alone", "")
+    monkeypatch.setenv("PYTEST_ADDOPTS", f"-o pythonpath={shlex.quote(str(tmp_path))} -p numbers_of_a_product")
+    (tmp_path / "numbers_of_a_product.py").write_text(f"NUMBERS = {list(range(1000, 2000))}")
+    _, beside = run_generator_tests(tmp_path / "beside", "")
+    assert beside == alone
