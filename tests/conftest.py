@@ -21,10 +21,12 @@ import oracle  # noqa: E402  # the path above comes first
 from harness import clusters, names  # noqa: E402  # the path above comes first
 
 pytest_plugins = [
+    "harness.selection",  # Other plugins import it, and pytest has to load it before they do.
     "harness.default_ports",
     "harness.garbage_collector",
     "harness.seeds",
-    "harness.selection",
+    "harness.quick_run",
+    "harness.shards",
     "harness.recordings",
     "harness.timing",
 ]

@@ -1,7 +1,8 @@
 """A pytest plugin that decides which tests a run includes, and proves that CI runs all of them.
 
 Tests are selected by marker (`pyproject.toml` declares them). Without `-m`, a plain `pytest` leaves out `slow` and
-`soak` tests, and a command that names paths leaves out only `soak` tests.
+`soak` tests, and a command that names paths leaves out only `soak` tests. A plain `pytest` is the quick
+run, which `harness.quick_run` reduces further.
 
 CI runs pytest several times, in different environments. With `--ledger FILE` a run records the tests that passed and
 deselects those that an earlier run passed on the same kind of cluster. The last run adds `--no-skips`: a test that is
@@ -11,6 +12,7 @@ skipped there fails, unless the ledger shows that it ran.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Generator
 from pathlib import Path
 
@@ -18,6 +20,17 @@ import pytest
 
 APACHE_SUITES = frozenset({"analytics", "cli", "client", "docs", "platform", "scenarios", "streams"})
 """The directories that test our client, command and services, which must work on any Kafka cluster."""
+REDUCED = ("examples", "reduced")
+"""The user property of a test that ran with a part of its input. The ledger does not record such a test."""
+
+_QUICK_MARKERS = "not slow and not soak"
+_SLOW_MODULE = re.compile(rb"^pytestmark = \[?pytest\.mark\.slow\b", re.MULTILINE)
+
+
+def is_quick_run(config: pytest.Config) -> bool:
+    """Return True if the command selects no tests itself."""
+    no_paths = config.args_source is pytest.Config.ArgsSource.TESTPATHS
+    return no_paths and config.option.markexpr in ("", _QUICK_MARKERS) and not config.option.keyword
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -32,8 +45,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if not config.option.markexpr:
         paths_given = config.args_source is pytest.Config.ArgsSource.ARGS
-        config.option.markexpr = "not soak" if paths_given else "not slow and not soak"
+        config.option.markexpr = "not soak" if paths_given else _QUICK_MARKERS
     config.pluginmanager.register(Ledger(config))
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Do not import a module if the marker of the whole module would deselect its tests."""
+    if config.option.markexpr != _QUICK_MARKERS or not collection_path.match("test_*.py"):
+        return None
+    return True if _SLOW_MODULE.search(collection_path.read_bytes()) else None
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -77,7 +97,7 @@ class Ledger:
         return report
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if report.when == "call" and report.passed:
+        if report.when == "call" and report.passed and REDUCED not in report.user_properties:
             self._passed.add(report.nodeid)
 
     def pytest_sessionfinish(self) -> None:

@@ -81,6 +81,14 @@ def test_the_last_step_runs_what_earlier_steps_left(project: Path) -> None:
     assert (last.returncode, passed(last)) == (0, {"model", "produce"}), last.stdout
 
 
+def test_a_plain_run_does_not_import_a_slow_module(project: Path) -> None:
+    text = "import pytest\npytestmark = pytest.mark.slow\nopen('imported', 'w').close()\ndef test_long(): pass\n"
+    (project / "tests/unit/test_long.py").write_text(text)
+    assert passed(run_pytest(project)) == {"quick"}
+    assert not (project / "imported").exists()
+    assert passed(run_pytest(project, "tests/unit")) == {"quick", "model", "long"}
+
+
 def test_a_test_that_ran_in_no_step_fails(project: Path) -> None:
     last = run_pytest(project, "--ledger=ledger", "--no-skips", "tests")
     assert last.returncode == pytest.ExitCode.TESTS_FAILED
