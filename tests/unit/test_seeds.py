@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -54,7 +53,7 @@ def test_other_values_are_refused(monkeypatch, text):
 
 def run_generator_tests(directory: Path, seed: str, *options: str) -> tuple[str, dict[str, str]]:
     """Return the output of pytest, and the files in which the tests have recorded their input."""
-    directory.mkdir()
+    directory.mkdir(exist_ok=True)
     (directory / "test_generated.py").write_text(GENERATOR_TESTS)
     environment = os.environ | {"OTTLA_SEED": seed, "PYTHONPATH": str(Path(seeds.__file__).parents[1])}
     command = [sys.executable, "-m", "pytest", "-q", "-p", "harness.seeds", *options]
@@ -75,9 +74,9 @@ def test_the_printed_seed_repeats_a_parallel_run(tmp_path):
 
 
 @pytest.mark.slow
-def test_fixed_examples_do_not_depend_on_the_imported_modules(tmp_path, monkeypatch):
+def test_fixed_examples_do_not_depend_on_the_imported_modules(tmp_path):
     _, alone = run_generator_tests(tmp_path / "alone", "")
-    monkeypatch.setenv("PYTEST_ADDOPTS", f"-o pythonpath={shlex.quote(str(tmp_path))} -p numbers_of_a_product")
-    (tmp_path / "numbers_of_a_product.py").write_text(f"NUMBERS = {list(range(1000, 2000))}")
-    _, beside = run_generator_tests(tmp_path / "beside", "")
+    (tmp_path / "beside").mkdir()
+    (tmp_path / "beside" / "product.py").write_text(f"NUMBERS = {list(range(1000, 2000))}")
+    _, beside = run_generator_tests(tmp_path / "beside", "", "-p", "product")
     assert beside == alone
