@@ -53,7 +53,7 @@ def test_other_values_are_refused(monkeypatch, text):
 
 def run_generator_tests(directory: Path, seed: str, *options: str) -> tuple[str, dict[str, str]]:
     """Return the output of pytest, and the files in which the tests have recorded their input."""
-    directory.mkdir()
+    directory.mkdir(exist_ok=True)
     (directory / "test_generated.py").write_text(GENERATOR_TESTS)
     environment = os.environ | {"OTTLA_SEED": seed, "PYTHONPATH": str(Path(seeds.__file__).parents[1])}
     command = [sys.executable, "-m", "pytest", "-q", "-p", "harness.seeds", *options]
@@ -71,3 +71,12 @@ def test_the_printed_seed_repeats_a_parallel_run(tmp_path):
     assert repeated == drawn
     assert set(fixed) == {"seed-0.drawn", "seed-1.drawn", "examples.drawn"} != set(drawn)
     assert fixed["examples.drawn"] != drawn["examples.drawn"]
+
+
+@pytest.mark.slow
+def test_fixed_examples_do_not_depend_on_the_imported_modules(tmp_path):
+    _, alone = run_generator_tests(tmp_path / "alone", "")
+    (tmp_path / "beside").mkdir()
+    (tmp_path / "beside" / "product.py").write_text(f"NUMBERS = {list(range(1000, 2000))}")
+    _, beside = run_generator_tests(tmp_path / "beside", "", "-p", "product")
+    assert beside == alone
