@@ -4,7 +4,8 @@ A change to a package of `PLATFORM` affects that package and those that import i
 if its suite declares an affected package in `SUITES`, or if it imports one, also through the harness. For example, a
 change to `streams` affects `sql` too, and selects `tests/streams` but not `tests/hostile`.
 
-When in doubt, everything runs: for a change to `CORE`, to the harness or the dependencies, or to a file without a rule.
+When in doubt, everything is selected: for a change to `CORE`, to the harness or the dependencies, or to a file without
+a rule. Each selected module has a `Relevance`, by which `budget.py` chooses those that there is time for.
 
 As a program, this is the check that each test module has a row in `SUITES`.
 """
@@ -14,12 +15,16 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from enum import IntEnum
 from fnmatch import fnmatchcase
+from functools import cached_property
 from pathlib import Path
 
 SOURCE = "src/ottla/"
+PROJECT = "pyproject.toml"
 SERVICES = ("registry", "connect", "sql", "console")
 PLATFORM = ("cli", "backup", *SERVICES, "streams", "monitoring", "analytics", "services", "formats", "operations")
 """The packages above the client. A change to one of them needs only some suites."""
@@ -119,6 +124,33 @@ SUITES: Mapping[str, tuple[str, ...]] = {
 }
 """The packages of `PLATFORM` that test modules protect. All matching rows count; an empty row protects only `CORE`."""
 
+CORE_SUITES: Mapping[str, tuple[str, ...]] = {
+    "tests/unit/broker/*": (
+        "config", "groups", "keys", "metadata", "net", "quorum", "replication", "security", "shares", "storage",
+        "tiering", "transactions",
+    ),
+    "tests/chaos/test_disk*.py": ("storage",),
+    "tests/chaos/test_power.py": ("storage",),
+    "tests/chaos/test_runs.py": ("broker", "replication", "transactions"),
+    "tests/chaos/test_tiered.py": ("tiering",),
+    "tests/client/history/*": ("keys",),
+    "tests/cluster/test_failover.py": ("broker", "metadata", "quorum", "replication"),
+    "tests/fuzz/*": ("records", "wire"),
+    "tests/hostile/*": ("broker", "net", "wire"),
+    "tests/interop/test_a[cu]*.py": ("security",),
+    "tests/interop/test_config*.py": ("config",),
+    "tests/interop/test_confluent_kafka.py": ("broker", "net", "records", "wire"),
+    "tests/interop/test_differential.py": ("broker", "groups", "transactions", "wire"),
+    "tests/interop/test_interchange.py": ("records", "storage"),
+    "tests/interop/test_regex.py": ("re2",),
+    "tests/*_groups.py": ("groups",),
+    "tests/*/test_share*.py": ("shares",),
+    "tests/*transaction*.py": ("transactions",),
+    "tests/*_secrets.py": ("masking", "settings"),
+    "tests/simulation/*": ("broker", "metadata", "quorum", "replication", "runtime", "storage"),
+}  # fmt: skip
+"""The test modules that are most likely to find a fault in a package of `CORE`. These rows only affect the order."""
+
 EVERYTHING = (
     *(f"{SOURCE}{package}/*" for package in CORE),
     f"{SOURCE}__*.py",
@@ -134,9 +166,9 @@ EVERYTHING = (
     "tests/data/records/*",
     "tools/oracle.py",
     "hatch_build.py",
-    "pyproject.toml",
+    PROJECT,
 )
-"""The files whose change runs all tests."""
+"""The files whose change selects all tests."""
 
 READERS: Mapping[str, tuple[str, ...]] = {
     "docs/*": ("tests/docs/*",),
@@ -153,6 +185,7 @@ READERS: Mapping[str, tuple[str, ...]] = {
     "tests/data/compose/*": ("tests/cluster/test_containers.py",),
     "compose.yaml": ("tests/cluster/test_containers.py",),
     "tests/data/configurations/*": ("tests/interop/test_configurations.py",),
+    "tests/data/durations.txt": ("tests/unit/test_budget.py",),
     "tests/data/releases/*": ("tests/*/test_released_*.py", "tests/unit/test_public_api.py"),
     "tests/data/sql/*": ("tests/unit/sql/*", "tests/platform/test_sql*.py"),
     "tests/scenarios/*.txt": ("tests/unit/groups/*", "tests/unit/quorum/*", "tests/unit/transactions/*"),
@@ -168,18 +201,43 @@ READERS: Mapping[str, tuple[str, ...]] = {
 
 _COMMAND = {"harness.clusters.ottla", "harness.clusters.ottla_command"}
 """A module that imports one of these runs the `ottla` command, which counts as importing `cli`."""
+_COMMON_WORDS = frozenset({"src", "ottla", "test", "unit", "doc", "init", "py", "md", "txt"})
 _RECORDING = re.compile(r"tests/data/recordings/(.+)\.json\.xz")
 # Text, not syntax trees: it is quicker, and finds the imports of programs that a test has in a string.
 _IMPORT = re.compile(r"^[ \t]*(?:import ([\w.]+)|from ([\w.]+) import (\([^)]*\)|.*))", re.MULTILINE)
 
 
+class Rank(IntEnum):
+    """How a test module relates to a change, the closest relation first."""
+
+    CHANGED = 0
+    """The module or its recording has changed."""
+    OWN = 1
+    """It has unit tests of a changed package."""
+    IMPORTER = 2
+    """It imports a changed module, or uses a changed file of the tests or tools."""
+    PROTECTOR = 3
+    """Its suite has the name of a changed package or declares it, or it reads another changed file."""
+    OTHER = 4
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Relevance:
+    """How likely a test module is to find a fault in a change."""
+
+    rank: Rank
+    # The words that its path shares with a changed path. They put `tests/connect/jdbc` first for the JDBC connector.
+    shared_words: int = 0
+
+
 @dataclass(slots=True, kw_only=True)
 class Selection:
-    """The test modules to run, and one line for each reason."""
+    """The test modules that protect a change, and one line for each reason."""
 
     everything: bool = False
     modules: set[str] = field(default_factory=set)
     reasons: list[str] = field(default_factory=list)
+    changed: frozenset[str] = frozenset()
 
 
 class Tree:
@@ -190,24 +248,25 @@ class Tree:
         files = [*root.glob("tests/**/*.py"), *root.glob("tools/**/*.py")]
         paths = {file.relative_to(root).as_posix() for file in files}
         self.tests = sorted(path for path in paths if _is_test(path))
-        imports = {path: _imported_by(root / path) for path in paths}
+        self._names = {path: _names_imported_by(root / path) for path in paths}
+        imports = {path: _targets_of(names) for path, names in self._names.items()}
         self._needs = {test: _reachable([test], imports) for test in self.tests}
 
     def select(self, changed: Iterable[str]) -> Selection:
         """Return the tests that protect the changed files."""
-        selection = Selection()
+        selection = Selection(changed=frozenset(changed))
         causes: dict[str, set[str]] = {}
         packages: set[str] = set()
-        for path in sorted(changed):
+        for path in sorted(selection.changed):
             package = _package_of(path)
             if _matches(path, EVERYTHING):
-                return Selection(everything=True, reasons=[f"{path}: every suite depends on it"])
+                return self.select_everything(f"{path}: every suite depends on it", selection.changed)
             if package in PLATFORM:
                 packages.add(package)
             elif (tests := self.tests_of_file(path)) is not None:
                 causes[path] = tests
             else:
-                return Selection(everything=True, reasons=[f"{path}: no rule in tools/suites.py covers it"])
+                return self.select_everything(f"{path}: no rule in tools/suites.py covers it", selection.changed)
         for package in sorted(packages):
             affected = self.affected_by(package)
             importers = sorted(affected - {package})
@@ -220,25 +279,37 @@ class Tree:
             # A module without a row could protect anything.
             for test in self.undeclared_tests():
                 selection.modules.add(test)
-                selection.reasons.append(f"{test}: runs always, because SUITES in tools/suites.py has no row for it")
+                selection.reasons.append(
+                    f"{test}: always selected, because SUITES in tools/suites.py has no row for it"
+                )
         return selection
+
+    def select_everything(self, reason: str, changed: frozenset[str] = frozenset()) -> Selection:
+        """Return the selection of all tests."""
+        return Selection(everything=True, modules=set(self.tests), reasons=[reason], changed=changed)
+
+    def relevance(self, selection: Selection) -> dict[str, Relevance]:
+        """Return the relevance of each selected module."""
+        related = self._related_tests(selection.changed)
+        changed_words = {_words_of(path) for path in selection.changed}
+        relevance = {}
+        for test in selection.modules:
+            rank = min((rank for rank, tests in related.items() if test in tests), default=Rank.OTHER)
+            words = _words_of(test)
+            shared_words = max((len(words & other) for other in changed_words), default=0)
+            relevance[test] = Relevance(rank=rank, shared_words=shared_words)
+        return relevance
 
     def affected_by(self, package: str) -> set[str]:
         """Return a package of `PLATFORM` and those that import it.
 
         `cli` is not among them: it imports a service only for the commands of that service, whose suites declare it.
         """
-        importers: dict[str, set[str]] = {}
-        for importer in set(PLATFORM) - {"cli"}:
-            for file in (self._root / SOURCE / importer).rglob("*.py"):
-                for imported in _imported_by(file):
-                    importers.setdefault(imported, set()).add(importer)
-        return _reachable([package], importers)
+        return _reachable([package], self._importers)
 
     def tests_of_file(self, path: str) -> set[str] | None:
         """Return the tests that depend on a file outside the source, or None if no rule covers it."""
-        if recording := _RECORDING.fullmatch(path):
-            path = f"tests/{recording[1]}.py"
+        path = _owner_of(path)
         rules = [readers for pattern, readers in READERS.items() if fnmatchcase(path, pattern)]
         if _is_test(path):
             rules.append((path,))
@@ -262,6 +333,35 @@ class Tree:
             paths.add((whole[-1] if whole else module).as_posix())
         return sorted(paths)
 
+    @cached_property
+    def _importers(self) -> dict[str, set[str]]:
+        importers: dict[str, set[str]] = {}
+        for importer in set(PLATFORM) - {"cli"}:
+            for file in (self._root / SOURCE / importer).rglob("*.py"):
+                for imported in _targets_of(_names_imported_by(file)):
+                    importers.setdefault(imported, set()).add(importer)
+        return importers
+
+    def _related_tests(self, changed: frozenset[str]) -> dict[Rank, set[str]]:
+        sources = {path for path in changed if path.startswith(SOURCE)}
+        packages = {_package_of(path) for path in sources}
+        names = {path.removeprefix("src/").removesuffix(".py").removesuffix("/__init__") for path in sources}
+        names = {name.replace("/", ".") for name in names}
+        own = [f"tests/unit/{package}/*" for package in packages]
+        protectors = [f"tests/{package}/*" for package in packages]
+        for table in (SUITES, CORE_SUITES):
+            protectors += [pattern for pattern, protected in table.items() if packages.intersection(protected)]
+        related = {
+            Rank.CHANGED: {_owner_of(path) for path in changed},
+            Rank.OWN: {test for test in self.tests if _matches(test, own)},
+            Rank.IMPORTER: {test for test in self.tests if names & self._names[test]},
+            Rank.PROTECTOR: {test for test in self.tests if _matches(test, protectors)},
+        }
+        for path in changed - sources:
+            rank = Rank.IMPORTER if path.startswith(("tests/", "tools/")) else Rank.PROTECTOR
+            related[rank] |= self.tests_of_file(path) or set()
+        return related
+
     def _tests_of_packages(self, packages: set[str]) -> set[str]:
         patterns = [pattern for pattern, protected in SUITES.items() if packages.intersection(protected)]
         return {test for test in self.tests if _matches(test, patterns) or packages & self._needs[test]}
@@ -274,23 +374,49 @@ def select_since(tree: Tree, root: Path, base: str) -> Selection:
         listed = _git(root, "diff", "--name-only", "--no-renames", "-z", commit)
         listed += _git(root, "ls-files", "--others", "--exclude-standard", "-z")
     except (OSError, subprocess.CalledProcessError):
-        return Selection(everything=True, reasons=[f"{base}: Git finds no commit that it has in common with HEAD"])
+        return tree.select_everything(f"{base}: Git finds no commit that it has in common with HEAD")
     changed = set(listed.split("\0")) - {""}
+    reasons = [f"files changed since {base} ({commit[:8]}): {len(changed)}"]
+    if PROJECT in changed and _project_only_gained_extras(root, commit):
+        changed.remove(PROJECT)
+        reasons.append(f"{PROJECT}: no test modules, because nothing changed but additions to the extras")
     selection = tree.select(changed)
-    selection.reasons.insert(0, f"files changed since {base} ({commit[:8]}): {len(changed)}")
+    selection.reasons[:0] = reasons
     return selection
+
+
+def only_adds_to_extras(before: str, after: str) -> bool:
+    """Return True if two texts of `pyproject.toml` differ only in new extras and new requirements of extras."""
+    old = tomllib.loads(before)
+    new = tomllib.loads(after)
+    old_extras = old.get("project", {}).pop("optional-dependencies", {})
+    new_extras = new.get("project", {}).pop("optional-dependencies", {})
+    return old == new and all(set(old_extras[extra]) <= set(new_extras.get(extra, ())) for extra in old_extras)
+
+
+def _project_only_gained_extras(root: Path, commit: str) -> bool:
+    try:
+        before = _git(root, "show", f"{commit}:{PROJECT}")
+        return only_adds_to_extras(before, (root / PROJECT).read_text(encoding="utf-8"))
+    except (OSError, subprocess.CalledProcessError, tomllib.TOMLDecodeError):
+        return False
 
 
 def _git(root: Path, *arguments: str) -> str:
     return subprocess.run(["git", *arguments], cwd=root, capture_output=True, text=True, check=True).stdout
 
 
-def _imported_by(file: Path) -> set[str]:
-    """Return what a file imports: the names of Ottla's packages, and the paths of modules of tests and tools."""
+def _names_imported_by(file: Path) -> set[str]:
+    """Return the dotted names of the modules and members that a file imports."""
     names = set()
     for module, origin, members in _IMPORT.findall(file.read_text(encoding="utf-8")):
         names.add(module or origin)
         names.update(f"{origin}.{member}" for member in re.findall(r"\w+", members))
+    return names
+
+
+def _targets_of(names: set[str]) -> set[str]:
+    """Return what dotted names refer to: the names of Ottla's packages, and the paths of modules of tests and tools."""
     found = {name.split(".")[1] for name in names if name.startswith("ottla.")}
     if names & _COMMAND:
         found.add("cli")
@@ -317,6 +443,16 @@ def _matches(path: str, patterns: Iterable[str]) -> bool:
 
 def _is_test(path: str) -> bool:
     return path.startswith("tests/") and fnmatchcase(Path(path).name, "test_*.py")
+
+
+def _owner_of(path: str) -> str:
+    """Return the test module of a recording, and any other path unchanged."""
+    recording = _RECORDING.fullmatch(path)
+    return f"tests/{recording[1]}.py" if recording else path
+
+
+def _words_of(path: str) -> frozenset[str]:
+    return frozenset(word.removesuffix("s") for word in re.findall(r"[a-z0-9]+", path)) - _COMMON_WORDS
 
 
 def _package_of(path: str) -> str | None:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from suites import CORE, PLATFORM, READERS, SUITES, Tree, select_since
+from suites import CORE, CORE_SUITES, PLATFORM, READERS, SUITES, Rank, Tree, only_adds_to_extras, select_since
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 FILES = {
@@ -32,6 +32,13 @@ FILES = {
 }
 SQL = {"client/test_indirect.py", "docs/test_pages.py", "unit/sql/parser/test_grammar.py"}
 STREAMS = {"streams/test_joins.py", "streams/test_windows.py"}
+PROJECT = """
+[project]
+dependencies = ["msgspec"]
+[project.optional-dependencies]
+interop = ["aiokafka"]
+"""
+WITH_NEW_EXTRA = PROJECT.replace('"aiokafka"', '"aiokafka", "redis"') + 'redis = ["redis"]'
 
 needs_git = pytest.mark.skipif(shutil.which("git") is None, reason="Git is not installed")
 
@@ -98,7 +105,7 @@ def test_a_change_selects_the_tests_that_protect_it(project: Path, changed: str,
         ("setup.cfg", "no rule in tools/suites.py covers it"),
     ],
 )
-def test_a_change_runs_everything(project: Path, changed: str, reason: str) -> None:
+def test_a_change_selects_everything(project: Path, changed: str, reason: str) -> None:
     selection = Tree(project).select(["docs/index.md", changed])
     assert selection.everything
     assert selection.reasons == [f"{changed}: {reason}"]
@@ -135,6 +142,57 @@ def test_committed_uncommitted_and_untracked_changes_of_the_branch_count(project
     assert select_since(Tree(project), project, "no-such-commit").everything
 
 
+@pytest.mark.parametrize(
+    ("after", "expected"),
+    [
+        (WITH_NEW_EXTRA, True),
+        (PROJECT.replace("aiokafka", "aiokafka>=1"), False),
+        (PROJECT.replace("interop", "renamed"), False),
+        (WITH_NEW_EXTRA.replace('"msgspec"', '"msgspec", "redis"'), False),
+        (WITH_NEW_EXTRA + "\n[tool.pytest]\ntimeout = 1", False),
+    ],
+    ids=["extra", "version", "removal", "dependency", "setting"],
+)
+def test_additions_to_the_extras_are_told_from_other_changes(after: str, expected: bool) -> None:
+    assert only_adds_to_extras(PROJECT, after) is expected
+
+
+@needs_git
+def test_a_new_extra_selects_no_tests(project: Path) -> None:
+    write(project, {"pyproject.toml": PROJECT})
+    git(project, "init", "--initial-branch=main")
+    git(project, "add", ".")
+    git(project, "commit", "-m", "start")
+    write(project, {"pyproject.toml": WITH_NEW_EXTRA, "src/ottla/sql/redis.py": ""})
+    assert select_since(Tree(project), project, "main").modules == {f"tests/{module}" for module in SQL}
+    write(project, {"pyproject.toml": "[not valid"})
+    assert select_since(Tree(project), project, "main").everything
+
+
+def test_modules_are_ranked_by_their_relation_to_the_change(project: Path) -> None:
+    write(project, {"tests/unit/wire/test_types.py": "", "tests/client/test_raw.py": "from ottla.wire import frames"})
+    write(project, {"tests/client/test_other.py": "from ottla.wire import types"})
+    tree = Tree(project)
+    changed = ["src/ottla/wire/frames.py", "tests/data/recordings/streams/test_joins.json.xz"]
+    relevance = tree.relevance(tree.select([*changed, "tests/harness/queries.py", "docs/index.md"]))
+    assert relevance.keys() == set(tree.tests)
+    assert {test: relevance[test].rank for test in tree.tests if relevance[test].rank is not Rank.OTHER} == {
+        "tests/streams/test_joins.py": Rank.CHANGED,
+        "tests/unit/wire/test_types.py": Rank.OWN,
+        "tests/client/test_raw.py": Rank.IMPORTER,
+        "tests/client/test_indirect.py": Rank.IMPORTER,
+        "tests/hostile/test_hostile.py": Rank.PROTECTOR,
+        "tests/docs/test_pages.py": Rank.PROTECTOR,
+    }
+
+
+def test_a_module_that_is_named_like_the_changed_file_is_more_relevant(project: Path) -> None:
+    tree = Tree(project)
+    relevance = tree.relevance(tree.select(["src/ottla/streams/window_store.py"]))
+    assert relevance["tests/streams/test_windows.py"].shared_words == 2
+    assert relevance["tests/streams/test_joins.py"].shared_words == 1
+
+
 def test_each_of_our_test_modules_has_a_row(ours: Tree) -> None:
     assert ours.undeclared_tests() == [], "add them to SUITES in tools/suites.py"
 
@@ -143,10 +201,11 @@ def test_each_of_our_packages_is_classified() -> None:
     packages = {path.parent.name for path in REPOSITORY.glob("src/ottla/*/__init__.py")}
     assert packages == {*CORE, *PLATFORM}, "update CORE or PLATFORM in tools/suites.py"
     assert {package for protected in SUITES.values() for package in protected} == set(PLATFORM)
+    assert {package for protected in CORE_SUITES.values() for package in protected} <= set(CORE)
 
 
 def test_each_pattern_matches_one_of_our_test_modules(ours: Tree) -> None:
-    patterns = {*SUITES, *(pattern for readers in READERS.values() for pattern in readers)}
+    patterns = {*SUITES, *CORE_SUITES, *(pattern for readers in READERS.values() for pattern in readers)}
     assert [pattern for pattern in sorted(patterns) if not matching(ours.tests, pattern)] == []
 
 
