@@ -119,8 +119,14 @@ class Connect:
         stored = self.statuses.find(task)
         if stored is not None and stored.worker_id != self.settings.worker_id:
             return stored
-        health = self.earlier_drops(task)
-        return Status(state="UNASSIGNED", worker_id=self.settings.worker_id, generation=-1, health=health)
+        latest = self._status_writer.latest(task)
+        return Status(
+            state="UNASSIGNED",
+            worker_id=self.settings.worker_id,
+            generation=-1,
+            health=self.earlier_drops(task),
+            task_config=UNSET if latest is None else latest.task_config,
+        )
 
     def set_log_level(self, logger: str, level: str) -> None:
         """Set a level in this process and in those of its tasks."""
@@ -206,6 +212,7 @@ class Connect:
             worker_id=self.settings.worker_id,
             generation=generation,
             health=UNSET if runner.health == TaskHealth() else runner.health,
+            task_config=runner.task_config or UNSET,
         )
 
     def _runners(self) -> list[Runner]:

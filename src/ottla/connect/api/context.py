@@ -38,6 +38,10 @@ class TaskContext(Protocol):
         """
         ...
 
+    def set_task_config(self, settings: Mapping[str, str]) -> None:
+        """Show this task's share of the work in ``GET /connectors/NAME/tasks``, beside the connector's settings."""
+        ...
+
     def dropped(self, reason: str) -> None:
         """Count a record that the task leaves out although it does not ``report`` it. ``reason`` is a short label."""
         ...

@@ -201,12 +201,12 @@ class ConnectApi:
         return json_response(self._status_of(self._name(request)))
 
     async def _tasks(self, request: Request) -> Response:
-        info = self._info_of(self._name(request))
-        return json_response([{"id": task, "config": info["config"]} for task in info["tasks"]])
+        configs = self._configs_of_tasks(self._name(request))
+        return json_response([{"id": task._asdict(), "config": config} for task, config in configs.items()])
 
     async def _task_configs(self, request: Request) -> Response:
-        info = self._info_of(self._name(request))
-        return json_response({str(TaskId(**task)): info["config"] for task in info["tasks"]})
+        configs = self._configs_of_tasks(self._name(request))
+        return json_response({str(task): config for task, config in configs.items()})
 
     async def _task_status(self, request: Request) -> Response:
         return json_response(self._task(request))
@@ -286,6 +286,12 @@ class ConnectApi:
         config = configs.find(name)
         tasks = [] if configs.target(name) == "STOPPED" else [task._asdict() for task in configs.tasks(name)]
         return {"name": name, "config": masked(config), "tasks": tasks, "type": kind_of(config)}
+
+    def _configs_of_tasks(self, name: str) -> dict[TaskId, dict[str, str]]:
+        """Return the connector's configuration for each task, with the settings that the task has derived."""
+        configs = self._connect.configs
+        tasks = [] if configs.target(name) == "STOPPED" else configs.tasks(name)
+        return {task: masked(configs.find(name) | (self._connect.status_of(task).task_config or {})) for task in tasks}
 
     def statuses(self) -> list[dict[str, Any]]:
         """Return the body of ``GET /connectors/NAME/status`` for every connector."""

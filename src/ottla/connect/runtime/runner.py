@@ -96,6 +96,8 @@ class Runner:
         self.trace: str | None = None
         self.health = replace(host.earlier_drops(task), stalled_since_ms=_now_ms())
         """A task that never opens is stalled from its start."""
+        self.task_config: dict[str, str] = {}
+        """The settings that the task has last derived from the connector's."""
         self.failures = 0
         self.holds_offsets = False
         """Whether a run of this sink task renews its offsets itself."""
@@ -178,6 +180,9 @@ class Runner:
             trace = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ} Waiting: {progress.waiting_for}"
             log.info("task is waiting", task=self.task, reason=progress.waiting_for)
         self._set_status("RUNNING", trace, self._health_after(progress))
+        if progress.task_config not in (None, self.task_config):
+            self.task_config = progress.task_config or {}
+            self._host.status_changed(self)
 
     def _health_after(self, progress: Progress) -> TaskHealth:
         health, now_ms = self.health, _now_ms()

@@ -2,12 +2,18 @@
 
 from collections import defaultdict
 from collections.abc import Iterable
+from typing import Final
 
+import msgspec
 from msgspec import UNSET, Struct, UnsetType
+from msgspec.structs import replace
 
 from ottla.connect.runtime.stored_json import TaskId, json_record, read_value, set_or_delete
 from ottla.model.machine import Decision
 from ottla.services.topic_machine import TopicRecord
+
+TASK_CONFIG_BYTES_MAX: Final = 250_000
+"""A larger one is not stored: a record that the broker refuses would hold up every later status."""
 
 
 class TaskHealth(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -37,7 +43,8 @@ class Status(Struct, frozen=True, kw_only=True):
     worker_id: str
     generation: int
     health: TaskHealth | UnsetType = UNSET
-    """Java's workers neither write nor read it."""
+    task_config: dict[str, str] | UnsetType = UNSET
+    """The settings that the task has derived. Java's workers neither write nor read these two fields."""
 
     def is_older_than(self, other: "Status") -> bool:
         """Return True if another worker has taken the task over since."""
@@ -62,6 +69,8 @@ class Statuses:
         now = self.find(task)
         if status is not None and status.state == "UNASSIGNED" and now is not None and status.is_older_than(now):
             return Decision(response=False)
+        if status and status.task_config and len(msgspec.json.encode(status.task_config)) > TASK_CONFIG_BYTES_MAX:
+            status = replace(status, task_config=UNSET)
         keys = [f"status-connector-{task.connector}"] * (task.task == 0) + [f"status-task-{task}"]
         return Decision(records=tuple(json_record(key, status) for key in keys), response=True)
 

@@ -39,6 +39,7 @@ class Context:
         self.reason: str | None = None
         """What the task is waiting for."""
         self.wait_kind: WaitKind = "warning"
+        self.task_config: dict[str, str] = {}
         self._class_name = config.plugin.class_name
         self._policy = policy
 
@@ -48,6 +49,9 @@ class Context:
     def waiting(self, reason: str | None, *, kind: WaitKind = "warning") -> None:
         self.wait_kind = kind
         self.reason = reason
+
+    def set_task_config(self, settings: Mapping[str, str]) -> None:
+        self.task_config = dict(settings)
 
     def dropped(self, reason: str) -> None:
         self._policy.left_out[reason] += 1

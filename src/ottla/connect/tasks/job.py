@@ -107,7 +107,8 @@ class _Owner:
     async def progress(self, progress: Progress) -> None:
         if not self._has_failed:
             waiting_for = progress.waiting_for and encodable(progress.waiting_for)
-            await self._context.emit(replace(progress, waiting_for=waiting_for))
+            task_config = progress.task_config and {key: encodable(text) for key, text in progress.task_config.items()}
+            await self._context.emit(replace(progress, waiting_for=waiting_for, task_config=task_config))
 
     async def failed(self, error: Exception) -> None:
         if self._has_failed:

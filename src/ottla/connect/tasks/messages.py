@@ -120,6 +120,8 @@ class Progress(Struct, frozen=True, tag=True):
     wait_kind: WaitKind = "warning"
     dropped: dict[str, int] = {}
     """The records that this run has not delivered, by reason."""
+    task_config: dict[str, str] | None = None
+    """The settings that the task has derived, if they have changed since its last message."""
 
 
 class Failed(Struct, frozen=True, tag=True, kw_only=True):

@@ -183,6 +183,7 @@ class Run:
     async def _report_progress(self, context: Context) -> None:
         loop = asyncio.get_running_loop()
         reported = Progress()
+        reported_config: dict[str, str] = {}
         drops_due_at = 0.0
         while True:
             await asyncio.sleep(PROGRESS_SECONDS)
@@ -193,8 +194,13 @@ class Run:
                 drops_due_at = loop.time() + DROPS_SECONDS
             reason, kind = self._wait(context)
             progress = Progress(reason, has_committed=self.has_committed, wait_kind=kind, dropped=dropped)
-            if progress != reported or self.topics:
+            task_config = context.task_config
+            if progress != reported or self.topics or task_config != reported_config:
                 reported = progress
+                if task_config != reported_config:
+                    reported_config = task_config
+                    shown = {key: self.config.without_secrets(text) for key, text in task_config.items()}
+                    progress = replace(progress, task_config=shown)
                 topics = tuple(self.topics)
                 self.topics = set()
                 waiting_for = reason and self.config.without_secrets(reason)

@@ -129,6 +129,8 @@ class MirrorSource(SourceTask):
             starts = self._start_offsets(owned - self._positions.keys())
             self._positions = {partition: (self._positions | starts)[partition] for partition in owned}
             self._consumer.assign(self._positions)
+            names = [f"{partition.topic}-{partition.partition}" for partition in sorted(owned)]
+            self._context.set_task_config({"task.assigned.partitions": ",".join(names)})
 
     def _denials(self, listed: set[str]) -> list[str]:
         """Return the errors for the topics that the configuration names, and that the user may not describe.

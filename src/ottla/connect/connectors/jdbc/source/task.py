@@ -73,9 +73,13 @@ class JdbcSourceTask(SourceTask):
         self._next_list = time.monotonic() + self._config["table.poll.interval.ms"] / 1000
         if query := self._config["query"].strip().rstrip(";"):
             self._due.setdefault(Relation(query=query), 0.0)
+            self._context.set_task_config({"tables": ""})
             return
         tables, self._missing = chosen_tables(self._config, self._database.tables(), self._database.name)
-        own = dict.fromkeys(Relation(table) for table in tables if self._context.owns(table.full))
+        own_tables = [table for table in tables if self._context.owns(table.full)]
+        # As in Confluent's connector. Data catalogs take the lineage of the topics from it.
+        self._context.set_task_config({"tables": ",".join(self._database.quote(*table.parts) for table in own_tables)})
+        own = dict.fromkeys(map(Relation, own_tables))
         counts = Counter(table.short for table in tables)
         self._errors = {relation: error for relation, error in self._errors.items() if relation in own}
         self._due = {relation: due for relation, due in self._due.items() if relation in own}
