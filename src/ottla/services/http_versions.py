@@ -7,6 +7,8 @@ user keep no other out.
 """
 
 import asyncio
+import socket
+from contextlib import suppress
 from typing import Any, Final, cast
 
 from uvicorn.config import Config
@@ -18,6 +20,8 @@ from ottla.services.security.tls import connection_state
 PREFACE: Final = b"PRI * HTTP/2.0\r\n"
 CROWDED: Final = 0.9
 """The part of the limit from which idle connections are closed. The rest is for handshakes and new requests."""
+TCP_KEEPALIVE: Final = {"TCP_KEEPIDLE": 60, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 6}
+"""A client that vanishes without closing its connection is noticed after two minutes of silence."""
 
 
 class VersionDetector(asyncio.Protocol):
@@ -35,6 +39,7 @@ class VersionDetector(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
+        _probe_when_silent(transport.get_extra_info("socket"))
         self._make_room()
         self._connections.add(self)
         self._idle = asyncio.get_running_loop().call_later(self._config.timeout_keep_alive, transport.close)
@@ -83,6 +88,17 @@ class VersionDetector(asyncio.Protocol):
     def _retire(self) -> None:
         self._connections.discard(self)
         self._idle.cancel()
+
+
+def _probe_when_silent(connection: socket.socket | None) -> None:
+    """Enable TCP keepalive. An idle push query writes nothing, so no failed write would end it."""
+    if connection is None:
+        return
+    with suppress(OSError):  # The client has closed it already.
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for name, value in TCP_KEEPALIVE.items():
+            if hasattr(socket, name):  # macOS lacks the first.
+                connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
 class _Http1Connection(H11Protocol):

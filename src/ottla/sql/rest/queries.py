@@ -86,9 +86,10 @@ class QueryRoutes:
     async def query(self, request: Request) -> Response:
         body: KsqlRequest = await read_json(request, KsqlRequest)
         await wait_for_command(body, self._engine)
-        return await _response(
-            request, await self._start(body, _as_asked(form_of(request.headers, STREAMED), request), caller_of(request))
-        )
+        form = form_of(request.headers, STREAMED)
+        if form.is_array:  # As in ksqlDB, whose clients of this route skip empty lines.
+            form = replace(form, keep_alive=b"\n")
+        return await _response(request, await self._start(body, _as_asked(form, request), caller_of(request)))
 
     async def query_stream(self, request: Request) -> Response:
         body: QueryRequest = await read_json(request, QueryRequest)
@@ -216,9 +217,10 @@ class QueryRoutes:
         """Yield a push query's rows until its limit, or until it is terminated."""
         sent = 0
         message = "Query Completed"
+        failure = None
         warnings = ResultWarnings()
         try:
-            yield form.head(header)
+            yield form.head(header) + form.behind
             async for changes in query.changes():
                 rows = []
                 for row, is_tombstone in changes:
@@ -226,9 +228,9 @@ class QueryRoutes:
                     if encode_row is not None and sent != limit:
                         rows.append(encode_row(header.present(row)))
                         sent += 1
-                yield b"".join([form.before + row + form.behind for row in rows]) or form.keep_alive
+                yield form.lines(rows) or form.keep_alive
                 if is_push and (due := form.warnings(warnings.due(query.losses))):
-                    yield due
+                    yield form.lines(due)
                 if sent == limit:
                     message = "Limit Reached"
                     break
@@ -239,22 +241,20 @@ class QueryRoutes:
                 reason is not None and query.losses.error_count == query.losses.count and not query.losses.warnings
             )
             if not error_says_all and (due := form.warnings(warnings.due(query.losses, is_last=True))):
-                yield due
+                yield form.lines(due)
             if reason is not None:
-                yield form.before + form.error(error_entity(RECORDS_SKIPPED, reason)) + form.behind
-                message = ""
+                failure = error_entity(RECORDS_SKIPPED, reason)
         except Exception as error:
             log.warning("push query failed", query=header.query_id, exc_info=error)
-            yield form.before + form.error(error_entity(SERVER_ERROR, f"the query failed: {error}")) + form.behind
-            message = ""
-        yield form.final(message, warnings_of(query.losses))
+            failure = error_entity(SERVER_ERROR, f"the query failed: {error}")
+        yield form.completed(message, warnings_of(query.losses)) if failure is None else form.failed(failure)
 
     async def _printed(self, printer: TopicPrinter, query_id: str, form: Form) -> AsyncIterator[bytes]:
         """Yield lines of text, whatever the client accepts; as frames they are JSON strings."""
         encode_line, encode_error = (encode, form.error) if form.head is FRAMES.head else (str.encode, encode)
         try:
             async for lines in printer.lines():
-                yield b"\n".join(map(encode_line, lines)) + b"\n"
+                yield b"".join([encode_line(line) + b"\n" for line in lines]) or form.keep_alive
                 if self._transient.find(query_id) is None:
                     break
         except (KafkaError, ConnectionError) as error:
@@ -284,8 +284,8 @@ def _is_set(parameter: str, connection: HTTPConnection) -> bool:
 async def _pull_result(query: RemotePullQuery, query_id: str, form: Form, caller: Caller, quota: UserQuota) -> Result:
     header = form.header(query_id, query.columns, True)
     present = header.present
-    rows = [form.before + form.row(present(row)) + form.behind async for row in time_sliced(await query.rows())]
-    await quota.record(read=sum(map(len, rows)))
+    rows = [form.row(present(row)) async for row in time_sliced(await query.rows())]
+    await quota.record(read=sum(map(len, rows)) + len(rows) * len(form.before + form.behind))
     if form.has_warnings:  # Only then: it takes longer than a lookup.
         await query.table.refresh()
         subject = f"the result of {query.table.specification.query.id} is incomplete"
@@ -294,10 +294,10 @@ async def _pull_result(query: RemotePullQuery, query_id: str, form: Form, caller
             # The details quote the query's sources, and a lookup needs permission only for its result.
             losses = Losses(by_reason=losses.by_reason)
         losses = replace(losses, warnings=(*losses.warnings, *query.warnings))
-        rows.append(form.warnings(warnings_of(losses, subject)))
+        rows += form.warnings(warnings_of(losses, subject))
 
     async def chunks() -> AsyncIterator[bytes]:
-        yield b"".join([form.head(header), *rows, form.final("", [])])
+        yield form.whole(header, rows)
 
     return Result(chunks(), form.media_type, is_complete=True)
 

@@ -6,6 +6,9 @@
 - Streamed rows (`application/vnd.ksql.v1+json`): one array of objects; deleted keys of a table are in it too.
 - Protobuf: the same array, with each row as a message in base64.
 - Frames: the lines that `/ws/query` sends.
+
+Clients read by line, so each message is sent with its line break. In an array, the comma follows the message if a last
+one is certain to come, as in ksqlDB. Otherwise it starts the next line.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
@@ -73,18 +76,39 @@ class Form(Struct, frozen=True):
     error: Callable[[dict[str, Any]], bytes]
     before: bytes
     behind: bytes
-    final: Callable[[str, list[Entity]], bytes]
-    """Ends the response, with a message and warnings where the form has a place for them."""
+    is_array: bool = False
+    has_final_message: bool = False
     header: Callable[[str, tuple[Column, ...], bool], Header] = json_header
-    keep_alive: bytes = b"\n"
-    """What an idle query sends."""
+    keep_alive: bytes = b""
+    """What an idle query sends. ksqlDB's clients of `/query-stream` decode each line as JSON, also an empty one."""
     has_warnings: bool = False
     """Whether the client has asked for warnings among the rows. Others would take them for rows, or for errors."""
 
-    def warnings(self, warnings: list[Entity]) -> bytes:
-        if not (self.has_warnings and warnings):
-            return b""
-        return self.before + encode({"warnings": warnings}) + self.behind
+    def whole(self, header: Header, messages: list[bytes]) -> bytes:
+        """Return the response of a query whose messages are all known."""
+        if self.is_array:
+            return b",\n".join([self.head(header), *messages]) + b"]\n"
+        return b"\n".join([self.head(header), *messages, b""])
+
+    def lines(self, messages: list[bytes]) -> bytes:
+        """Return messages after which the response goes on."""
+        return b"".join([self.before + message + self.behind for message in messages])
+
+    def warnings(self, warnings: list[Entity]) -> list[bytes]:
+        return [encode({"warnings": warnings})] if self.has_warnings and warnings else []
+
+    def completed(self, message: str, warnings: list[Entity]) -> bytes:
+        """Return the end of a response, with a message and warnings where the form has a place for them."""
+        if self.has_final_message:
+            return self._last(encode({"finalMessage": message, **({"warnings": warnings} if warnings else {})}))
+        return b"]\n" if self.is_array else b""
+
+    def failed(self, error: dict[str, Any]) -> bytes:
+        """Return the end of a response whose query has failed."""
+        return self._last(self.error(error))
+
+    def _last(self, message: bytes) -> bytes:
+        return self.before + message + (b"]\n" if self.is_array else b"\n")
 
 
 def accepted_type(headers: Mapping[str, str], offered: Collection[str]) -> str | None:
@@ -155,29 +179,24 @@ def _streamed_head(header: Header) -> bytes:
     return b"[" + encode({"header": {"queryId": header.query_id, "schema": schema, **proto}})
 
 
-def _streamed_end(message: str, warnings: list[Entity]) -> bytes:
-    final = {"finalMessage": message, **({"warnings": warnings} if warnings else {})}
-    return (b",\n" + encode(final) if message else b"") + b"]\n"
-
-
 _STREAMED_ROWS: Final = Form(
     STREAMED,
     _streamed_head,
     lambda values: encode({"row": {"columns": values}}),
     lambda values: encode({"row": {"columns": values, "tombstone": True}}),
     lambda error: encode({"errorMessage": error}),
-    b",\n",
-    b"",
-    _streamed_end,
+    before=b"",
+    behind=b",\n",
+    is_array=True,
+    has_final_message=True,
 )
-_LINES: Final = Form(
-    DELIMITED, lambda header: _columns(header) + b"\n", encode, None, encode, b"", b"\n", lambda *_: b""
-)
+_LINES: Final = Form(DELIMITED, _columns, encode, None, encode, before=b"", behind=b"\n")
 FORMS: Final = {
-    # ksqlDB's clients decode each line as JSON, also an empty one.
-    DELIMITED: replace(_LINES, keep_alive=b""),
-    CHANGES: replace(_LINES, media_type=CHANGES, tombstone=lambda values: encode({"tombstone": values})),
-    JSON: Form(JSON, lambda header: b"[" + _columns(header), encode, None, encode, b",\n", b"", lambda *_: b"]\n"),
+    DELIMITED: _LINES,
+    CHANGES: replace(
+        _LINES, media_type=CHANGES, tombstone=lambda values: encode({"tombstone": values}), keep_alive=b"\n"
+    ),
+    JSON: replace(_LINES, media_type=JSON, head=lambda header: b"[" + _columns(header), before=b",", is_array=True),
     STREAMED: _STREAMED_ROWS,
     PROTOBUF: replace(
         _STREAMED_ROWS,
@@ -189,7 +208,7 @@ FORMS: Final = {
 }
 FRAMES: Final = replace(
     _LINES,
-    head=lambda header: encode(fields(header.columns)) + b"\n",
+    head=lambda header: encode(fields(header.columns)),
     row=_STREAMED_ROWS.row,
     tombstone=_STREAMED_ROWS.tombstone,
     error=lambda error: encode({"error": error["message"]}),
