@@ -206,7 +206,7 @@ class Subjects:
         self, subject: str, draft: Draft, *, deleted: bool = False, work: SchemaWork | None = None
     ) -> StoredSchema:
         """Return the version of a subject that has this schema, or with ``normalize`` one with the same normal form."""
-        self.versions(subject, deleted=True)
+        self.versions(subject, deleted=deleted)
         found = self._known(subject, draft, self._work(subject, work), deleted=deleted, is_look_up=True)
         if found is None:
             raise errors.schema_not_found(f"no version of subject '{subject}' has this schema")
