@@ -11,6 +11,7 @@ from typing import Any, Generic, TypeVar
 from msgspec import Struct
 
 from ottla import __version__
+from ottla.settings.setting import Setting
 
 T = TypeVar("T")
 
@@ -73,6 +74,14 @@ class Plugins(Generic[T]):
         else:
             advice = "available: " + ", ".join(dict.fromkeys(plugin.simple_name.partition("$")[0] for plugin in self))
         raise ValueError(f"unknown {self.kind.replace('_', ' ')} class {name!r}; {advice}")
+
+    def settings_of(self, name: str) -> list[Setting]:
+        """Return the settings of a plugin; none if it is unknown or cannot be loaded."""
+        try:
+            loaded: Any = self.get(name).load()
+        except ValueError:
+            return []
+        return list(loaded.settings)
 
     def _among(self, plugins: list[Plugin[T]], name: str) -> Plugin[T] | None:
         names = (name, name + self.kind.title())

@@ -148,6 +148,11 @@ def group(title: str, *settings: Setting) -> tuple[Setting, ...]:
     return tuple(replace(setting, group=title) for setting in settings)
 
 
+def prefixed(prefix: str, title: str, *settings: Setting) -> tuple[Setting, ...]:
+    """Return a plugin's settings as a connector's configuration names them, under one heading of a form."""
+    return tuple(replace(setting, name=prefix + setting.name, aliases=(), group=title) for setting in settings)
+
+
 def ignored(names: str | Iterable[str], reason: str) -> tuple[Setting, ...]:
     """Return settings that are accepted with any value and have no effect."""
     return _without_effect(names, reason, Support.IGNORED)

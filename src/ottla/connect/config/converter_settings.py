@@ -1,13 +1,14 @@
 """How a worker or a connector chooses its converters."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
+from ottla.connect.converters import CONVERTERS
 from ottla.connect.converters.construction import ConverterConfig
 from ottla.formats.registry.config import registry_config
 from ottla.model.hosts import canonical_url
 from ottla.settings.errors import ConfigError, SettingError
-from ottla.settings.setting import Setting, Type
+from ottla.settings.setting import Setting, Type, prefixed
 from ottla.settings.values import parse_list
 
 LOGIN_PREFIX: Final = "ottla.client."
@@ -61,6 +62,13 @@ def with_own_login(registry: Mapping[str, str], config: Mapping[str, str]) -> Ma
         return registry
     anonymous = {key: value for key, value in registry.items() if "auth." not in key}
     return anonymous | {"basic.auth.user.info": f"{user}:{password}"}
+
+
+def chosen_converter_settings(config: Mapping[str, str]) -> Iterator[Setting]:
+    """Yield the settings of the converters that a configuration names, under their full names."""
+    for part in _DEFAULTS:
+        if name := config.get(f"{part}.converter"):
+            yield from prefixed(f"{part}.converter.", f"{part.title()} converter", *CONVERTERS.settings_of(name))
 
 
 def converter_configs(config: Mapping[str, str], *, stored: bool = False) -> dict[str, ConverterConfig]:

@@ -1,9 +1,10 @@
 """The transforms of a connector, from its settings ``transforms``, ``predicates`` and those below their aliases."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, TypeVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.api.stages import Predicate, Transform
@@ -11,7 +12,8 @@ from ottla.connect.plugins import Plugins
 from ottla.connect.transforms import PREDICATES, TRANSFORMS
 from ottla.settings.definition import Definition, Values
 from ottla.settings.errors import InvalidSettingsError
-from ottla.settings.setting import Setting, Type, ignored
+from ottla.settings.setting import Setting, Type, ignored, prefixed
+from ottla.settings.values import parse_list
 
 _TYPE: Final = Definition(
     Setting("type", Type.CLASS, "The class.", required=True), *ignored("plugin.version", "each class has one version")
@@ -50,6 +52,21 @@ def transform_chain(config: Values) -> list[Stage]:
         elif transform is not None:
             stages.append(Stage(alias, common["type"], _conditional(transform, predicates.get(name), common["negate"])))
     return stages
+
+
+def chain_settings(config: Mapping[str, str]) -> Iterator[Setting]:
+    """Yield the settings of the transforms and predicates that a configuration lists, under their full names."""
+    kinds: dict[str, tuple[Plugins[Any], Definition]] = {
+        "transforms": (TRANSFORMS, _CONDITIONAL),
+        "predicates": (PREDICATES, _TYPE),
+    }
+    for kind, (plugins, shared) in kinds.items():
+        for alias in parse_list(config.get(kind, "")):
+            prefix = f"{kind}.{alias}."
+            class_setting, *others = shared
+            offered = replace(class_setting, choices=tuple(plugin.class_name for plugin in plugins))
+            own = plugins.settings_of(config.get(f"{prefix}type", ""))
+            yield from prefixed(prefix, f"{kind.title()}: {alias}", offered, *own, *others)
 
 
 def _aliases(config: Values, kind: str) -> tuple[str, ...]:

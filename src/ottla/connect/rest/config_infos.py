@@ -1,11 +1,13 @@
 """Settings and their errors as Kafka Connect's `ConfigKeyInfo` and `ConfigInfos`, from which UIs build forms."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ottla.connect.api import ConfigError
 from ottla.connect.config.connector_config import ConnectorPlugin, definition_of, masked
+from ottla.connect.config.converter_settings import chosen_converter_settings
+from ottla.connect.config.transform_chain import chain_settings
 from ottla.settings.definition import Definition
 from ottla.settings.setting import Setting, Support, Type
 from ottla.settings.values import render
@@ -23,10 +25,10 @@ def config_infos(
 ) -> dict[str, Any]:
     """Return each setting with its definition, its masked value and its errors.
 
-    A given key without a definition of its own, such as an alias or an unknown name, is described as a string. Kafka
-    Connect sends a null definition there.
+    That includes the settings of the chosen transforms, predicates and converters. A given key without a definition of
+    its own, such as an alias or an unknown name, is described as a string. Kafka Connect sends a null definition there.
     """
-    settings = _named_settings(definition_of(connector))
+    settings = _named_settings([*definition_of(connector), *chain_settings(config), *chosen_converter_settings(config)])
     reasons, shown = {error.key: [error.reason] for error in errors}, masked(config)
     for key in sorted({*config, *reasons} - {setting.name for setting in settings}):
         settings.append(
@@ -49,8 +51,9 @@ def config_infos(
     return {"name": connector.class_name, "error_count": len(errors), "groups": groups, "configs": configs}
 
 
-def _named_settings(definition: Definition) -> list[Setting]:
-    return [setting for setting in definition if setting.prefix is None]
+def _named_settings(settings: Iterable[Setting]) -> list[Setting]:
+    """Return each name once, without the families."""
+    return list({setting.name: setting for setting in settings if setting.prefix is None}.values())
 
 
 def _key_infos(settings: Sequence[Setting]) -> list[dict[str, Any]]:
