@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 from ottla.client import Admin
 from ottla.client._internal import Portal
 from ottla.console.monitor.applications import running_applications
-from ottla.console.monitor.cached import EXPIRY_SECONDS, FRESH_WAIT_SECONDS, Cached
+from ottla.console.monitor.cached import EXPIRY_SECONDS, Cached
 from ottla.console.monitor.groups import GroupSummary
 from ottla.console.monitor.history import TOTAL, History
 from ottla.console.monitor.sample import BROKER_SECONDS, Sample, Sampler
@@ -46,7 +46,13 @@ class Monitor:
         self._sample = Cached(self._take_sample, self._spawn, seconds=WATCHED_SECONDS)
         self.cluster = self._cached(partial(cluster_info, admin))
         self.directories = self._cached(partial(log_directories, admin))
-        self.health = self._cached(partial(judge_platform, admin, None, services), HEALTH_WAIT_SECONDS)
+        self.health = Cached(
+            partial(self._load, partial(judge_platform, admin, None, services)),
+            self._spawn,
+            seconds=SLOW_SECONDS,
+            fresh_wait_seconds=HEALTH_WAIT_SECONDS,
+            serves_outdated=False,
+        )
         self.applications = self._cached(partial(running_applications, admin))
         self.tiers = self._cached(partial(sample_tiers, admin))
         self._supervisor: Supervisor | None = None
@@ -91,12 +97,8 @@ class Monitor:
         self.lag_history.record(now, lags | {TOTAL: sum(lags.values())})
         return sample
 
-    def _cached(
-        self, load: Callable[[], Coroutine[Any, Any, T]], fresh_wait_seconds: float = FRESH_WAIT_SECONDS
-    ) -> Cached[T]:
-        return Cached(
-            partial(self._load, load), self._spawn, seconds=SLOW_SECONDS, fresh_wait_seconds=fresh_wait_seconds
-        )
+    def _cached(self, load: Callable[[], Coroutine[Any, Any, T]]) -> Cached[T]:
+        return Cached(partial(self._load, load), self._spawn, seconds=SLOW_SECONDS)
 
     async def _load(self, load: Callable[[], Coroutine[Any, Any, T]]) -> T:
         # Decoded responses have no reference cycles. Searching them doubles the CPU time and stops all threads.

@@ -14,6 +14,7 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from ottla.client import AuthorizationError, ErrorCode, KafkaError
 from ottla.console.backends import Backends
+from ottla.console.monitor.cached import outdated_ages
 from ottla.console.settings import READ_ONLY
 from ottla.formats.registry_client import RegistryClientError
 from ottla.operations.errors import OperationError
@@ -58,12 +59,20 @@ class Endpoint(Struct, frozen=True):
             caller = caller_of(request)
             is_change = writes and caller.is_restricted and not await self._is_preview(request)
             try:
-                with caller.audit.change() if is_change else nullcontext(), auditing_refusals(caller), http_errors():
+                with (
+                    caller.audit.change() if is_change else nullcontext(),
+                    auditing_refusals(caller),
+                    http_errors(),
+                    outdated_ages() as ages,
+                ):
                     result = await self.handler(request, backends)
             finally:
                 if writes:
                     backends.monitor.invalidate()
-            return result if isinstance(result, Response) else json_response(result)
+            response = result if isinstance(result, Response) else json_response(result)
+            if ages:
+                response.headers["Age"] = str(int(max(ages)))
+            return response
 
         return HttpRoute(self.method, self.path, authenticated, respond, is_change=False)
 
