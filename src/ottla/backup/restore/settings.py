@@ -18,7 +18,7 @@ from ottla.config.dynamic import check_broker_settings
 from ottla.config.groups.checks import check_group_settings
 from ottla.config.key import ConfigError, Effect
 from ottla.config.log import LogConfig, effective_topic_values
-from ottla.metadata.controller.configs import MIN_ISR
+from ottla.metadata.controller.configs import GROWTH_EXCLUDED, MIN_ISR
 from ottla.operations.findings import shown_names
 from ottla.operations.tiered_topics import ENABLE
 
@@ -43,7 +43,9 @@ class Settings:
         self._tiered: list[str] = []
         self._growing = BrokerConfig.parse({}).topics.growing
         # The topics keep the source's minimum. As a default it would keep the internal topics from growing.
-        self._restore_defaults({name: text for name, text in cluster_configs.items() if name != MIN_ISR})
+        # So would the source's exclusions, although the restored topics have only one replica.
+        left_out = (MIN_ISR, GROWTH_EXCLUDED)
+        self._restore_defaults({name: text for name, text in cluster_configs.items() if name not in left_out})
         self.cluster[MIN_ISR] = "1"
         self._defaults = effective_topic_values({}, self.cluster)
 

@@ -24,6 +24,9 @@ ottla.fast.failover.enable | boolean | true | medium | read-only | any | active
     broker.session.timeout.ms and controller.quorum.fetch.timeout.ms.
 ottla.flush | string | auto | high | read-only | one auto always never | active
     Whether acknowledgements wait for a flush to disk (fsync); docs/durability.md gives the guarantees of each value.
+ottla.growing.excluded.internal.topics | list | "" | low | cluster-wide | any | active
+    Internal topics whose replication factor does not grow when brokers join. The controller adds a topic when a
+    reassignment reduces its replication factor to less than 3.
 ottla.growing.topics | list | _schemas,connect-configs,connect-offsets,connect-status,_confluent-ksql-*,*-changelog,*-repartition | medium | read-only | any | active
     Topics whose replication factor grows when brokers join, up to 3 or a lower default.replication.factor; * is a
     wildcard. Topics created with an explicit replication factor, or with their own min.insync.replicas, are excluded.

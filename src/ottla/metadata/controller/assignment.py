@@ -26,6 +26,11 @@ class Assignment(Struct, frozen=True, kw_only=True):
         return bool(self.removing or self.adding)
 
     @property
+    def target_count(self) -> int:
+        """The replication factor after the reassignment."""
+        return len(self.replicas) - len(self.removing)
+
+    @property
     def original(self) -> tuple[int, ...]:
         """The replicas without those that the reassignment adds."""
         return tuple(replica for replica in self.replicas if replica not in self.adding)

@@ -35,6 +35,7 @@ from ottla.wire.messages.config_record import ConfigRecord
 VALUE_LENGTH_MAX: Final = 32767
 MIN_ISR: Final = "min.insync.replicas"
 MIN_ISR_AUTO: Final = "ottla.min.insync.replicas.auto"
+GROWTH_EXCLUDED: Final = "ottla.growing.excluded.internal.topics"
 
 CLIENT_METRICS_KEYS: Final[Mapping[str, str]] = {"metrics": "", "interval.ms": "300000", "match": ""}
 """The keys of a client metrics subscription (KIP-714), with their defaults."""

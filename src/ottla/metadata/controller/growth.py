@@ -8,20 +8,32 @@ have that many replicas in sync. Before that, a higher minimum would stop their 
 A topic never shrinks. An internal topic whose replication factor is configured stays as it is, and so does a service
 topic (``ottla.growing.topics``) with a ``min.insync.replicas`` of its own. It has one if it was created with an
 explicit replication factor, and when it has grown.
+
+A reassignment to fewer replicas ends a topic's growth. For a service topic, that is stored as its minimum. Internal
+topics have a minimum from their creation, so they are listed in a setting of the cluster: Apache Kafka accepts unknown
+keys there, but not on topics.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from ottla.config.broker import FIT_BROKERS
 from ottla.metadata.controller.assignment import Assignment
-from ottla.metadata.controller.configs import MIN_ISR, ConfigChange, ConfigOperation, decide_resource
+from ottla.metadata.controller.configs import GROWTH_EXCLUDED, MIN_ISR, ConfigChange, ConfigOperation, decide_resource
 from ottla.metadata.controller.leadership import partition_change
 from ottla.metadata.controller.placement import place_replicas
 from ottla.metadata.controller.replication_defaults import DEFAULT_REPLICAS, default_min_isr, is_service_topic
 from ottla.metadata.controller.state import ControllerState, GrowingTopic, MetadataDecision
-from ottla.metadata.image import NO_LEADER, BrokerRegistration, ConfigResource, ResourceType, TopicImage
+from ottla.metadata.image import (
+    CLUSTER_DEFAULT,
+    NO_LEADER,
+    BrokerRegistration,
+    ConfigResource,
+    ResourceType,
+    TopicImage,
+)
 from ottla.metadata.record import MetadataRecord
 from ottla.model import Decision
+from ottla.settings.values import parse_list
 
 
 def decide_growth(state: ControllerState, now_ms: int) -> MetadataDecision:
@@ -29,7 +41,7 @@ def decide_growth(state: ControllerState, now_ms: int) -> MetadataDecision:
     brokers = [broker for broker in state.image.brokers.values() if broker.active and not broker.all_dirs_cordoned]
     records: list[MetadataRecord] = []
     state.next_growth_ms = None
-    for growing in (*state.settings.growing_topics, *_service_topics(state)):
+    for growing in (*_internal_topics(state), *_service_topics(state)):
         topic = state.image.topics.get(growing.name)
         if topic is None:
             continue
@@ -43,6 +55,26 @@ def decide_growth(state: ControllerState, now_ms: int) -> MetadataDecision:
             else:
                 state.expect_growth(now_ms)
     return Decision(records=tuple(records), atomic=False)
+
+
+def decide_end_of_growth(state: ControllerState, reduced: Mapping[str, int]) -> list[MetadataRecord]:
+    """Return the records that keep topics from growing back. ``reduced`` has their new replication factors."""
+
+    def is_reduced(growing: GrowingTopic) -> bool:
+        return growing.name in reduced and reduced[growing.name] < growing.replicas
+
+    records: list[MetadataRecord] = []
+    if names := [growing.name for growing in _internal_topics(state) if is_reduced(growing)]:
+        change = ConfigChange(name=GROWTH_EXCLUDED, operation=ConfigOperation.APPEND, value=",".join(names))
+        records.extend(decide_resource(state, CLUSTER_DEFAULT, [change]))
+    for growing in filter(is_reduced, _service_topics(state)):
+        records.extend(_set_min_isr(state, state.image.topics[growing.name], state.min_isr(growing.name)))
+    return records
+
+
+def _internal_topics(state: ControllerState) -> list[GrowingTopic]:
+    excluded = parse_list(state.layers().merged.get(GROWTH_EXCLUDED, ""))
+    return [growing for growing in state.settings.growing_topics if growing.name not in excluded]
 
 
 def _service_topics(state: ControllerState) -> Iterator[GrowingTopic]:

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from ottla.metadata.controller.assignment import Assignment
+from ottla.metadata.controller.growth import decide_end_of_growth
 from ottla.metadata.controller.leadership import Election, partition_change
 from ottla.metadata.controller.partitions import validate_assignment
 from ottla.metadata.controller.state import RECORDS_PER_OPERATION_MAX, ControllerState, MetadataDecision, Problem
@@ -35,6 +36,7 @@ def decide_alter_reassignments(
     records: list[MetadataRecord] = []
     outcomes: list[Problem | None] = []
     seen: set[TopicPartition] = set()
+    reduced: dict[str, int] = {}
     for each in wanted:
         try:
             if TopicPartition(each.topic, each.partition) in seen:
@@ -47,6 +49,11 @@ def decide_alter_reassignments(
             continue
         if record is not None:
             records.append(record)
+        current = Assignment.of(state.image.topics[each.topic].partitions[each.partition])
+        if each.replicas is not None and len(each.replicas) < current.target_count:
+            reduced[each.topic] = min(len(each.replicas), reduced.get(each.topic, len(each.replicas)))
+    if reduced:
+        records.extend(decide_end_of_growth(state, reduced))
     return Decision(records=tuple(records), response=outcomes)
 
 
@@ -91,9 +98,8 @@ def _decide(
 
 
 def _check_replication_factor(current: Assignment, wanted: int) -> None:
-    count = len(current.replicas) - len(current.removing)
-    if wanted != count:
-        message = f"The replication factor is changed from {count} to {wanted}"
+    if wanted != current.target_count:
+        message = f"The replication factor is changed from {current.target_count} to {wanted}"
         raise KafkaError(ErrorCode.INVALID_REPLICATION_FACTOR, message)
 
 

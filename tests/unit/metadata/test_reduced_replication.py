@@ -1,0 +1,91 @@
+"""A topic that an operator has moved to fewer replicas does not grow back. Covers: metadata/controller/growth."""
+
+from random import Random
+
+import pytest
+
+from ottla.backup.restore.settings import Settings
+from ottla.metadata.controller import Controller
+from ottla.metadata.controller.configs import ConfigChange, ConfigOperation
+from ottla.metadata.controller.isr import IsrProposal
+from ottla.metadata.controller.reassignments import Reassignment
+from ottla.metadata.controller.state import GrowingTopic
+from ottla.metadata.controller.topics import CreateTopics, NewTopic
+from ottla.metadata.image import CLUSTER_DEFAULT
+from ottla.metadata.transaction import TransactionTracker
+
+INTERNAL = ("__consumer_offsets", "__transaction_state")
+SERVICE = "app-changelog"
+TOPICS = (*INTERNAL, SERVICE)
+EXCLUDED = "ottla.growing.excluded.internal.topics"
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    """The topics were created on one broker, and have grown to two."""
+    growing = tuple(GrowingTopic(name=name, replicas=3) for name in INTERNAL)
+    cluster = make_cluster(broker_session_timeout_ms=10**9, growing_topics=growing, service_topics=("*-changelog",))
+    cluster.join(1)
+    new = tuple(NewTopic(name=name, partitions=1, replication_factor=-1) for name in TOPICS)
+    cluster.take(cluster.controller.create_topics(CreateTopics(topics=new)))
+    assert join(cluster, 2) == [2, 2, 2]
+    return cluster
+
+
+def join(cluster, *broker_ids):
+    """Add brokers, let all replicas catch up, and return the replication factors."""
+    cluster.join(*broker_ids)
+    cluster.advance(2000)
+    for topic in cluster.image.topics.values():
+        (now,) = topic.partitions
+        proposal = IsrProposal(
+            topic_id=topic.topic_id,
+            partition=0,
+            leader_epoch=now.leader_epoch,
+            partition_epoch=now.partition_epoch,
+            new_isr=tuple((replica, -1) for replica in now.replicas),
+        )
+        epoch = cluster.epochs[now.leader]
+        cluster.take(cluster.controller.alter_partition(broker_id=now.leader, broker_epoch=epoch, proposals=[proposal]))
+    return [len(cluster.image.topics[name].partitions[0].replicas) for name in TOPICS]
+
+
+def move(cluster, names, replicas):
+    wanted = [Reassignment(topic=name, partition=0, replicas=replicas) for name in names]
+    return cluster.take(cluster.controller.alter_partition_reassignments(wanted))
+
+
+def test_a_reduction_outlasts_new_brokers_and_a_new_controller(cluster):
+    move(cluster, TOPICS, (1,))
+    assert join(cluster, 3) == [1, 1, 1]
+    settings = cluster.controller.state.settings
+    next_offset = cluster.controller.state.next_offset
+    cluster.controller = Controller(settings, cluster.image, rng=Random(1), transaction=TransactionTracker())
+    cluster.controller.state.skip_to(next_offset)
+    cluster.take(cluster.controller.activate(cluster.now_ms))
+    assert join(cluster, 4) == [1, 1, 1]
+
+
+def test_only_the_reduced_topic_stays_until_the_setting_is_removed(cluster):
+    move(cluster, INTERNAL[:1], (1,))
+    assert join(cluster, 3) == [1, 3, 3]
+    assert cluster.image.config(CLUSTER_DEFAULT)[EXCLUDED] == INTERNAL[0]
+    removal = ConfigChange(name=EXCLUDED, operation=ConfigOperation.DELETE)
+    cluster.take(cluster.controller.incremental_alter_configs([(CLUSTER_DEFAULT, [removal])]))
+    assert join(cluster, 4) == [3, 3, 3]
+
+
+def test_other_moves_and_refused_ones_do_not_end_the_growth(cluster):
+    assert move(cluster, TOPICS, (2, 1)) == [None] * 3
+    assert all(move(cluster, TOPICS, (9,)))
+    assert join(cluster, 3, 4) == [3, 3, 3]
+    move(cluster, TOPICS, (1, 2, 3, 4))
+    assert join(cluster) == [4, 4, 4]
+    move(cluster, TOPICS, (1, 2, 3))
+    assert EXCLUDED not in cluster.image.config(CLUSTER_DEFAULT)
+
+
+def test_a_restored_broker_grows_into_a_cluster_again():
+    settings = Settings({EXCLUDED: INTERNAL[0]})
+    assert EXCLUDED not in settings.cluster
+    assert not settings.omissions()
