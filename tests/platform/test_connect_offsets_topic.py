@@ -68,7 +68,13 @@ class Lines:
 
 @pytest.fixture(scope="module")
 def worker(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConnectWorker]:
-    home, settings = tmp_path_factory.mktemp("worker"), {"value.converter": "StringConverter"}
+    home = tmp_path_factory.mktemp("worker")
+    settings = {
+        "value.converter": "StringConverter",
+        "config.providers": "file",
+        "config.providers.file.class": "org.apache.kafka.common.config.provider.FileConfigProvider",
+        "config.providers.file.param.allowed.paths": str(tmp_path_factory.getbasetemp()),
+    }
     with connect_cluster(cluster.bootstrap, home, unique("connect"), settings) as start:
         yield start()
 
@@ -119,6 +125,30 @@ def test_a_running_source_changes_its_topic_only_if_no_offsets_have_to_move(line
     lines.append(10)
     lines.ask("PUT", "/resume")
     assert lines.delivered() == list(range(lines.count))
+
+
+def test_the_offsets_move_when_only_the_value_of_a_config_provider_changes(lines: Lines, tmp_path: Path) -> None:
+    first, second = f"{lines.offsets_topic}-1", lines.offsets_topic
+    provided = tmp_path / "topic.properties"
+    reference = f"${{file:{provided}:topic}}"
+    provided.write_text(f"topic={first}")
+    for spelling in (first, reference):
+        lines.configure(spelling)
+        lines.append(5)
+        assert lines.delivered() == list(range(lines.count))
+    for topic in (second, first):
+        provided.write_text(f"topic={topic}")
+        # Until the configuration is stored again, a task that starts keeps its topic.
+        lines.stop()
+        lines.append(5)
+        lines.ask("PUT", "/resume")
+        assert lines.delivered() == list(range(lines.count))
+        status, refusal = lines.worker.ask("PATCH", f"/connectors/{lines.name}/config", {})
+        assert (status, "stop the connector" in refusal["message"]) == (400, True)
+        lines.stop()
+        lines.configure(reference)
+        assert json.loads(committed_records(lines.client, topic)[-1][1] or b"")["position"] == lines.file.stat().st_size
+    assert lines.ask("GET", "/config")["offsets.storage.topic"] == reference
 
 
 @pytest.mark.parametrize("leaves_topic", [False, True])

@@ -28,7 +28,7 @@ def pause_connectors(logs: Sequence[LogWriter], now_ms: int) -> dict[str, dict[s
         log.append_records([(pause.key, pause.value)], now_ms)
     for log in logs:
         log.close()
-    return dict(sorted(configs.connectors.items()))
+    return {name: configs.effective(name) for name in sorted(configs.connectors)}
 
 
 def own_offsets_topics(connectors: Iterable[Mapping[str, str]]) -> set[str]:

@@ -70,7 +70,7 @@ class OffsetsApi:
             raise HttpError(400, "Partitions / offsets need to be provided for an alter offsets request")
         if self._is_source(name):
             await self._fence(name)
-            await self._store(name, given.offsets, self._connect.configs.find(name))
+            await self._store(name, given.offsets, self._connect.configs.effective(name))
         else:
             await self._commit(name, given.offsets)
         return json_response({"message": ALTERED})
@@ -80,7 +80,7 @@ class OffsetsApi:
         if self._is_source(name):
             await self._fence(name)
             known = await self._source_offsets(name, settled=True)
-            await self._store(name, _deletions(known), self._connect.configs.find(name))
+            await self._store(name, _deletions(known), self._connect.configs.effective(name))
         else:
             async with self._sink_admin(name) as (admin, group), self._connect.sink_offsets.lock(name):
                 (error,) = (await admin.delete_groups([group])).values()
@@ -97,7 +97,7 @@ class OffsetsApi:
         configs = self._connect.configs
         if name not in configs.connectors or not self._is_source(name):
             return
-        if configs.find(name).get(OFFSETS_TOPIC, "").strip() == properties.get(OFFSETS_TOPIC, "").strip():
+        if self._topic_name(name, configs.effective(name)) == self._topic_name(name, properties):
             return
         async with _as_connector(name):
             leaves_topic = await self._has_own_offsets(name)
@@ -116,11 +116,19 @@ class OffsetsApi:
         stale = [entry for entry in outdated if partition_key(entry["partition"]) not in present]
         await self._store(name, [*_deletions(stale), *(StoredOffset(**entry) for entry in known)], properties)
 
+    def _topic_name(self, name: str, properties: Mapping[str, str]) -> str | None:
+        """Return the source's own topic as a config provider names it now, or as written if that is unknown."""
+        try:
+            topic = self._own_topic(name, properties)
+        except ConfigError:
+            return properties[OFFSETS_TOPIC].strip()
+        return None if topic is None else topic.name
+
     async def _has_own_offsets(self, name: str) -> bool:
         """Return True if a source may have offsets in a topic of its own. Raises ``KafkaError`` and ``ConfigError``."""
         has_copies = bool(self._connect.offsets.every(name))
         try:
-            topic = self._own_topic(name, self._connect.configs.find(name))
+            topic = self._own_topic(name, self._connect.configs.effective(name))
             return topic is not None and (has_copies or bool(await topic.read(name, settled=True)))
         except (ConfigError, KafkaError) as error:
             # A source that has never run may have named a topic that it cannot use.
@@ -132,7 +140,7 @@ class OffsetsApi:
         if settled:
             await self._connect.submit_offsets(lambda: Decision(response=True))
         async with _as_connector(name):
-            topic = self._own_topic(name, self._connect.configs.find(name))
+            topic = self._own_topic(name, self._connect.configs.effective(name))
             own = [] if topic is None else await topic.read(name, settled=settled)
         return with_fallback(own, self._connect.offsets.every(name))
 

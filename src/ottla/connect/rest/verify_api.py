@@ -89,7 +89,7 @@ class _Verification:
         self._name = name
         self._config = config
         settings = connect.settings.of_team(connect.configs.teams.get(name))
-        task = task_specification(settings, name, settings.with_converters(config))
+        task = task_specification(settings, name, settings.with_converters(connect.configs.effective(name)))
         self._specification = VerifySpecification(task, request)
 
     async def run(self) -> None:

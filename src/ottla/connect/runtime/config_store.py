@@ -1,7 +1,8 @@
 """The config topic, in the format of Java's workers: the connectors, and what should happen to them.
 
 Tasks have no configurations of their own here. Every worker derives their number from the connector's configuration.
-Java's workers ignore the fields ``ottla.*``: the author, a revocation, the team and a restore (decisions 0070, 0100).
+Java's workers ignore the fields ``ottla.*``: the author, a revocation, the team and a restore (decisions 0070, 0100),
+and the offsets topic that a config provider has named.
 """
 
 from collections.abc import Callable, Mapping
@@ -19,6 +20,7 @@ from ottla.connect.config.connector_config import (
     stored_secret_keys,
     task_count,
 )
+from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.runtime.stored_json import TaskId, json_record, read_value, set_or_delete
 from ottla.connect.tasks.messages import Recapture
 from ottla.masking.names import is_secret
@@ -90,6 +92,8 @@ class Configs:
         self.offset = -1
         """Of the last record."""
         self._targets: dict[str, TargetState] = {}
+        self._provided_topics: dict[str, str] = {}
+        """For a source whose offsets topic is a reference, its value when the configuration was stored."""
         self._changed = changed
         self._restrictions = restrictions or Restrictions()
 
@@ -98,6 +102,14 @@ class Configs:
         if name not in self.connectors:
             raise HttpError(404, f"Connector {name} not found")
         return self.connectors[name]
+
+    def effective(self, name: str) -> dict[str, str]:
+        """Return the configuration with which a connector runs. Raises ``HttpError`` if there is none.
+
+        A new value of a config provider does not change its offsets topic, because the offsets would stay behind.
+        """
+        topic = self._provided_topics.get(name)
+        return self.find(name) if topic is None else self.find(name) | {OFFSETS_TOPIC: topic}
 
     def namespace_of(self, name: str) -> str | None:
         """Return the team of this worker with whose prefix a name starts."""
@@ -144,13 +156,16 @@ class Configs:
             raise HttpError(
                 400, f"Connector name configuration ({given}) doesn't match connector name in the URL ({name})"
             )
-        warnings = self.validate(properties)
+        parsed = self.validate(properties)
         self._check_task_limit(name, properties)
-        records = [self._connector_record(name, properties, author)]
+        topic = parsed.text.get(OFFSETS_TOPIC)
+        provided_topic = None if topic == properties.get(OFFSETS_TOPIC) else topic
+        records = [self._connector_record(name, properties, author, provided_topic)]
         if state is not None:
             # Before the configuration: no worker may start the connector in between.
             records.insert(0, _target_record(name, state))
-        return Decision(records=tuple(records), response=Stored(name not in self.connectors, properties, warnings))
+        stored = Stored(name not in self.connectors, properties, parsed.warnings)
+        return Decision(records=tuple(records), response=stored)
 
     def change(
         self, name: str, changes: Mapping[str, Any], author: Author = NO_AUTHOR
@@ -169,7 +184,8 @@ class Configs:
         """Pause, stop or resume a connector. A revoked one gets ``author`` when it is resumed."""
         config, revocation = self.find(name), self.revoked.get(name)
         if state == "STARTED" and revocation is not None:
-            return _written(self._connector_record(name, config, author), _target_record(name, state))
+            record = self._connector_record(name, config, author, self._provided_topics.get(name))
+            return _written(record, _target_record(name, state))
         return _written(_target_record(name, state, revocation, restored=state != "STARTED" and name in self.restored))
 
     def revoke(self, name: str, author: str, reason: str) -> Decision[TopicRecord, bool]:
@@ -182,9 +198,13 @@ class Configs:
         """Return the records that keep all connectors of a restored cluster from running."""
         return [self._pause_record(name, self.revoked.get(name), restored=True) for name in self.connectors]
 
-    def _connector_record(self, name: str, properties: dict[str, str], author: Author) -> TopicRecord:
+    def _connector_record(
+        self, name: str, properties: dict[str, str], author: Author, provided_topic: str | None
+    ) -> TopicRecord:
         passwords = tuple(key for key in stored_secret_keys(properties) if not is_secret(key))
-        stored = _Properties(properties, author.principal, author.is_member, self.team_of(name), passwords)
+        stored = _Properties(
+            properties, author.principal, author.is_member, self.team_of(name), passwords, provided_topic
+        )
         return json_record(f"connector-{name}", stored)
 
     def _check_task_limit(self, name: str, properties: Mapping[str, str]) -> None:
@@ -230,6 +250,7 @@ class Configs:
             self._set_connector(name, None if stored is None else texts(stored.properties))
             set_or_delete(self.authors, name, stored and stored.author)
             set_or_delete(self.teams, name, stored and stored.team)
+            set_or_delete(self._provided_topics, name, stored and stored.provided_topic)
             self.members.discard(name)
             if stored is not None and stored.is_member:
                 self.members.add(name)
@@ -263,8 +284,8 @@ class Configs:
         set_or_delete(self.connectors, name, config)
         set_or_delete(self.task_counts, name, count)
 
-    def validate(self, properties: Mapping[str, str]) -> list[str]:
-        """Return the warnings about a configuration. Raises ``HttpError`` with its errors."""
+    def validate(self, properties: Mapping[str, str]) -> ConnectorConfig:
+        """Return a configuration in parsed form. Raises ``HttpError`` with its errors."""
         try:
             config = ConnectorConfig(properties, self._restrictions.of_team(self.team_of(properties["name"])))
             errors = config.errors
@@ -275,7 +296,7 @@ class Configs:
             raise HttpError(
                 400, f"Connector configuration is invalid and contains the following {len(errors)} error(s):\n{listed}"
             )
-        return config.warnings
+        return config
 
 
 class _Properties(Struct, omit_defaults=True):
@@ -284,6 +305,7 @@ class _Properties(Struct, omit_defaults=True):
     is_member: bool = field(default=False, name="ottla.author.is.member")
     team: str | None = field(default=None, name="ottla.team")
     passwords: tuple[str, ...] = field(default=(), name=DECLARED_FIELD)
+    provided_topic: str | None = field(default=None, name="ottla.offsets.topic")
 
 
 class _Target(Struct, omit_defaults=True):

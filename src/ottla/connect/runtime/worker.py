@@ -235,4 +235,4 @@ class Worker:
         return [task for name in self._configs.connectors for task in self._configs.tasks(name)]
 
     def _config(self, name: str) -> dict[str, str]:
-        return self._settings.of_team(self._configs.teams.get(name)).with_converters(self._configs.connectors[name])
+        return self._settings.of_team(self._configs.teams.get(name)).with_converters(self._configs.effective(name))

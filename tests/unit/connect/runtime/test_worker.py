@@ -29,6 +29,7 @@ async def test_tasks_start_while_one_of_another_connector_stops(monkeypatch: pyt
     configs.configure_mock(
         task_counts=defaultdict(int), target=lambda _: "STARTED", tasks=lambda name: [TaskId(name, 0)]
     )
+    configs.effective = configs.connectors.get
     host: Any = Mock(sink_offsets=AsyncMock(), **{"settings.of_team.return_value.with_converters": dict})
     worker = Worker(host, configs, catch_up=AsyncMock())
     worker._leads = worker._alone = True
