@@ -18,6 +18,7 @@ from ottla.model import Uuid
 from ottla.net.peer import Peer, PeerLost
 from ottla.testing.node_process import NodeProcess
 from ottla.testing.ports import ReservedPort
+from ottla.testing.real_clock import RealClock
 from ottla.testing.temporary import Fault, TemporaryKafka
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages.metadata_request import MetadataRequest
@@ -186,9 +187,10 @@ class KafkaCluster(TemporaryKafka):
 
     def _wait_for(self, goal: str, holds: Callable[[Sequence[MetadataResponse]], bool]) -> list[MetadataResponse]:
         """Return the metadata of each present broker as soon as ``holds`` is True for them."""
-        deadline = time.monotonic() + SETTLE_SECONDS
+        clock = RealClock()
+        deadline = clock.monotonic() + SETTLE_SECONDS
         lost: PeerLost | None = None
-        while time.monotonic() < deadline:
+        while clock.monotonic() < deadline:
             try:
                 views = [self._portal.run(_metadata(self._client_ports[node_id])) for node_id in self._present()]
             except PeerLost as error:

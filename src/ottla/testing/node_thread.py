@@ -14,6 +14,7 @@ from ottla.broker.node import Node
 from ottla.config.broker import BrokerConfig
 from ottla.runtime.loop import new_event_loop
 from ottla.storage.disk import UnsyncedDisk
+from ottla.testing.real_clock import RealClock
 
 WAIT_SECONDS: Final = 60.0
 
@@ -86,7 +87,7 @@ class NodeThread:
                 self._ready.set_exception(error)
 
     async def _serve(self) -> None:
-        node = Node(self._config, disk=UnsyncedDisk())
+        node = Node(self._config, disk=UnsyncedDisk(), clock=RealClock())
         await node.start()
         self._ready.set_result(node.bootstrap)
         try:

@@ -2,7 +2,6 @@
 
 import secrets
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, cast, get_args
 
@@ -42,8 +41,9 @@ class BrokerSecurity:
         )
         if self._protocol == "SASL_SSL":
             from ottla.runtime.tls import authority  # noqa: PLC0415 - needs an extra
+            from ottla.testing.certificates import write_certificates  # noqa: PLC0415 - as above
 
-            authority.ensure_certificates(directory, (), datetime.now(UTC))
+            write_certificates(directory)
             self._ca_file = str(directory / authority.CA_FILE)
             settings |= authority.store_settings(directory)
         return settings

@@ -31,6 +31,11 @@ TEST_SETTINGS: Final = {
     "group.min.session.timeout.ms": "1",
     # The registry shares a busy process with the test.
     "ottla.schema.registry.max.wait.ms": "5000",
+    # Under a frozen or shifted clock, Python clients write timestamps of any date.
+    "log.message.timestamp.after.max.ms": str(2**63 - 1),
+    # In hours, because a test's own setting in any unit then takes precedence.
+    "log.retention.hours": "-1",
+    "log.retention.check.interval.ms": "86400000",
 }
 
 
