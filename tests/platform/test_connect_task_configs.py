@@ -10,6 +10,7 @@ from harness.clusters import Cluster
 from harness.connect_workers import ConnectWorker, connect_cluster
 from harness.names import unique
 from harness.processes import wait_until
+from ottla.client.sync import Admin
 
 pytestmark = [pytest.mark.timeout(240)]
 
@@ -59,3 +60,25 @@ def test_each_worker_lists_each_table_of_a_jdbc_source_once(cluster: Cluster, tm
         assert list(workers[0].ask("GET", f"{PATH}/tasks-config")[1].values()) == [task["config"] for task in tasks]
         assert {task["config"]["connection.password"] for task in tasks} == {"[hidden]"}
         assert "tables" not in workers[0].ask("GET", f"{PATH}/config")[1]
+
+
+def test_a_mirror_lists_its_partitions(cluster: Cluster, tmp_path: Path) -> None:
+    topic = unique("orders")
+    with Admin(cluster.bootstrap) as admin:
+        admin.create_topic(topic, partitions=2)
+    config = {
+        "connector.class": "MirrorSourceConnector",
+        "source.cluster.alias": "A",
+        "source.cluster.bootstrap.servers": cluster.bootstrap,
+        "target.cluster.bootstrap.servers": cluster.bootstrap,
+        "topics": topic,
+    }
+    with connect_cluster(cluster.bootstrap, tmp_path, unique("connect"), {}) as start:
+        worker = start()
+        status, answer = worker.ask("PUT", f"{PATH}/config", config)
+        assert status == 201, answer
+
+        def assigned() -> object:
+            return worker.ask("GET", f"{PATH}/tasks")[1][0]["config"].get("task.assigned.partitions")
+
+        wait_until(lambda: assigned() == f"{topic}-0,{topic}-1", seconds=90, what="the task's partitions")
