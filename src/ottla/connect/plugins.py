@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from ottla import __version__
 from ottla.services.served_versions import APACHE_KAFKA, DEBEZIUM, served_version
+from ottla.settings.setting import Setting
 
 T = TypeVar("T")
 
@@ -77,6 +78,14 @@ class Plugins(Generic[T]):
         else:
             advice = "available: " + ", ".join(dict.fromkeys(plugin.simple_name.partition("$")[0] for plugin in self))
         raise ValueError(f"unknown {self.kind.replace('_', ' ')} class {name!r}; {advice}")
+
+    def settings_of(self, name: str) -> list[Setting]:
+        """Return the settings of a plugin; none if it is unknown or cannot be loaded."""
+        try:
+            loaded: Any = self.get(name).load()
+        except ValueError:
+            return []
+        return list(loaded.settings)
 
     def _among(self, plugins: list[Plugin[T]], name: str) -> Plugin[T] | None:
         names = (name, name + self.kind.title())
