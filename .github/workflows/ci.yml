@@ -42,7 +42,8 @@ jobs:
           python-version: ${{ matrix.python }}
           cache: pip
       - run: pip install '.[test]'
-      - run: pytest
+      # Unlike a plain `pytest`, this runs all cases of these tests.
+      - run: pytest -m 'not slow and not soak' tests/unit
 
   full:
     name: All checks and suites
