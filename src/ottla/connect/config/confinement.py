@@ -59,12 +59,18 @@ def confinement_errors(
         if value.strip() and (setting is None or setting.support is Support.ACTIVE):
             try:
                 _check_client_setting(team, key, text)
-                _check_plugin(team, key, text)
+                if _is_refused_plugin(team, key, text):
+                    yield ConfigError(key, _for_administrators(team, value.strip()))
             except (PermissionError, ValueError) as error:
                 yield ConfigError(key, error.reason if isinstance(error, ConfigError) else str(error))
     # A connector with invalid settings does not run, and its hooks need not cope with them.
     if not values.errors:
         yield from _connector_errors(team, connector, values)
+
+
+def without_refused_plugins(team: Team, text: Mapping[str, str]) -> dict[str, str]:
+    """Return the settings without those that name a plugin which the team may not use, so that none is imported."""
+    return {key: value for key, value in text.items() if not _is_refused_plugin(team, key, text)}
 
 
 def _login_errors(team: Team, values: Values) -> Iterator[ConfigError]:
@@ -129,8 +135,8 @@ def _broker(key: str, address: str) -> Remote:
     return Remote(key, match["address"] or match["name"] or "", int(match["port"]))
 
 
-def _check_plugin(team: Team, key: str, text: Mapping[str, str]) -> None:
-    """Raise for a converter, a transform or a predicate that is not built in. It could do anything."""
+def _is_refused_plugin(team: Team, key: str, text: Mapping[str, str]) -> bool:
+    """Return True for a converter, a transform or a predicate that is not built in. It could do anything."""
     name = text[key].strip()
     for pattern, plugins in _PLUGIN_SETTINGS.items():
         if not re.fullmatch(pattern, key, re.DOTALL) or name in team.plugins:
@@ -138,7 +144,8 @@ def _check_plugin(team: Team, key: str, text: Mapping[str, str]) -> None:
         plugin = plugins.find(name)
         # An unknown class is reported later, with the alternatives. Not every `.type` is a class.
         if (":" in name and _is_listed(key, text)) or (plugin is not None and plugin not in plugins.builtin):
-            raise ValueError(_for_administrators(team, name))
+            return True
+    return False
 
 
 def _is_listed(key: str, text: Mapping[str, str]) -> bool:

@@ -5,8 +5,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ottla.connect.api import ConfigError
+from ottla.connect.config.confinement import without_refused_plugins
 from ottla.connect.config.connector_config import ConnectorPlugin, definition_of, masked
 from ottla.connect.config.converter_settings import chosen_converter_settings
+from ottla.connect.config.teams import Team
 from ottla.connect.config.transform_chain import chain_settings
 from ottla.settings.definition import Definition
 from ottla.settings.setting import Setting, Support, Type
@@ -21,14 +23,15 @@ def key_infos(definition: Definition) -> list[dict[str, Any]]:
 
 
 def config_infos(
-    connector: ConnectorPlugin, config: Mapping[str, str], errors: Sequence[ConfigError]
+    connector: ConnectorPlugin, config: Mapping[str, str], errors: Sequence[ConfigError], team: Team | None = None
 ) -> dict[str, Any]:
     """Return each setting with its definition, its masked value and its errors.
 
     That includes the settings of the chosen transforms, predicates and converters. A given key without a definition of
     its own, such as an alias or an unknown name, is described as a string. Kafka Connect sends a null definition there.
     """
-    settings = _named_settings([*definition_of(connector), *chain_settings(config), *chosen_converter_settings(config)])
+    usable = config if team is None else without_refused_plugins(team, config)
+    settings = _named_settings([*definition_of(connector), *chain_settings(usable), *chosen_converter_settings(usable)])
     reasons, shown = {error.key: [error.reason] for error in errors}, masked(config)
     for key in sorted({*config, *reasons} - {setting.name for setting in settings}):
         settings.append(

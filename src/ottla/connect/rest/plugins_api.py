@@ -64,7 +64,7 @@ class PluginsApi:
         plugin, config = await _read_config(request)
         settings = await self._settings_for(request, config.get("name", ""))
         errors = problems({"name": ""} | self._with_secrets(config), settings.restrictions)
-        return json_response(config_infos(plugin, config, errors))
+        return json_response(config_infos(plugin, config, errors, settings.restrictions.team))
 
     async def check(self, request: Request) -> Response:
         """Check the other system of a source. Kafka Connect does not have this route."""

@@ -1,9 +1,14 @@
 """Validation defines the settings of the transforms, predicates and converters that a configuration chooses.
 Covers: connect/rest/config_infos."""
 
+import sys
+from pathlib import Path
 from typing import Any
 
+import pytest
+
 from ottla.connect.config.connector_config import plugin_of, problems
+from ottla.connect.config.teams import Team
 from ottla.connect.rest.config_infos import config_infos
 
 SINK = {"name": "lines", "connector.class": "FileStreamSink", "topics": "orders", "file": "orders.txt"}
@@ -54,3 +59,19 @@ def test_a_chosen_converter_has_its_settings_and_keeps_its_secrets() -> None:
     assert "schema.registry.url" in found
     assert "s3cret" not in str(found)
     assert not validated(given, "header.converter.")
+
+
+@pytest.mark.parametrize("is_granted", [False, True])
+def test_a_teams_validation_imports_only_the_functions_that_it_may_use(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_granted: bool
+) -> None:
+    (tmp_path / "team_steps.py").write_text(
+        "from ottla.connect.api import transform\n@transform\ndef keep(record):\n    return record\n"
+    )
+    monkeypatch.syspath_prepend(tmp_path)
+    config = SINK | {"transforms": "a", "transforms.a.type": "team_steps:keep"}
+    team = Team(name="shop", plugins=("team_steps:keep",) if is_granted else ())
+    result = config_infos(plugin_of(config), config, [], team)
+    assert (sys.modules.pop("team_steps", None) is not None) == is_granted
+    values = {entry["value"]["name"]: entry["value"]["value"] for entry in result["configs"]}
+    assert values["transforms.a.type"] == "team_steps:keep"
