@@ -36,9 +36,10 @@ class Request(Struct, frozen=True, kw_only=True):
     def path(self) -> str:
         if self.kind == "statement":
             return "/ksql"
+        # Without empty lines, a proxy would end an idle query.
         if self.kind == "print":
-            return "/query"
-        path = "/query-stream?keepalive=true"  # Without empty lines, a proxy would end an idle query.
+            return "/query?keepalive=true"
+        path = "/query-stream?keepalive=true"
         return f"{path}&warnings=true" if self.wants_warnings else path
 
     @property

@@ -46,7 +46,7 @@ class Handler(BaseHTTPRequestHandler):
             self._answer(400, {"error_code": 40001, "message": "did you mean X?"})
         elif "wrong" in text:
             self._answer(400, {"@type": "statement_error", "error_code": 40001, "message": "this is wrong"})
-        elif self.path == "/query":
+        elif self.path.partition("?")[0] == "/query":
             self.send_response(200)
             self.end_headers()
             self.wfile.write(b'Value format: JSON\n\nvalue: \x1b[31m\n{"error_code":50000,"message":"topic deleted"}\n')

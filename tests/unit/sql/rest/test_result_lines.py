@@ -15,6 +15,7 @@ from ottla.sql.plan.relation import Column
 from ottla.sql.rest import queries
 from ottla.sql.rest.api import sql_application
 from ottla.sql.rest.result_encoding import DELIMITED, JSON, PROTOBUF, STREAMED
+from ottla.sql.scripts.requests import Request
 from ottla.sql.types import INTEGER
 
 PUSH = "SELECT n FROM s EMIT CHANGES"
@@ -74,7 +75,12 @@ async def test_an_empty_line_never_separates_a_comma_from_its_row(accept: str, u
 
 
 @pytest.mark.parametrize(
-    ("url", "accept", "expected"), [("/query-stream", DELIMITED, b"a\nb\n"), ("/query", "*/*", b"\na\nb\n\n")]
+    ("url", "accept", "expected"),
+    [
+        ("/query-stream", DELIMITED, b"a\nb\n"),
+        ("/query", "*/*", b"\na\nb\n\n"),
+        (Request(kind="print", text="").path, DELIMITED, b"\na\nb\n\n"),  # As the console asks.
+    ],
 )
 async def test_an_idle_print_follows_the_same_rule(
     monkeypatch: pytest.MonkeyPatch, url: str, accept: str, expected: bytes
