@@ -149,7 +149,7 @@ class Connect:
         clients = self.settings.connector_clients
         # Releases without these settings fenced with the worker's admin client, and ACLs may be made for that.
         if any(key.startswith((OFFSETS_TOPIC, LOGIN_PREFIX)) for key in self.configs.connectors.get(connector, ())):
-            _, clients = self.configured(connector, self.configs.find(connector))
+            _, clients = self.configured(connector, self.configs.effective(connector))
         async with Admin.from_config(clients.admin) as admin:
             results = await admin.fence_producers(
                 [transactional_id(self.settings.group_id, connector, n) for n in tasks]
