@@ -155,6 +155,23 @@ def test_a_registered_data_frame_keeps_its_index_and_its_rare_values(connection)
     assert connection.sql("SELECT a, b FROM frame WHERE id = 5001").fetchall() == [rows[5001]]
 
 
+@pytest.mark.parametrize("library", ["pyarrow", "pandas", "polars"])
+def test_a_registered_frame_compares_floats_as_a_table_does(connection, library):
+    module = pytest.importorskip(library)
+    frame = connection.sql("""
+        SELECT n, f, {'f': f::FLOAT} AS s, [n, 0.5]::DOUBLE[2] AS pair
+        FROM (VALUES (1, 'NaN'::DOUBLE), (2, '-0.0'), (3, 2)) v(n, f)
+    """).arrow()
+    if library == "pandas":
+        frame = frame.to_pandas(types_mapper=module.ArrowDtype)
+    elif library == "polars":
+        frame = module.DataFrame(frame)
+    connection.register("frame", frame)
+    for condition, rows in {"f > 1": [(1,), (3,)], "s.f > 1": [(1,), (3,)], "f IN (0, 7)": [(2,)]}.items():
+        assert connection.sql(f"SELECT n FROM frame WHERE {condition} ORDER BY n").fetchall() == rows
+    assert connection.sql("SELECT pair FROM frame WHERE n = 3").fetchall() == [((3.0, 0.5),)]
+
+
 def test_rows_share_a_position(connection, topic):
     result = connection.sql(f"SELECT n FROM {topic}")
     assert "n BIGINT" in repr(result)

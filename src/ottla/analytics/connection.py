@@ -15,7 +15,7 @@ from ottla.analytics.database import Column, Parameters, Parsed, arrow_type, may
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.files.csv import CsvSettings
 from ottla.analytics.files.views import CsvViews
-from ottla.analytics.frames import with_index_columns
+from ottla.analytics.frames import register_frame
 from ottla.analytics.parameters import python_value
 from ottla.analytics.result import Result
 from ottla.analytics.scans.execution import Execution, Progress
@@ -151,7 +151,7 @@ class Connection:
 
     def register(self, name: str, frame: object) -> None:
         """Make a DataFrame or an Arrow table available as a table. It hides a topic of the same name."""
-        self._session.run(self._statement(""), lambda: self.database.register(name, with_index_columns(frame)))
+        self._session.run(self._statement(""), lambda: register_frame(self.database, name, frame))
 
     def write(self, topic: str, data: object, **options: Unpack[WriteOptions]) -> int:
         """Write a DataFrame, an Arrow table or stream, or a ``Result`` to a topic. Return the number of records.

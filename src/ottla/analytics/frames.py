@@ -1,19 +1,44 @@
-"""Converts results to DataFrames without changing a value."""
+"""Passes DataFrames to DuckDB, and converts results to DataFrames, without changing a value."""
 
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+import duckdb
 import pyarrow as pa
 
-from ottla.analytics.database import Column
+from ottla.analytics.database import RELEASE, Column, identifier
 from ottla.analytics.exactness import check_frame, check_microseconds
 
 if TYPE_CHECKING:
     import pandas
     import polars
+
+
+def register_frame(database: duckdb.DuckDBPyConnection, name: str, frame: object) -> None:
+    """Make a DataFrame or Arrow data a temporary view."""
+    frame = with_index_columns(frame)
+    database.register(name, frame if RELEASE >= (2, 0) else _with_float_expressions(database, frame))
+
+
+def _with_float_expressions(database: duckdb.DuckDBPyConnection, frame: Any) -> object:
+    """Wrap floats in expressions. DuckDB 1.5 leaves conditions on columns to Arrow, which differs for NaN and -0.0."""
+    if isinstance(frame, duckdb.DuckDBPyRelation):
+        return frame
+    pandas = sys.modules.get("pandas")
+    is_pandas = pandas is not None and isinstance(frame, pandas.DataFrame)
+    try:
+        relation = database.from_df(frame) if is_pandas else database.from_arrow(frame)
+    except duckdb.InvalidInputException:
+        return frame  # Arrow does not filter it. For example, it is a LazyFrame.
+    # `coalesce` would not take arrays of a fixed size.
+    columns = [
+        f"[{column}][1] AS {column}" if "FLOAT" in kind or "DOUBLE" in kind else column
+        for column, kind in zip(map(identifier, relation.columns), map(str, relation.types), strict=True)
+    ]
+    return relation.project(", ".join(columns))
 
 
 def with_index_columns(frame: object) -> object:
