@@ -172,6 +172,15 @@ def test_a_registered_frame_compares_floats_as_a_table_does(connection, library)
     assert connection.sql("SELECT pair FROM frame WHERE n = 3").fetchall() == [((3.0, 0.5),)]
 
 
+def test_a_table_is_created_from_a_pivot(engine, connection, topic):
+    pivot = f"PIVOT (SELECT n % 2 AS odd, n FROM {topic} WHERE _offset < 4) ON odd USING sum(n)"
+    with pytest.raises(duckdb.BinderException):
+        connection.sql(f"CREATE TABLE sums AS SELECT missing FROM ({pivot})")
+    assert connection.sql(f"CREATE TABLE sums AS {pivot}").columns == []
+    connection.sql(f"INSERT INTO sums {pivot}; ALTER TABLE sums ADD COLUMN chance DOUBLE DEFAULT random()")
+    assert connection.sql('SELECT "0", "1", chance < 1 FROM sums').fetchall() == [(2, 4, True)] * 2
+
+
 def test_rows_share_a_position(connection, topic):
     result = connection.sql(f"SELECT n FROM {topic}")
     assert "n BIGINT" in repr(result)

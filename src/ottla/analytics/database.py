@@ -74,14 +74,15 @@ def parse(database: duckdb.DuckDBPyConnection, text: str) -> list[Parsed]:
     statements = database.extract_statements(text)
     if all(statement.query for statement in statements):
         return [Parsed(text=statement.query, type=statement.type) for statement in statements]
-    # DuckDB 1.5 expands a PIVOT into several statements without text.
+    # DuckDB 1.5 expands a PIVOT or an ADD COLUMN into several statements without text, some within BEGIN and COMMIT.
     data = text.encode()
     ends = [position + 1 for position, _ in duckdb.tokenize(text) if data.startswith(b";", position)]
     parsed = []
     for start, end in pairwise([0, *ends, len(data)]):
         part = data[start:end].decode()
         if expanded := database.extract_statements(part):
-            parsed.append(Parsed(text=part, type=expanded[0].type))
+            kinds = (each.type for each in expanded if each.type != duckdb.StatementType.TRANSACTION)
+            parsed.append(Parsed(text=part, type=next(kinds, duckdb.StatementType.TRANSACTION)))
     return parsed
 
 
