@@ -181,6 +181,11 @@ def test_a_table_is_created_from_a_pivot(engine, connection, topic):
     assert connection.sql('SELECT "0", "1", chance < 1 FROM sums').fetchall() == [(2, 4, True)] * 2
 
 
+def test_a_statement_with_effects_returns_columns_of_the_same_name(engine, connection):
+    result = connection.sql("CREATE TABLE t (a INT, b INT); INSERT INTO t VALUES (1, 2) RETURNING a, b AS a")
+    assert result.fetchall() == [(1, 2)]
+
+
 def test_rows_share_a_position(connection, topic):
     result = connection.sql(f"SELECT n FROM {topic}")
     assert "n BIGINT" in repr(result)

@@ -23,6 +23,7 @@ from ottla.analytics.engines.datasets import SourceDataset
 from ottla.analytics.engines.interface import BATCH_ROWS, DEFERRED, Form, Handle, Output, Signature, Source
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.exactness import check_arrow
+from ottla.analytics.frames import unique_names
 from ottla.client import KafkaError
 from ottla.formats.registry.rest import RegistryClientError
 
@@ -179,7 +180,9 @@ class _Output:
         if not self.columns:
             return None  # A statement without rows is not streamed.
         with self.arrow_reader() as reader:
-            return self._engine.register("", pa.Table.from_batches(self._checked(reader), reader.schema))
+            rows = pa.Table.from_batches(self._checked(reader), reader.schema)
+        # DuckDB 1.5 cannot read a table with a repeated name.
+        return self._engine.register("", rows.rename_columns(unique_names(rows.column_names)))
 
     def close(self) -> None:
         # Only the next statement ends a result.
