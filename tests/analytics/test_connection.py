@@ -155,6 +155,37 @@ def test_a_registered_data_frame_keeps_its_index_and_its_rare_values(connection)
     assert connection.sql("SELECT a, b FROM frame WHERE id = 5001").fetchall() == [rows[5001]]
 
 
+@pytest.mark.parametrize("library", ["pyarrow", "pandas", "polars"])
+def test_a_registered_frame_compares_floats_as_a_table_does(connection, library):
+    module = pytest.importorskip(library)
+    frame = connection.sql("""
+        SELECT n, f, {'f': f::FLOAT} AS s, [n, 0.5]::DOUBLE[2] AS pair
+        FROM (VALUES (1, 'NaN'::DOUBLE), (2, '-0.0'), (3, 2)) v(n, f)
+    """).arrow()
+    if library == "pandas":
+        frame = frame.to_pandas(types_mapper=module.ArrowDtype)
+    elif library == "polars":
+        frame = module.DataFrame(frame)
+    connection.register("frame", frame)
+    for condition, rows in {"f > 1": [(1,), (3,)], "s.f > 1": [(1,), (3,)], "f IN (0, 7)": [(2,)]}.items():
+        assert connection.sql(f"SELECT n FROM frame WHERE {condition} ORDER BY n").fetchall() == rows
+    assert connection.sql("SELECT pair FROM frame WHERE n = 3").fetchall() == [((3.0, 0.5),)]
+
+
+def test_a_table_is_created_from_a_pivot(engine, connection, topic):
+    pivot = f"PIVOT (SELECT n % 2 AS odd, n FROM {topic} WHERE _offset < 4) ON odd USING sum(n)"
+    with pytest.raises(duckdb.BinderException):
+        connection.sql(f"CREATE TABLE sums AS SELECT missing FROM ({pivot})")
+    assert connection.sql(f"CREATE TABLE sums AS {pivot}").columns == []
+    connection.sql(f"INSERT INTO sums {pivot}; ALTER TABLE sums ADD COLUMN chance DOUBLE DEFAULT random()")
+    assert connection.sql('SELECT "0", "1", chance < 1 FROM sums').fetchall() == [(2, 4, True)] * 2
+
+
+def test_a_statement_with_effects_returns_columns_of_the_same_name(engine, connection):
+    result = connection.sql("CREATE TABLE t (a INT, b INT); INSERT INTO t VALUES (1, 2) RETURNING a, b AS a")
+    assert result.fetchall() == [(1, 2)]
+
+
 def test_rows_share_a_position(connection, topic):
     result = connection.sql(f"SELECT n FROM {topic}")
     assert "n BIGINT" in repr(result)
