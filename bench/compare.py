@@ -30,7 +30,7 @@ import measure  # noqa: E402  # the path above comes first
 import oracle  # noqa: E402
 import secured  # noqa: E402
 from bench_results import Samples, add_save_option, java_version  # noqa: E402
-from runs import add_warm_up_options  # noqa: E402
+from runs import add_earlier_option, add_warm_up_options  # noqa: E402
 
 if TYPE_CHECKING:
     import several
@@ -39,6 +39,12 @@ if TYPE_CHECKING:
 UNITS = {
     "records_per_second": "records/s",
     "cpu_seconds_per_gb": "broker CPU s/GB",
+    "megabytes_per_second": "MB/s of values",
+    "cpu_us_per_request": "broker CPU µs/Produce",
+    "records_per_request": "records/Produce",
+    "fetches_per_second": "fetches/s",
+    "lag_max": "records of lag at most",
+    "client_cores": "cores in the client",
     "measured_seconds": "s measured",
     "jit_share": "cores in JIT",
     "commits_per_second": "commits/s",
@@ -86,8 +92,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             for name in names:
                 run, able = lines[name]
                 for number in range(options.rounds):
-                    for kind in _in_turns(name, able, kinds, number):
-                        succeeded &= _measure(name, partial(run, measured), kind, samples)
+                    for kind in in_turns(name, able, kinds, number):
+                        succeeded &= add_round(name, partial(run, measured), kind, samples)
                 samples.save(options.save, versions)
                 bench.end_line()
         finally:
@@ -114,7 +120,7 @@ def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--line", action="append", help="only lines whose name has this text (may be given again)")
     parser.add_argument("--kind", action="append", choices=ALL_KINDS, help="only these nodes")
-    parser.add_argument("--earlier", type=Path, help="the `ottla` command of an earlier version, to be measured beside")
+    add_earlier_option(parser)
     parser.add_argument("--brokers", type=int, choices=(1, 3), default=1, help="measure clusters of three brokers")
     parser.add_argument("--secure", action="store_true", help="produce and consume over SASL_SSL with 1,000 ACLs")
     parser.add_argument("--rounds", type=int, default=3)
@@ -135,7 +141,7 @@ def _options(arguments: Sequence[str] | None) -> argparse.Namespace:
     return options
 
 
-def _in_turns(name: str, able: Sequence[str], kinds: Sequence[str], number: int) -> Sequence[str]:
+def in_turns(name: str, able: Sequence[str], kinds: Sequence[str], number: int) -> Sequence[str]:
     """Return the nodes of a line in the order of this round.
 
     Another one is first each time, so that work left by one node, above all deletions, does not always slow down the
@@ -147,7 +153,7 @@ def _in_turns(name: str, able: Sequence[str], kinds: Sequence[str], number: int)
     return (*chosen[first:], *chosen[:first])
 
 
-def _measure(name: str, run: Callable[[str], measure.Values], kind: str, samples: Samples) -> bool:
+def add_round(name: str, run: Callable[[str], measure.Values], kind: str, samples: Samples) -> bool:
     """Add one run to the samples. Return True if it has succeeded."""
     began = time.monotonic()
     try:
@@ -162,7 +168,7 @@ def _measure(name: str, run: Callable[[str], measure.Values], kind: str, samples
 
 
 def render(samples: Mapping[str, Mapping[str, Mapping[str, Sequence[float]]]]) -> str:
-    """Return a Markdown table of medians, with the ratio to Apache Kafka, the earlier version or ottla-never."""
+    """Return a Markdown table of medians, with ratios to Apache Kafka and the earlier version, or to ottla-never."""
     measured = {kind for values in samples.values() for by_kind in values.values() for kind in by_kind}
     kinds = [kind for kind in ALL_KINDS if kind in measured]
     rows = ["| line | unit | " + " | ".join(kinds) + " |", "|---|---|" + "---|" * len(kinds)]
@@ -178,9 +184,11 @@ def _cell(kind: str, medians: Mapping[str, float]) -> str:
     if kind not in medians:
         return ""
     median = medians[kind]
-    references = ("apache", measure.EARLIER.get(kind, ""), "ottla-never" if kind == "ottla-default" else "")
-    reference = next((medians[name] for name in references if name in medians), 0.0)
-    ratio = f" ({median / reference:.2f}x)" if reference and kind != "apache" else ""
+    references = [name for name in ("apache", measure.EARLIER.get(kind)) if name in medians and name != kind]
+    if not references and kind == "ottla-default":
+        references = ["ottla-never"]
+    ratios = ", ".join(f"{median / medians[name]:.2f}x {name}" for name in references if medians.get(name))
+    ratio = f" ({ratios})" if ratios else ""
     return f"{median:,.0f}{ratio}" if median >= 1000 else f"{median:.3g}{ratio}"
 
 

@@ -1,4 +1,4 @@
-"""The load of the benchmark: librdkafka from C and from Python, and Apache Kafka's own Java performance tools."""
+"""The loads of the benchmarks: librdkafka from C and Python, small requests, and Apache Kafka's performance tools."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import signal
 import subprocess
 import tempfile
 import time
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -16,10 +17,11 @@ from pathlib import Path
 
 import oracle
 from harness.clusters import LOG_FLAG, class_path
-from harness.processes import end, first_line, spawn
+from harness.processes import end, first_line, spawn, wait_until
 from runs import JIT_FLAG
 
 SOURCE = Path(__file__).with_name("rdkafka_load.c")
+SMALL_REQUESTS_SOURCE = Path(__file__).with_name("small_requests_load.c")
 # The heap of clients in Apache Kafka's own start script.
 JAVA_FLAGS = ("-Xmx512M", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", LOG_FLAG, JIT_FLAG)
 TOOLS = "org.apache.kafka.tools."
@@ -50,17 +52,31 @@ def repeated(once: Callable[[], Throughput], seconds: float) -> Throughput:
     return total
 
 
-def spreading_producer(bootstrap: str, topic: str, *, partitions: int, size: int) -> Load:
-    """Return a load from confluent-kafka in which each record goes to another partition than the one before."""
-    from confluent_kafka import Producer
+class SpreadingProducer:
+    """A producer of confluent-kafka that sends each record to another partition than the one before."""
 
-    errors = []
-    queue = {"linger.ms": 5, "queue.buffering.max.messages": 20_000}
-    reports = {"delivery.report.only.error": True, "on_delivery": lambda error, _: errors.append(error)}
-    producer = Producer({"bootstrap.servers": bootstrap, "acks": "all", **queue, **reports})
-    value = b"x" * size
+    def __init__(self, bootstrap: str, topic: str, *, partitions: int, size: int, **options: str) -> None:
+        """Options are those of librdkafka."""
+        from confluent_kafka import Producer
 
-    def load(seconds: float) -> Throughput:
+        self._topic = topic
+        self._partitions = partitions
+        self._value = b"x" * size
+        # The callbacks do not refer to this object, so that the connections are closed as soon as it is dropped.
+        errors: list[object] = []
+        self._errors = errors
+        self._statistics: deque[str] = deque(maxlen=1)
+        queue = {"linger.ms": 5, "queue.buffering.max.messages": 20_000}
+        reports = {
+            "delivery.report.only.error": True,
+            "on_delivery": lambda error, _: errors.append(error),
+            "stats_cb": self._statistics.append,
+        }
+        self._producer = Producer({"bootstrap.servers": bootstrap, "acks": "all", **queue, **reports, **options})
+
+    def load(self, seconds: float) -> Throughput:
+        """Produce for so long, and wait until all records are acknowledged."""
+        producer, topic, value, partitions = self._producer, self._topic, self._value, self._partitions
         began = time.monotonic()
         records = 0
         while time.monotonic() - began < seconds:
@@ -71,11 +87,59 @@ def spreading_producer(bootstrap: str, topic: str, *, partitions: int, size: int
                 producer.poll(0)
             except BufferError:
                 producer.poll(0.001)
-        if producer.flush(120) or errors:
-            raise RuntimeError(f"some records were not acknowledged: {errors[:1]}")
+        if producer.flush(120) or self._errors:
+            raise RuntimeError(f"some records were not acknowledged: {self._errors[:1]}")
         return Throughput(records=records, seconds=time.monotonic() - began)
 
-    return load
+    def requests(self) -> int:
+        """Return the number of Produce requests so far. Needs the option `statistics.interval.ms`."""
+        now_us = time.monotonic() * 1e6
+
+        def has_newer_statistics() -> bool:
+            self._producer.poll(0.1)
+            return bool(self._statistics) and json.loads(self._statistics[0])["ts"] > now_us
+
+        wait_until(has_newer_statistics, seconds=60, what="the statistics of librdkafka", pause=0)
+        return sum(broker["req"]["Produce"] for broker in json.loads(self._statistics[0])["brokers"].values())
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SmallRequestsRun:
+    """The result of one run of `small_requests_load`."""
+
+    records: int
+    seconds: float
+    p50_ms: float
+    p99_ms: float
+    acknowledged: list[int]
+    """The number of records, by partition."""
+    consumed: int
+    fetches: int
+    lag_max: int
+    """The most acknowledged records that a consumer had not read when its response arrived."""
+    client_cpu: float
+
+
+class SmallRequestsClient:
+    """`small_requests_load`, compiled once into a scratch directory."""
+
+    VALUE_BYTES = 100
+
+    def __init__(self, scratch: Path) -> None:
+        self._program = scratch / SMALL_REQUESTS_SOURCE.stem
+        subprocess.run(["gcc", "-O2", "-o", self._program, SMALL_REQUESTS_SOURCE], check=True)
+
+    def run(
+        self, port: int, topic: str, seconds: float, *, partitions: int, producers: int, consumers: int, variant: str
+    ) -> SmallRequestsRun:
+        """Run the load against the broker at 127.0.0.1:`port`. `variant` is "plain" or "idempotent"."""
+        command = [
+            str(part) for part in (self._program, port, topic, partitions, producers, consumers, seconds, variant)
+        ]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise RuntimeError(f"{' '.join(command)}: {done.stderr[-500:]}")
+        return SmallRequestsRun(**json.loads(done.stdout))
 
 
 class NativeClient:

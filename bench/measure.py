@@ -21,8 +21,8 @@ import groups
 from harness.clusters import BENCH_SERVER_FLAGS, ApacheNode, OttlaNode, ottla_command
 from harness.processes import wait_until
 from harness.raw import build_batch, retry
-from loads import JavaClient, Load, NativeClient, Throughput, repeated, spreading_producer
-from runs import JIT_FLAG, PROMPT_DELETION, jit_cpu_seconds, wait_for_jit
+from loads import JavaClient, Load, NativeClient, SpreadingProducer, Throughput, repeated
+from runs import JIT_FLAG, PROMPT_DELETION, in_checkout, jit_cpu_seconds, wait_for_jit
 
 PARTITIONS = 6
 # Apache Kafka and two flush policies of Ottla. "never" gives the same durability as Kafka with one replica.
@@ -51,7 +51,7 @@ _topics = itertools.count(1)
 
 @dataclass(slots=True)
 class Bench:
-    """The nodes under test and the clients. `earlier` is another `ottla`."""
+    """The nodes under test and the clients. `earlier` is another checkout of Ottla."""
 
     scratch: Path
     scale: float
@@ -81,7 +81,10 @@ class Bench:
 
     def launcher(self, kind: str) -> list[str]:
         """Return the `ottla` command of a kind."""
-        return [str(self.earlier)] if kind in EARLIER.values() else ottla_command()
+        if kind not in EARLIER.values():
+            return ottla_command()
+        assert self.earlier is not None
+        return in_checkout(self.earlier, ottla_command())
 
     def node(self, kind: str) -> ApacheNode | OttlaNode:
         """Return the long-running node of a kind; start it at the first call."""
@@ -217,8 +220,8 @@ def produce_spread(bench: Bench, kind: str, *, partitions: int) -> Values:
     """Measure records of 200 B that are spread over many partitions: acks=all, 5 ms of linger time."""
     is_kept = partitions >= KEPT_PARTITIONS_MIN
     with nullcontext(bench.kept_topic(kind, partitions)) if is_kept else bench.topic(kind, partitions) as topic:
-        load = spreading_producer(bench.node(kind).bootstrap, topic, partitions=partitions, size=200)
-        return bench.measure(kind, load, size=200)
+        producer = SpreadingProducer(bench.node(kind).bootstrap, topic, partitions=partitions, size=200)
+        return bench.measure(kind, producer.load, size=200)
 
 
 def produce_one_by_one(bench: Bench, kind: str) -> Values:

@@ -83,10 +83,13 @@ def java_version() -> str:
 
 
 def _command() -> str:
-    """Return the command of this process, without the path of `--save`."""
+    """Return the command of this process, without the local paths of `--save` and `--earlier`."""
     parser = argparse.ArgumentParser(allow_abbrev=False)
     add_save_option(parser)
-    _, arguments = parser.parse_known_args()
+    parser.add_argument("--earlier")
+    paths, arguments = parser.parse_known_args()
+    if paths.earlier:
+        arguments += ["--earlier", "DIR"]
     return shlex.join(["python", f"bench/{Path(sys.argv[0]).name}", *arguments])
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -45,6 +46,19 @@ def test_the_analytics_bench_measures_both_contenders(workloads: str, tmp_path: 
     samples = bench_results.load(tmp_path)["analytics"].samples
     for workload in workloads.split():
         assert len(samples[workload]["per_cpu_second"]) == 2
+
+
+@pytest.mark.skipif(sys.platform != "linux" or not shutil.which("gcc"), reason="the load generator needs Linux and gcc")
+def test_the_small_requests_bench_measures_each_protocol_version(tmp_path: Path) -> None:
+    pytest.importorskip("confluent_kafka", reason="confluent-kafka is not installed (extra `interop`)")
+    lines = ["plain-consumers", "idempotent-consumers", "spread"]
+    options = ["--rounds", "1", "--seconds", "0.1", "--partitions", "3", "--save", tmp_path / "requests.json"]
+    command = [sys.executable, BENCHES / "small_requests.py", "--kinds", "ottla-default", "--lines", *lines, *options]
+    subprocess.run(command, check=True)
+    samples = bench_results.load(tmp_path)["requests"].samples
+    assert list(samples) == lines
+    assert samples["idempotent-consumers"]["fetches_per_second"]["ottla-default"][0] > 0
+    assert samples["spread"]["records_per_request"]["ottla-default"][0] >= 1
 
 
 @pytest.mark.soak
