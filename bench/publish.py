@@ -41,6 +41,9 @@ PARTS = {
         BROKER_SMOKE,
     ),
     "start": Part("compare.py --line start", BROKER_SMOKE),
+    "requests": Part(
+        "small_requests.py", "--seconds 0.2 --warm-up 0 --warm-up-max 0 --partitions 12", takes_earlier=True
+    ),
     "partitions": Part("compare.py --line partitions --warm-up-max 15", BROKER_SMOKE),
     "shares": Part("shares.py --warm-up-max 90", "--seconds 0.3 --warm-up 0 --warm-up-max 0 --records 3000000"),
     "events": Part("events.py", "--seconds 0.3 --scale 0.01", takes_earlier=True),
@@ -70,7 +73,7 @@ def main() -> int:
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"default: {' '.join(PARTS)}")
     parser.add_argument("--rounds", type=int, default=ROUNDS_MIN)
     parser.add_argument("--smoke", type=Path, metavar="DIR", help="try the parts at a tiny scale, and write to DIR")
-    parser.add_argument("--earlier", metavar="DIR", help="the baseline of `events` or `streams`: see bench/README.md")
+    parser.add_argument("--earlier", metavar="DIR", help="the baseline of one part: see bench/README.md")
     options = parser.parse_args()
     if unknown := options.parts - PARTS.keys():
         parser.error(f"unknown parts: {' '.join(sorted(unknown))}")
@@ -78,7 +81,7 @@ def main() -> int:
         parser.error(f"published results need at least {ROUNDS_MIN} rounds")
     names = options.parts or list(PARTS)
     if options.earlier and sum(PARTS[name].takes_earlier for name in names) != 1:
-        parser.error("--earlier needs either `events` or `streams`, whose baselines differ")
+        parser.error("--earlier needs exactly one of `requests`, `events` and `streams`, whose baselines differ")
     failed = [name for name in names if not run_part(name, options.rounds, options.smoke, options.earlier)]
     if failed:
         print(f"failed: {' '.join(failed)}", file=sys.stderr)

@@ -35,8 +35,11 @@ def page(parts: Mapping[str, Results]) -> str:
             anchor = section.title.lower().replace(" ", "-")  # Other pages link to the section.
             unmeasured += f'| <a id="{anchor}"></a>`publish.py {name}` | {section.subject} |\n'
     template = Template(TEMPLATE.read_text(encoding="utf-8"))
-    text = template.substitute(setup=_setup(parts), sections="\n\n".join(blocks), unmeasured=unmeasured)
-    if (words := len(text.split())) > WORDS_MAX:
+    capacity = sections.capacity(parts)
+    text = template.substitute(
+        setup=_setup(parts), sections="\n\n".join(blocks), capacity=capacity and f" {capacity}", unmeasured=unmeasured
+    )
+    if (words := sum(word != "|" for word in text.split())) > WORDS_MAX:
         raise Unpublishable(f"the page has {words} words, and may have {WORDS_MAX}")
     return text
 
@@ -55,6 +58,8 @@ def summary(parts: Mapping[str, Results]) -> str:
         blocks.append(table(sections.DEFAULTS_HEADER, rows))
     if rows := list(_ranges(parts)):
         blocks.append(table(["records per second", "weakest case", "strongest case"], rows))
+    if capacity := sections.capacity(parts):
+        blocks.append(capacity)
     blocks.append("[Performance](docs/performance.md) has all figures, with their commands and method.")
     return "\n\n".join(blocks)
 
@@ -67,6 +72,9 @@ def _defaults(parts: Mapping[str, Results]) -> Iterator[list[str]]:
         single = Workload(parts["broker"], sections.ONE_BY_ONE)
         for rank in ("p50", "p99"):
             yield sections.defaults_row(f"produce a single record: {rank} ms", single, f"{rank}_ms")
+    if "requests" in parts:
+        load = Workload(parts["requests"], "idempotent")
+        yield sections.defaults_row("64 idempotent producers of single records: records/s", load, sections.RATE)
 
 
 def _ranges(parts: Mapping[str, Results]) -> Iterator[list[str]]:
@@ -76,6 +84,7 @@ def _ranges(parts: Mapping[str, Results]) -> Iterator[list[str]]:
         return sections.workloads(parts[part], labels) if part in parts else []
 
     producers = measured("broker", sections.PRODUCERS) + measured("partitions", sections.PARTITIONS)
+    single_records = measured("requests", sections.SINGLE_RECORDS)
     applications = measured("streams", sections.APPLICATIONS)
     queries = measured("sql", sections.QUERIES)
     sink = measured("connect", {"upsert": "upserts"})
@@ -83,6 +92,10 @@ def _ranges(parts: Mapping[str, Results]) -> Iterator[list[str]]:
         *(
             (f"produce in batches, against Kafka: {name}", producers, sections.RATE, pair)
             for name, pair in sections.PAIRINGS.items()
+        ),
+        *(
+            (f"produce single records, against Kafka: {name}", single_records, sections.RATE, pair)
+            for name, pair in sections.UNFLUSHED_KAFKA.items()
         ),
         ("streams, against Kafka Streams", applications, "per_second", ("ottla", "kafka-streams")),
         ("the same per CPU second", applications, "per_cpu_second", ("ottla", "kafka-streams")),

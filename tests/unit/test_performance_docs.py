@@ -6,9 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 import generate_performance_docs as generator
-from bench_results import Machine, Results
+from bench_results import PUBLISHED, Machine, Results, load
 from performance_docs.figures import Unpublishable
-from performance_docs.sections import PARTITIONS
+from performance_docs.sections import PARTITIONS, SINGLE_RECORDS, SPREAD
 
 MACHINE = Machine(cpu="a processor", cores=2, memory_gb=8, system="Linux")
 
@@ -35,6 +35,27 @@ def test_a_row_has_the_medians_and_the_ratio_of_each_pairing() -> None:
 def test_the_readme_has_the_weakest_and_the_strongest_case() -> None:
     summary = generator.summary({"partitions": RESULTS})
     assert "defaults | **0.50x** (200 B to 100 partitions) | 2.00x (200 B to 1,000 partitions) |" in summary
+
+
+def test_small_requests_fit_beside_the_published_results_and_give_the_capacity_of_a_broker() -> None:
+    kinds = {"ottla-default": 30, "ottla-never": 50, "apache": 40, "earlier-default": 10, "earlier-never": 10}
+    metrics = ("megabytes_per_second", "cpu_us_per_request", "p50_ms", "p99_ms", "records_per_request")
+    samples = {
+        line: {
+            metric: {kind: [value * factor] * 3 for kind, value in kinds.items()}
+            for metric, factor in {"records_per_second": 1000 - 100 * number, **dict.fromkeys(metrics, 1.0)}.items()
+        }
+        | {"measured_seconds": {"apache": [3.0] * 3}}
+        for number, line in enumerate(SINGLE_RECORDS | SPREAD)
+    }
+    parts = load(PUBLISHED)
+    parts["requests"] = replace(parts["broker"], samples=samples)
+    page = generator.page(parts)
+    assert "| not idempotent: records/s | 30,000 | 50,000 | 40,000 | **0.75x** | 1.25x |" in page
+    assert "single records/s 3.00x, 3.00x, 3.00x, 3.00x; with `never` 5.00x," in page
+    assert "CPU per request at 1,000 partitions **3.00x**," in page
+    for text in (page, generator.summary(parts)):
+        assert "serves 24,000 Produce requests/s of single idempotent records (30 MB/s), or 21,000 with" in text
 
 
 def test_a_part_without_results_is_listed_and_keeps_its_anchor() -> None:

@@ -5,18 +5,31 @@ The prose describes loads and methods. Every statement about an outcome is compu
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from bench_results import Results
 from performance_docs.figures import Workload, conditions, table, times
 
 RATE = "records_per_second"
+CPU = "cpu_us_per_request"
+LARGE_BATCHES = "produce 1000 B, librdkafka, acks=all"
 PRODUCERS = {
-    "produce 1000 B, librdkafka, acks=all": "librdkafka, 1 KB, large batches",
+    LARGE_BATCHES: "librdkafka, 1 KB, large batches",
     "produce 100 B, java, acks=all": "Java, 100 B, 16 KB batches",
 }
 PARTITIONS = {f"produce to {count:,} partitions": f"200 B to {count:,} partitions" for count in (12, 100, 1000)}
+SINGLE_RECORDS = {
+    "plain": "not idempotent",
+    "plain-consumers": "not idempotent, with consumers",
+    "idempotent": "idempotent",
+    "idempotent-consumers": "idempotent, with consumers",
+}
+SPREAD = {
+    "spread": "one broker",
+    "spread-secure": "SASL_SSL, 1,000 ACLs",
+    "spread-replicated": "three brokers, three replicas",
+}
 CONSUME = "consume 1000 B, librdkafka"
 ONE_BY_ONE = "produce one by one"
 SHARE_CONSUMERS = {f"consumers: {count}": str(count) for count in (1, 20)}
@@ -44,6 +57,7 @@ PAIRINGS = {
 }
 DEFAULTS_HEADER = ["one broker, default settings", "Ottla", "Kafka", "ratio"]
 EQUAL_DURABILITY = ("both flush", "neither flushes")
+UNFLUSHED_KAFKA = {name: pair for name, pair in PAIRINGS.items() if "apache" in pair}
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +105,59 @@ def defaults_row(label: str, load: Workload, metric: str) -> list[str]:
     return [label, *(load.figure(metric, broker) for broker in PAIRINGS["defaults"]), ratio]
 
 
+def _requests(results: Results) -> Iterator[str]:
+    yield (
+        "64 producers each send one record of 100 B to one of 12 partitions, and wait for the response. The 12 "
+        "consumers wait at the end of the log. Idempotent loads use Produce v13 and Fetch v18 with sessions, the "
+        "others v7 and v4."
+    )
+    brokers = ("ottla-default", "ottla-never", "apache")
+
+    def row(label: str, load: Workload, metric: str) -> list[str]:
+        return _broker_row(label, load, metric, brokers, UNFLUSHED_KAFKA)
+
+    loads = workloads(results, SINGLE_RECORDS)
+    rows = [row(f"{load.label}: records/s", load, RATE) for load in loads]
+    details = {CPU: "broker CPU µs per record", "p50_ms": "p50 ms", "p99_ms": "p99 ms"}
+    rows += [row(f"the same: {label}", loads[-1], metric) for metric, label in details.items()]
+    yield table(["producers", *(BROKERS[broker] for broker in brokers), *UNFLUSHED_KAFKA], rows)
+
+    yield "One idempotent confluent-kafka producer spreads records of 200 B over 1,000 partitions, at Ottla's defaults:"
+    spread = workloads(results, SPREAD)
+    columns = {RATE: "records/s", "records_per_request": "records per request", CPU: "broker CPU µs per request"}
+    rows = [[load.label, *(load.figure(metric, "ottla-default") for metric in columns)] for load in spread]
+    yield table(["cluster", *columns.values()], rows)
+
+    if "earlier-default" in results.samples["plain"][RATE]:
+
+        def gains(compared: list[Workload], metric: str, policy: str) -> str:
+            ratios = (load.ratio(metric, f"ottla-{policy}", f"earlier-{policy}") for load in compared)
+            return ", ".join(times(ratio, lower_is_better=metric != RATE) for ratio in ratios)
+
+        yield (
+            f"Against the earlier request path (`--earlier`), by row: single records/s "
+            f"{gains(loads, RATE, 'default')}; with `never` {gains(loads, RATE, 'never')}; "
+            f"CPU per request at 1,000 partitions {gains(spread, CPU, 'default')}."
+        )
+    yield conditions(results)
+
+
+def capacity(parts: Mapping[str, Results]) -> str:
+    """Return how much one broker serves, or an empty text without the results of `requests`."""
+    if "requests" not in parts:
+        return ""
+    alone, consumed = (Workload(parts["requests"], name) for name in ("idempotent", "idempotent-consumers"))
+    text = (
+        f"At its defaults, one broker serves {alone.figure(RATE, 'ottla-default')} Produce requests/s of single "
+        f"idempotent records ({alone.figure('megabytes_per_second', 'ottla-default')} MB/s), or "
+        f"{consumed.figure(RATE, 'ottla-default')} with consumers at the end of the log."
+    )
+    if "broker" in parts:
+        megabytes = Workload(parts["broker"], LARGE_BATCHES).median(RATE, "ottla-default") * 1000 / 1e6
+        text += f" In large batches it takes {megabytes:,.0f} MB/s."
+    return f"{text} Add brokers before peak load reaches these rates, which TLS and replication lower."
+
+
 def _partitions(results: Results) -> Iterator[str]:
     yield (
         "confluent-kafka (librdkafka in Python) spreads the records evenly, with `linger.ms=5`. "
@@ -136,9 +203,15 @@ def _events(results: Results) -> Iterator[str]:
     yield table(["batches", "ms", "1 MiB fetch", "one-batch fetch"], rows)
 
 
-def _broker_row(label: str, load: Workload, metric: str) -> list[str]:
-    ratios = (times(load.ratio(metric, *pair), lower_is_better=metric != RATE) for pair in PAIRINGS.values())
-    return [label, *(load.figure(metric, broker) for broker in BROKERS), *ratios]
+def _broker_row(
+    label: str,
+    load: Workload,
+    metric: str,
+    brokers: Iterable[str] = BROKERS,
+    pairings: Mapping[str, tuple[str, str]] = PAIRINGS,
+) -> list[str]:
+    ratios = (times(load.ratio(metric, *pair), lower_is_better=metric != RATE) for pair in pairings.values())
+    return [label, *(load.figure(metric, broker) for broker in brokers), *ratios]
 
 
 def _sql(results: Results) -> Iterator[str]:
@@ -256,6 +329,7 @@ def _command(results: Results) -> Iterator[str]:
 SECTIONS = {
     "start": Section("Start", "start and idle memory, compared with Apache Kafka", _start),
     "broker": Section("One broker", "throughput and latency, compared with Apache Kafka", _broker),
+    "requests": Section("Small requests", "many producers of single records, compared with Apache Kafka", _requests),
     "partitions": Section("Many partitions", "producing to many partitions", _partitions),
     "shares": Section("Share groups", "share groups, compared with Apache Kafka", _shares),
     "events": Section("Event sourcing", "schema validation and the key index", _events),
