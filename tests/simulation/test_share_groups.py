@@ -94,8 +94,9 @@ class Coordinator:
 
 
 @pytest.fixture
-def coordinator() -> Iterator[Coordinator]:
-    with running(0, {"share.coordinator.state.topic.num.partitions": "2"}) as cluster, requests_to(cluster) as client:
+def coordinator(request: pytest.FixtureRequest) -> Iterator[Coordinator]:
+    settings = {"share.coordinator.state.topic.num.partitions": "2"}
+    with running(getattr(request, "param", 0), settings) as cluster, requests_to(cluster) as client:
         yield Coordinator(cluster, client)
 
 
@@ -140,6 +141,8 @@ def test_the_apis_need_the_feature(coordinator: Coordinator) -> None:
     assert {answer.error_code for answer in answers} == {ErrorCode.UNSUPPORTED_VERSION}
 
 
+# The seeds decide whether the paused broker is also the share coordinator.
+@pytest.mark.parametrize("coordinator", range(6), indirect=True)
 def test_a_paused_leader_does_not_deliver_a_record_that_its_successor_has_completed(coordinator: Coordinator) -> None:
     cluster, client = coordinator.cluster, coordinator.client
     former = cluster.only_broker

@@ -150,6 +150,11 @@ class StoredLedger:
             if self.ledger is None or not self.ledger.continues(state):
                 self._drop(KafkaError(ErrorCode.INVALID_RECORD_STATE, "The offsets of the group have been reset."))
                 await self._load(state)
+            elif asked_at > self._trusted_until + self._trust_seconds / 2:
+                # This process may have been frozen and replaced. If it is the coordinator too, it has just read its own
+                # outdated state. A write needs the followers.
+                self.ledger.mark_unstored()
+                await self._write(self.ledger)
         except KafkaError:
             self._trusted_until = 0.0
             raise
