@@ -1,16 +1,23 @@
-"""Compiles the scanners and the column loops if there is a C compiler; otherwise the wheel is pure Python.
+"""Compiles the modules of `MODULES` if there is a C compiler; otherwise the wheel is pure Python.
 
-Each of these modules is Python; a `.pxd` file beside it has the types that let Cython make C of it. `OTTLA_PURE=1`
-leaves it at that. `python hatch_build.py` compiles in place, for a checkout.
+Each of them is Python, and a `.pxd` file beside it has the types that let Cython make C of it. Only the codec is a
+`.pyx` file: without it, the generated functions of the messages do its work. `OTTLA_PURE=1` compiles nothing.
+
+`python hatch_build.py` compiles in place what has changed in a checkout, and `python hatch_build.py --remove` leaves
+the checkout in pure Python.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
+import runpy
 import shlex
 import subprocess
 import sysconfig
 import tempfile
+from collections.abc import Collection
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -19,84 +26,135 @@ try:
 except ImportError:  # compiling in place needs no build backend
     BuildHookInterface = object
 
-PACKAGES = {"scan": "ottla/records", "columns": "ottla/records", "json_scan": "ottla/analytics/decoding"}
-MODULES = {
-    "scan": {"boundscheck": False, "wraparound": False, "initializedcheck": False},
-    "columns": {},
-    "json_scan": {"wraparound": False},
+MODULES: dict[str, dict[str, bool]] = {
+    # The loops over records.
+    "records/scan": {"boundscheck": False, "wraparound": False, "initializedcheck": False},
+    "records/columns": {},
+    "analytics/decoding/json_scan": {"wraparound": False},
 }
-"""The compiled modules, with their own directives."""
-OPTIMIZATIONS = {"json_scan": ["-O3", "-DNDEBUG"]}
-"""In place of -O2. Without NDEBUG, Python's headers assert the type of an object for each byte that is read."""
+"""The compiled modules of `src/ottla`, with their own directives. They call each other in C, so it is all or none."""
+OPTIMIZATIONS = {
+    "records/scan": ["-O2"],
+    "records/columns": ["-O2"],
+    "analytics/decoding/json_scan": ["-O3"],
+}
+"""In place of -O1, which takes half the time to compile. The other modules mostly call Python, and gain nothing."""
 DIRECTIVES = {
     "language_level": 3,
     # Its annotations are for Python; the types for C are in the .pxd.
     "annotation_typing": False,
+    "auto_pickle": False,
 }
+SUFFIX = sysconfig.get_config_var("EXT_SUFFIX")
 
 
 class CannotCompile(Exception):
     """Why there is no compiled module."""
 
 
-class ScannerHook(BuildHookInterface):
+class CompileHook(BuildHookInterface):
     """Adds the extensions to the wheel."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         if self.target_name != "wheel" or os.environ.get("OTTLA_PURE"):
             return
         root = Path(self.root)
-        directory = None if version == "editable" else Path(tempfile.mkdtemp())
         try:
-            extensions = {name: compile_module(name, root, directory) for name in MODULES}
+            if version == "editable":
+                compile_in_place(root)
+                return
+            extensions = compile_modules(MODULES, root, Path(tempfile.mkdtemp()))
         except CannotCompile as reason:
             self.app.display_warning(f"ottla is built as pure Python: {reason}")
             return
-        if version != "editable":
-            for name, extension in extensions.items():
-                build_data["force_include"][str(extension)] = f"{PACKAGES[name]}/{extension.name}"
-            build_data["pure_python"] = False
-            build_data["infer_tag"] = True
+        for name, extension in extensions.items():
+            build_data["force_include"][str(extension)] = f"ottla/{name}{SUFFIX}"
+        build_data["pure_python"] = False
+        build_data["infer_tag"] = True
 
 
-def compile_module(name: str, root: Path, directory: Path | None = None) -> Path:
-    """Compile a module of the checkout at ``root`` into ``directory``, or in place. Raises ``CannotCompile``."""
+def compile_in_place(root: Path) -> list[str]:
+    """Compile the modules of a checkout that have changed, and return their names. Raises ``CannotCompile``."""
+    package = root / "src" / "ottla"
+    sources = runpy.run_path(str(package / "_compiled_sources.py"))
+    files = [path.relative_to(package).as_posix() for name in MODULES for path in _sources_of(package, name)]
+    changed = sources["changed_since_compiled"](files)
+    # A .pxd file is also a part of the modules that import its types.
+    types_changed = any(file.endswith(".pxd") for file in changed)
+    names = [
+        name
+        for name in MODULES
+        if types_changed or {f"{name}.py", f"{name}.pyx"} & set(changed) or not (package / f"{name}{SUFFIX}").exists()
+    ]
+    # On the same file system, so that each file is replaced and not written into: a process may have it mapped.
+    with tempfile.TemporaryDirectory(dir=root, prefix=".compiled-") as scratch:
+        for name, extension in compile_modules(names, root, Path(scratch)).items():
+            extension.replace(package / f"{name}{SUFFIX}")
+    sources["record_compiled"](files)
+    return names
+
+
+def remove_in_place(root: Path) -> None:
+    package = root / "src" / "ottla"
+    for name in MODULES:
+        (package / f"{name}{SUFFIX}").unlink(missing_ok=True)
+    Path(runpy.run_path(str(package / "_compiled_sources.py"))["CHECKSUMS"]).unlink(missing_ok=True)
+
+
+def compile_modules(names: Collection[str], root: Path, directory: Path) -> dict[str, Path]:
+    """Compile modules of the checkout at ``root`` into ``directory``. Raises ``CannotCompile``."""
+    with ThreadPoolExecutor(os.cpu_count()) as compilers:
+        # Cython translates one module at a time, while the C compilers work on the earlier ones.
+        built = {name: compilers.submit(_compile_c, name, _translate(name, root, directory)) for name in names}
+    return {name: extension.result() for name, extension in built.items()}
+
+
+def _sources_of(package: Path, name: str) -> list[Path]:
+    return [path for suffix in (".py", ".pyx", ".pxd") if (path := package / f"{name}{suffix}").exists()]
+
+
+def _translate(name: str, root: Path, directory: Path) -> Path:
     try:
         from Cython.Compiler.Main import compile_single
         from Cython.Compiler.Options import CompilationOptions, default_options
     except ImportError as error:
         raise CannotCompile(f"no Cython ({error})") from error
-    source = root / "src" / PACKAGES[name] / f"{name}.py"
-    directory = directory or source.parent
-    extension = directory / f"{name}{sysconfig.get_config_var('EXT_SUFFIX')}"
-    with tempfile.TemporaryDirectory() as scratch:
-        c_file = Path(scratch) / f"{name}.c"
-        directives = DIRECTIVES | MODULES[name]
-        options = CompilationOptions(default_options, output_file=str(c_file), compiler_directives=directives)
-        result = compile_single(str(source), options, full_module_name=f"{PACKAGES[name].replace('/', '.')}.{name}")
-        if result.num_errors:
-            raise CannotCompile(f"Cython refuses {name}.py")
-        built = Path(scratch) / extension.name
-        command = [
-            *shlex.split(sysconfig.get_config_var("LDSHARED") or "cc -shared"),
-            "-Wl,-x",  # Local symbols are a tenth of the file.
-            *OPTIMIZATIONS.get(name, ["-O2"]),
-            *("-fPIC", "-I", sysconfig.get_path("include"), str(c_file), "-o", str(built)),
-        ]
-        try:
-            done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
-        except (OSError, subprocess.TimeoutExpired) as error:
-            raise CannotCompile(f"no C compiler ({error})") from error
-        if done.returncode != 0:
-            raise CannotCompile(f"the C compiler failed: {done.stderr[-300:]}")
-        # Replaced, not written into: a process may have the old one mapped.
-        staged = directory / f".{extension.name}"
-        staged.write_bytes(built.read_bytes())
-        staged.replace(extension)
+    source = _sources_of(root / "src" / "ottla", name)[0]
+    c_file = directory / f"{source.stem}.c"
+    options = CompilationOptions(
+        default_options,
+        output_file=str(c_file),
+        compiler_directives=DIRECTIVES | MODULES[name],
+        include_path=[str(root / "src")],
+    )
+    if compile_single(str(source), options, full_module_name=f"ottla.{name.replace('/', '.')}").num_errors:
+        raise CannotCompile(f"Cython refuses {source.name}")
+    return c_file
+
+
+def _compile_c(name: str, c_file: Path) -> Path:
+    extension = c_file.with_name(f"{c_file.stem}{SUFFIX}")
+    command = [
+        *shlex.split(sysconfig.get_config_var("LDSHARED") or "cc -shared"),
+        "-Wl,-x",  # Local symbols are a tenth of the file.
+        *OPTIMIZATIONS.get(name, ["-O1"]),
+        "-DNDEBUG",  # Else Python's headers assert the type of an object at each access. Our own assertions stay.
+        *("-fPIC", "-I", sysconfig.get_path("include"), str(c_file), "-o", str(extension)),
+    ]
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise CannotCompile(f"no C compiler ({error})") from error
+    if done.returncode != 0:
+        raise CannotCompile(f"the C compiler failed: {done.stderr[-300:]}")
     return extension
 
 
 if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description="Compile the modules of this checkout that have changed.")
+    parser.add_argument("--remove", action="store_true", help="remove the compiled modules instead")
     here = Path(__file__).resolve().parent
-    for module in MODULES:
-        print(compile_module(module, here))
+    if parser.parse_args().remove:
+        remove_in_place(here)
+    else:
+        print("compiled:", ", ".join(compile_in_place(here)) or "nothing has changed")

@@ -26,6 +26,8 @@ import suites
 REPOSITORY = Path(__file__).resolve().parent.parent
 PYTHON_PATHS = ("src", "tests", "tools", "bench", "examples")
 UNIT_SUITES = ("tests/unit", "tests/chaos/test_rules.py", "tests/chaos/test_proxy.py")
+COMPILED_SOURCES = "src/ottla/_compiled_sources.txt"
+"""Exists if the checkout is compiled in place."""
 OUTPUT_LINES_MAX = 60
 DEFAULT_BASE = "main"
 # As in CI, where the durations are recorded. Slow tests wait for most of their time.
@@ -269,7 +271,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     wanted = [check for check in checks() if not (options.fast and check.slow)]
     wanted = [check for check in wanted if not check.needs or (REPOSITORY / check.needs).exists()]
     tests = plan_tests(options)
-    outcomes = run_in_parallel(wanted)
+    # First, because the other checks import Ottla, which refuses outdated compiled modules.
+    compiling = Check(name="compiled modules", command=(sys.executable, "hatch_build.py"))
+    outcomes = [report(run(compiling))] if (REPOSITORY / COMPILED_SOURCES).exists() else []
+    outcomes += run_in_parallel(wanted)
     outcomes += [report(run(check)) for check in tests.runs]
     for line in tests.omissions:
         print(line)

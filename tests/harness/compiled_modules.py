@@ -18,19 +18,11 @@ def load_compiled(name: str, directory: Path) -> ModuleType:
     """Compile a module now, since the installed extension may be of an older source. Skips without a compiler."""
     build = _load("hatch_build", ROOT / "hatch_build.py")
     try:
-        return _load(f"ottla.records.{name}", build.compile_module(name, ROOT, directory))
+        return _load(
+            f"ottla.records.{name}", build.compile_modules([f"records/{name}"], ROOT, directory)[f"records/{name}"]
+        )
     except build.CannotCompile as reason:
         pytest.skip(str(reason))
-
-
-def assert_not_stale(module: ModuleType) -> None:
-    """Fail if a module's extension is older than its source. Skips if it is not compiled."""
-    path = Path(str(module.__file__))
-    if path.suffix == ".py":
-        pytest.skip("the module runs as Python here")
-    source = ROOT / "src" / module.__name__.replace(".", "/")
-    newest = max(source.with_suffix(suffix).stat().st_mtime for suffix in (".py", ".pxd"))
-    assert path.stat().st_mtime >= newest, "compile it anew: python hatch_build.py"
 
 
 def _load(name: str, path: Path) -> ModuleType:

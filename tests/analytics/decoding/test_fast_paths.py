@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from analytics.decoding.topics import Table, batches
 from harness import seeds
-from harness.compiled_modules import assert_not_stale
 from ottla.analytics.decoding import TopicDecoder, WiderColumnsError, json_scan
 from ottla.analytics.decoding.columns import UNKNOWN, declared_type, to_arrow
 from ottla.analytics.decoding.inference import widen
@@ -92,10 +91,6 @@ def test_flat_json_with_any_columns_equals_the_general_path(monkeypatch, form):
         accepted += 1
         assert arrays == decoder.decode(batches(values), list(arrays), lambda error: pytest.fail(str(error))).columns
     assert accepted > 300
-
-
-def test_the_extension_in_place_is_of_this_source():
-    assert_not_stale(json_scan)
 
 
 @pytest.mark.parametrize("scanned", [False, True])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from array import array
-from importlib import import_module
 from itertools import pairwise
 from types import ModuleType
 from typing import Any
@@ -12,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.compiled_modules import assert_not_stale, load_compiled, load_pure
+from harness.compiled_modules import load_compiled, load_pure
 from ottla.records import scan as installed
 from ottla.records.batch import BATCH_OVERHEAD, LOG_APPEND_TIME_FLAG, BatchHeader, read_header
 from ottla.records.builder import BatchBuilder
@@ -169,11 +168,6 @@ def test_gathers_nothing_from_outside(
     for module in (pure, compiled):
         with pytest.raises(IndexError, match="is not inside the 8 bytes"):
             module.gather(memoryview(bytes(8)), array("i", starts), array("i", sizes))
-
-
-@pytest.mark.parametrize("name", ["scan", "columns"])
-def test_the_extension_in_place_is_of_this_source(name: str) -> None:
-    assert_not_stale(import_module(f"ottla.records.{name}"))
 
 
 @given(st.binary(max_size=8), st.lists(st.tuples(st.integers(-1, 8), st.sampled_from((-1, 1, 2, 2, 9))), max_size=4))

@@ -1,0 +1,47 @@
+"""Keeps a checkout from running a compiled module whose source has changed since: Python would ignore the change.
+
+``hatch_build.py`` records the checksums of the sources when it compiles in place. An installed wheel has none.
+"""
+
+import os
+import zlib
+from collections.abc import Iterable
+
+_PACKAGE = os.path.dirname(__file__)
+CHECKSUMS = os.path.join(_PACKAGE, "_compiled_sources.txt")
+
+
+def require_current() -> None:
+    """Raise ``ImportError`` if a source has changed since it was compiled."""
+    if changed := changed_since_compiled(_recorded()):
+        raise ImportError(
+            f"{os.path.join(_PACKAGE, changed[0])} has changed since it was compiled. In the checkout, run "
+            "`python hatch_build.py`, or `python hatch_build.py --remove` to work without compiled modules."
+        )
+
+
+def changed_since_compiled(files: Iterable[str]) -> list[str]:
+    """Return those of ``files``, paths within the package, that were not compiled as they are now."""
+    recorded = _recorded()
+    return [file for file in files if recorded.get(file) != _checksum(file)]
+
+
+def record_compiled(files: Iterable[str]) -> None:
+    with open(CHECKSUMS, "w", encoding="ascii") as checksums:
+        checksums.writelines(f"{file} {_checksum(file)}\n" for file in files)
+
+
+def _recorded() -> dict[str, str]:
+    try:
+        with open(CHECKSUMS, encoding="ascii") as checksums:
+            return dict(map(str.split, checksums))
+    except FileNotFoundError:
+        return {}
+
+
+def _checksum(file: str) -> str:
+    try:
+        with open(os.path.join(_PACKAGE, file), "rb") as source:
+            return f"{zlib.crc32(source.read()):08x}"
+    except FileNotFoundError:
+        return "missing"
