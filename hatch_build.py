@@ -31,12 +31,15 @@ MODULES: dict[str, dict[str, bool]] = {
     "records/scan": {"boundscheck": False, "wraparound": False, "initializedcheck": False},
     "records/columns": {},
     "analytics/decoding/json_scan": {"wraparound": False},
+    # The steps that a broker takes for each request.
+    "wire/compiled_codec": {"wraparound": False},
 }
 """The compiled modules of `src/ottla`, with their own directives. They call each other in C, so it is all or none."""
 OPTIMIZATIONS = {
     "records/scan": ["-O2"],
     "records/columns": ["-O2"],
     "analytics/decoding/json_scan": ["-O3"],
+    "wire/compiled_codec": ["-O2"],
 }
 """In place of -O1, which takes half the time to compile. The other modules mostly call Python, and gain nothing."""
 DIRECTIVES = {

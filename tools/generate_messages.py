@@ -1,4 +1,4 @@
-"""Generates src/ottla/wire/messages/ and src/ottla/wire/api_table.py.
+"""Generates src/ottla/wire/messages/, and api_table.py and layouts.py beside it.
 
 generate_messages.py --extract JARDIR   read the schemas from Kafka's jars into tools/messages/schemas.json
 generate_messages.py                    write the Python modules from schemas.json and ottla_schemas.json
@@ -9,7 +9,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from messages import emit, emit_apis, schema
+from messages import emit, emit_apis, emit_layouts, schema
 
 WIRE = Path(__file__).resolve().parent.parent / "src" / "ottla" / "wire"
 
@@ -22,7 +22,8 @@ def main() -> int:
     if options.extract:
         schema.SCHEMAS.write_text(schema.extract(options.extract))
     wanted = generate(schema.load())
-    present = {path: path.read_text() for path in [*WIRE.glob("messages/*.py"), *WIRE.glob("api_table.py")]}
+    paths = [*WIRE.glob("messages/*.py"), *WIRE.glob("api_table.py"), *WIRE.glob("layouts.py")]
+    present = {path: path.read_text() for path in paths}
     if options.check:
         return check(wanted, present)
     for path in present.keys() - wanted.keys():
@@ -39,6 +40,7 @@ def generate(messages: list[schema.Message]) -> dict[Path, str]:
     alive = [message for message in messages if message.valid]
     unstable = {message.api_key for message in alive if message.kind == "request" and message.latest_unstable}
     files = {WIRE / "messages" / "__init__.py": f"{emit.HEADER}\n", WIRE / "api_table.py": emit_apis.module(messages)}
+    files[WIRE / "layouts.py"] = emit_layouts.module(messages)
     for message in alive:
         held_back = message.kind in ("request", "response") and message.api_key in unstable
         stable = message.valid.highest - held_back

@@ -13,6 +13,12 @@ from ottla.model import Uuid
 from ottla.wire.failures import DecodeError, EncodeError
 from ottla.wire.primitives import Buffer, put_uvarint, read_uvarint
 
+try:
+    from ottla.wire.compiled_codec import try_read, try_write
+    from ottla.wire.compiled_codec import try_write_response as try_write_response  # noqa: PLC0414 - for ``frame``
+except ImportError:  # There was no compiler when Ottla was installed.
+    try_read = try_write = try_write_response = lambda *_: None  # type: ignore[assignment]
+
 ZERO_UUID = Uuid.ZERO
 INLINE_BYTES_MAX = 16_384
 """Records of at least this size become a segment of their own, without a copy."""
@@ -139,6 +145,8 @@ def decode(
 
     With ``allow_trailing`` there may be further bytes after the message.
     """
+    if (read := try_read(cls, buf, version, start, allow_trailing)) is not None:
+        return read
     if not cls.LOWEST_VERSION <= version <= cls.HIGHEST_VERSION:
         raise DecodeError(f"{cls.__name__} has no version {version}")
     r = Reader(memoryview(buf) if cls.HAS_RECORDS else bytes(buf), start)
@@ -166,6 +174,8 @@ def encode(message: Message, version: int) -> bytes:
 
 def encode_segments(message: Message, version: int, prefix: bytes = b"") -> list[bytes | Region]:
     """Return ``prefix`` and the encoded message, in the parts to send. Raises ``EncodeError``."""
+    if (segments := try_write(message, version, prefix)) is not None:
+        return segments
     if not message.LOWEST_VERSION <= version <= message.HIGHEST_VERSION:
         raise EncodeError(f"{type(message).__name__} has no version {version}")
     w = Writer(prefix)

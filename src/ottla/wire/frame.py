@@ -2,24 +2,30 @@
 
 A request is a 4-byte length, a header (key, version, correlation id, client id, tagged fields where flexible) and the
 message; a response is a length, the correlation id (tagged fields where flexible) and the message.
+
+``frame.pxd`` has the types with which this module is compiled.
 """
 
-from struct import Struct
-from typing import NamedTuple
+from struct import Struct as Packer
+from struct import error
+
+from msgspec import Struct
 
 from ottla.wire.api_table import ROWS
-from ottla.wire.codec import Message, Region, encode_segments, read_tags
+from ottla.wire.codec import Message, Region, encode_segments, read_tags, try_write_response
 from ottla.wire.failures import DecodeError, EncodeError
 from ottla.wire.primitives import Buffer
 
-_PREFIX = Struct(">hhih")
-_INT32 = Struct(">i")
+_PREFIX = Packer(">hhih")
+_PREFIX_BYTES = _PREFIX.size
+_unpack_prefix = _PREFIX.unpack_from
+_INT32 = Packer(">i")
 _FLEXIBLE_FROM = {key: row[5] for key, row in ROWS.items()}
 _NEVER = 32_767
 _API_VERSIONS = 18
 
 
-class RequestHeader(NamedTuple):
+class RequestHeader(Struct, frozen=True, gc=False):
     api_key: int
     api_version: int
     correlation_id: int
@@ -31,19 +37,22 @@ def read_request_header(buf: bytes | bytearray | memoryview) -> tuple[RequestHea
 
     The key and the version may be unknown: then the frame is read with the oldest header.
     """
-    if len(buf) < _PREFIX.size:
-        raise DecodeError(f"request header in {len(buf)} bytes")
-    api_key, version, correlation_id, n = _PREFIX.unpack_from(buf)
-    pos = 10 + max(n, 0)
-    if n < -1 or pos > len(buf):
-        raise DecodeError(f"client id of {n} bytes")
     try:
-        client_id = str(buf[10:pos], "utf-8") if n >= 0 else None
-    except UnicodeDecodeError as failure:
-        raise DecodeError(f"client id: {failure}") from failure
+        api_key, version, correlation_id, n = _unpack_prefix(buf)
+    except error:
+        raise DecodeError(f"request header in {len(buf)} bytes") from None
+    pos, client_id = _PREFIX_BYTES, None
+    if n != -1:
+        pos += n
+        if n < 0 or pos > len(buf):
+            raise DecodeError(f"client id of {n} bytes")
+        try:
+            client_id = str(buf[_PREFIX_BYTES:pos], "utf-8")
+        except UnicodeDecodeError as failure:
+            raise DecodeError(f"client id: {failure}") from failure
     if version >= _FLEXIBLE_FROM.get(api_key, _NEVER):
         pos = _skip_tags(buf, pos)
-    return tuple.__new__(RequestHeader, (api_key, version, correlation_id, client_id)), pos
+    return RequestHeader(api_key, version, correlation_id, client_id), pos
 
 
 def encode_request(header: RequestHeader, message: Message) -> bytes:
@@ -93,6 +102,8 @@ def response_begin(api_key: int, version: int, buf: bytes | bytearray | memoryvi
 
 def encode_response(api_key: int, version: int, correlation_id: int, message: Message) -> list[bytes | Region]:
     """Return the whole frame, with its length, in the parts to send. Raises ``EncodeError``."""
+    if (segments := try_write_response(message, version, correlation_id)) is not None:
+        return segments
     segments = encode_segments(message, version, response_header(api_key, version, correlation_id))
     length = _INT32.pack(sum(map(len, segments)))
     first = segments[0]

@@ -13,6 +13,7 @@ from struct import Struct as Packer
 from typing import Any
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.wire.api_table import ROWS
 from ottla.wire.codec import INLINE_BYTES_MAX, Message, encode
@@ -36,10 +37,11 @@ class NumbersTemplate:
     def __init__(self, header: RequestHeader, codes: str, make: Callable[..., Message]) -> None:
         """``make`` is called with as many numbers as there are codes."""
         zeros = [0] * len(codes)
-        self._frame = bytearray(encode_request(header._replace(correlation_id=0), make(*zeros)))
+        header = replace(header, correlation_id=0)
+        self._frame = bytearray(encode_request(header, make(*zeros)))
         self._positions = [(_pack_id, _CORRELATION_AT)]
         for index, code in enumerate(codes):
-            other = encode_request(header._replace(correlation_id=0), make(*zeros[:index], -1, *zeros[index + 1 :]))
+            other = encode_request(header, make(*zeros[:index], -1, *zeros[index + 1 :]))
             packer = Packer(f">{code}")
             at = next(at for at, (one, two) in enumerate(zip(self._frame, other, strict=True)) if one != two)
             expected = bytearray(self._frame)
