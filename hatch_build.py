@@ -33,6 +33,15 @@ MODULES: dict[str, dict[str, bool]] = {
     "analytics/decoding/json_scan": {"wraparound": False},
     # The steps that a broker takes for each request.
     "wire/compiled_codec": {"wraparound": False},
+    "wire/frame": {},
+    "runtime/turn": {},
+    "net/connection": {},
+    "net/outbox": {},
+    "broker/server/dispatch": {},
+    "broker/handlers/produce": {},
+    "broker/replicas/append_group": {},
+    "broker/replicas/acknowledgement": {},
+    "records/produce_batch": {},
 }
 """The compiled modules of `src/ottla`, with their own directives. They call each other in C, so it is all or none."""
 OPTIMIZATIONS = {

@@ -169,21 +169,17 @@ def report_conflicts_at_once(patch: pytest.MonkeyPatch) -> None:
     """A conflict is answered before the record that caused it is committed."""
     from ottla.broker.handlers import produce
 
-    def report(_self: Any, _run: Any, _partition: Any, conflict: Any, result: Any) -> None:
-        produce.record_error(result, conflict)
-
-    patch.setattr(produce.ProduceHandler, "_report_conflict", report)
+    patch.setattr(produce, "conflict_end", lambda _partition: -1)
 
 
 @bug("slow_disk", nodes=1, assertion="stale-load", table=ACCOUNT_BUGS)
 def acknowledge_conditional_retries_at_once(patch: pytest.MonkeyPatch) -> None:
     """With acks=1, the retry of a conditional batch is acknowledged before that batch is committed."""
-    from ottla.broker.replicas.partition import Partition
+    from ottla.broker.replicas import append_group
 
-    append = Partition.append
+    duplicate_result = append_group.duplicate_result
 
-    def append_without_waiting(*arguments: Any, **named: Any) -> Any:
-        result = append(*arguments, **named)
-        return replace(result, needs_acks_all=False) if result.duplicate else result
+    def result_without_waiting(*arguments: Any) -> Any:
+        return replace(duplicate_result(*arguments), needs_acks_all=False)
 
-    patch.setattr(Partition, "append", append_without_waiting)
+    patch.setattr(append_group, "duplicate_result", result_without_waiting)

@@ -2,7 +2,8 @@
 
 Invariants:
 - The length of a frame is checked before memory is allocated for it. The buffer only grows as bytes arrive.
-- The memoryview passed to ``serve`` is valid during that call only, because the buffer is used again after it.
+- A turn serves the requests of all connections that were ready. The memoryview passed to ``serve`` is valid until the
+  end of that turn: the buffer changes only when the next bytes are received.
 - Responses are sent in the order of the requests. A request begins when all requests before it have been answered.
   There is one exception: if the requests before it only wait for the disk, another one of the same API may begin. See
   ``Overlapping``.
@@ -12,6 +13,8 @@ Invariants:
 - A muted connection begins no request, but sends its responses.
 - An exception of ``serve`` closes only this connection. Without a response the connection could not go on anyway.
 - Until a connection with TLS or SASL is admitted, it has a time limit and a lower limit for frames. See ``Admission``.
+
+``connection.pxd`` has the types with which this module is compiled.
 """
 
 import asyncio
@@ -19,7 +22,6 @@ import socket
 import struct
 from collections import deque
 from collections.abc import Awaitable, Callable
-from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from msgspec import Struct
@@ -97,13 +99,6 @@ class Admission(Struct, frozen=True, kw_only=True):
     """The limit until the login is complete."""
 
 
-class Slot(Struct, eq=False):
-    """A response in the queue of responses. ``segments`` is None until the response is complete."""
-
-    segments: Segments | None = None
-    size: int = 0
-
-
 class Connection:
     """An accepted connection. All methods are called on the event loop."""
 
@@ -113,9 +108,11 @@ class Connection:
         "_close_watchers",
         "_closed",
         "_draining",
+        "_frame_bytes",
         "_frame_started_at",
         "_held_bytes",
         "_hung_up",
+        "_listens",
         "_loop",
         "_needs_login",
         "_next_waits",
@@ -172,7 +169,8 @@ class Connection:
         self._on_close = on_close
         self._close_watchers: tuple[Callable[[], None], ...] = ()
         self._outbox = Outbox(sock, self._tls)
-        self._pending: deque[Slot] = deque()
+        self._pending: deque[Deferred[Segments]] = deque()
+        """The responses that are not complete, and the complete ones behind them."""
         self._overlapping = NO_API_KEY
         """The API whose requests may begin although earlier requests are unanswered."""
         self._next_waits = False
@@ -182,8 +180,11 @@ class Connection:
         self._view = memoryview(self._buffer)
         self._read_position = 0
         self._write_position = 0
+        self._frame_bytes = LENGTH_BYTES
+        """The size of the incomplete frame at ``_read_position``, as far as it is known."""
         self._frame_started_at = 0.0
         self._paused = False
+        self._listens = False
         self._unmute: asyncio.TimerHandle | None = None
         """Set while the connection is muted."""
         self._writing = False
@@ -275,13 +276,16 @@ class Connection:
         self._resume_reading()
 
     def _listen(self) -> None:
-        self._loop.add_reader(self._sock.fileno(), self._turn.run, self._on_readable)
+        if not self._listens:
+            self._listens = True
+            self._loop.add_reader(self._sock.fileno(), self._on_readable)
         if self._tls is not None:
             self._read_buffered_soon(self._tls)
 
     def _pause_reading(self) -> None:
         if not self._closed and not self._paused:
             self._paused = True
+            self._listens = False
             self._loop.remove_reader(self._sock.fileno())
 
     def close(self, reason: str) -> None:
@@ -294,7 +298,7 @@ class Connection:
         self._loop.remove_writer(descriptor)
         self._outbox.discard()
         while self._pending:
-            release(self._pending.popleft().segments)
+            release(self._pending.popleft().value)
         self._held_bytes = 0
         if self._tls is not None:
             self._tls.notify_close()
@@ -318,6 +322,11 @@ class Connection:
     # -- receiving ---------------------------------------------------------------------------------------------------
 
     def _on_readable(self) -> None:
+        """Receive now, and serve when the loop has called all ready connections: their requests share the turn."""
+        if self._serve_soon:
+            return
+        if self._write_position:
+            self._make_room(self._frame_bytes)
         try:
             received = self._stream.recv_into(self._view[self._write_position :])
         except (BlockingIOError, InterruptedError):
@@ -336,10 +345,10 @@ class Connection:
             return
         self._write_position += received
         self.last_active_at = self._loop.time()
+        self._serve_soon = True
+        self._turn.at_end(self._serve_buffered)
         if self._tls is not None:
             self._advance_tls(self._tls)
-        if self._take_frames_or_close():
-            self._send_ready()
 
     def _advance_tls(self, tls: "TlsSocket") -> None:
         """Do the work that a read of TLS may leave."""
@@ -353,36 +362,42 @@ class Connection:
     def _read_buffered_soon(self, tls: "TlsSocket") -> None:
         if tls.buffered and not self._reads_soon:
             self._reads_soon = True
-            self._loop.call_soon(self._turn.run, self._read_buffered)
+            self._loop.call_soon(self._read_buffered)
 
     def _read_buffered(self) -> None:
         self._reads_soon = False
         if self._may_read():
             self._on_readable()
 
-    def _take_frames_or_close(self) -> bool:
+    def _serve_buffered(self) -> None:
+        """Serve the frames that are in the buffer, and then read from the socket again.
+
+        The buffer may be full. A read without room returns 0 bytes, which would look like the end of the stream.
+        """
+        self._serve_soon = False
+        if self._closed or self._paused:
+            return
         try:
             self._take_frames()
-        except CloseConnection as error:
-            log.warning("peer dropped", peer=self.peer, reason=error)
-            failure = str(error)
         except Exception as error:
-            log.error("request failed", peer=self.peer, exc_info=error)
-            failure = repr(error)
-        else:
-            return not self._closed
-        # The requests before this one were correct, so send their responses.
-        self._send_ready()
-        self.close(failure)
-        return False
+            # The requests before this one were correct, so send their responses.
+            self._send_ready()
+            self._answer_failed(error)
+            return
+        if self._outbox.queued_bytes:
+            self._send_ready()
+        if self._may_read():
+            self._listen()
+
+    def _may_read(self) -> bool:
+        return not (self._closed or self._paused or self._serve_soon)
 
     def _take_frames(self) -> None:
         while not self._closed:
-            available = self._write_position - self._read_position
-            if available < LENGTH_BYTES:
-                self._make_room(LENGTH_BYTES)
-                break
             start = self._read_position + LENGTH_BYTES
+            if start > self._write_position:
+                self._frame_bytes = LENGTH_BYTES
+                break
             (size,) = _unpack_length(self._buffer, self._read_position)
             if size < 0 or size > self.limits.frame_bytes_max:
                 raise CloseConnection(
@@ -390,10 +405,10 @@ class Connection:
                 )
             end = start + size
             if end > self._write_position:
-                self._make_room(LENGTH_BYTES + size)
+                self._frame_bytes = LENGTH_BYTES + size
                 break
             self._frame_started_at = 0.0
-            if self._must_wait():
+            if self._pending and self._must_wait():
                 self._next_waits = True
                 self._pause_reading()
                 break
@@ -404,8 +419,9 @@ class Connection:
                 if self._over_limits():
                     self._pause_reading()
                     break
-        unfinished = self._write_position > self._read_position
-        if not unfinished:
+            if end == self._write_position:
+                break
+        if self._read_position == self._write_position:
             self._reset_buffer()
         elif not self._frame_started_at and not self._paused:
             self._frame_started_at = self.last_active_at
@@ -454,37 +470,39 @@ class Connection:
     def _accept(self, answer: Answer) -> None:
         if answer is None:
             return
-        if isinstance(answer, list) and not self._pending:
-            self._outbox.push(answer)
-            return
-        slot = Slot()
-        self._pending.append(slot)
-        if isinstance(answer, list):
-            self._fill(slot, answer)
-            return
-        self._overlapping = NO_API_KEY
         if isinstance(answer, Overlapping):
-            self._let_overlap(slot, answer)
+            self._overlapping = answer.api_key
+            response = answer.segments
+        elif isinstance(answer, list):
+            if not self._pending:
+                self._outbox.push(answer)
+                return
+            response = Deferred()
+            response.set(answer)
         elif isinstance(answer, Deferred):
-            answer.then(partial(self._slot_filled, slot), self._answer_failed)
+            self._overlapping = NO_API_KEY
+            response = answer
         else:
-            self._spawn(self._await_answer(slot, answer), name="request")
+            self._overlapping = NO_API_KEY
+            response = Deferred()
+            self._spawn(self._await_answer(response, answer), name="request")
+        self._pending.append(response)
+        response.then(self._on_complete, self._answer_failed)
 
-    async def _await_answer(self, slot: Slot, waiting: Awaitable[Segments | Overlapping | None]) -> None:
+    async def _await_answer(
+        self, response: Deferred[Segments], waiting: Awaitable[Segments | Overlapping | None]
+    ) -> None:
         try:
             answer = await waiting
         except Exception as error:
-            self._answer_failed(error)
+            response.fail(error)
             return
         if isinstance(answer, Overlapping):
-            self._let_overlap(slot, answer)
+            self._overlapping = answer.api_key
+            answer.segments.then(response.set, response.fail)
             self._resume_reading()
         else:
-            self._slot_filled(slot, answer or [])
-
-    def _let_overlap(self, slot: Slot, answer: Overlapping) -> None:
-        self._overlapping = answer.api_key
-        answer.segments.then(partial(self._slot_filled, slot), self._answer_failed)
+            response.set(answer or [])
 
     def _answer_failed(self, error: Exception) -> None:
         if isinstance(error, CloseConnection):
@@ -494,40 +512,27 @@ class Connection:
             log.error("request failed", peer=self.peer, exc_info=error)
             self.close(repr(error))
 
-    def _fill(self, slot: Slot, segments: Segments) -> None:
-        slot.segments = segments
-        slot.size = len(segments[0]) if len(segments) == 1 else sum(map(len, segments))
-        self._held_bytes += slot.size
-
-    def _slot_filled(self, slot: Slot, segments: Segments) -> None:
+    def _on_complete(self, segments: Segments) -> None:
         if self._closed:
             release(segments)
             return
-        self._fill(slot, segments)
-        if self._pending[0] is slot and not self._sends_soon:
-            if self._turn.runs:
-                self._sends_soon = True
-                self._turn.at_end(self._send_at_end)
-            else:
-                self._send_ready()
-
-    def _send_at_end(self) -> None:
-        self._sends_soon = False
-        if not self._closed:
-            self._send_ready()
+        for segment in segments:
+            self._held_bytes += len(segment)
+        if self._pending[0].value is not None and not self._sends_soon:
+            self._sends_soon = True
+            self._turn.at_end(self._send_ready)
 
     def _send_ready(self) -> None:
         """Send the complete responses at the head of the queue."""
+        self._sends_soon = False
         pending = self._pending
-        ready: Segments = []
-        while pending and (segments := pending[0].segments) is not None:
-            self._held_bytes -= pending.popleft().size
-            ready += segments
-        if ready:
-            self._outbox.push(ready)
+        while pending and (segments := pending[0].value) is not None:
+            pending.popleft()
+            self._held_bytes -= self._outbox.push(segments)
         if self._outbox.queued_bytes and not self._writing and not self._closed:
             self._drain()
-        self._resume_reading()
+        if self._paused:
+            self._resume_reading()
 
     def _drain(self) -> None:
         before = self._outbox.queued_bytes
@@ -559,23 +564,6 @@ class Connection:
                 self._loop.call_soon(self._turn.run, self._serve_buffered)
             else:
                 self._listen()
-
-    def _may_read(self) -> bool:
-        return not (self._closed or self._paused or self._serve_soon)
-
-    def _serve_buffered(self) -> None:
-        """Serve the frames that are in the buffer already, and then read from the socket again.
-
-        The buffer may be full. A read without room returns 0 bytes, which would look like the end of the stream.
-        """
-        self._serve_soon = False
-        if self._closed or self._paused:
-            return
-        if not self._take_frames_or_close():
-            return
-        self._send_ready()
-        if self._may_read():
-            self._listen()
 
     def drain_and_stop(self) -> None:
         """Read no further request, as the first step of a graceful stop."""

@@ -7,7 +7,7 @@ the way of an acknowledgement from the disk to the socket that would be three tu
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Generic, TypeVar
+from typing import Generic, TypeVar, cast
 
 from msgspec import Struct
 
@@ -24,39 +24,40 @@ class Deferred(Struct, Generic[ValueT], eq=False):
     raises is raised by ``set`` or ``fail``.
     """
 
+    is_over: bool = False
+    value: ValueT | None = None
+    """None until ``set`` is called."""
+    _error: Exception | None = None
     _on_value: Callable[[ValueT], None] | None = None
     _on_error: Callable[[Exception], None] | None = None
-    _outcome: tuple[ValueT] | Exception | None = None
 
     def __repr__(self) -> str:
         return f"<Deferred {'over' if self.is_over else 'open'}>"
 
-    @property
-    def is_over(self) -> bool:
-        return self._outcome is not None
-
     def set(self, value: ValueT) -> None:
-        assert self._outcome is None, "a deferred value ends once"
-        self._outcome = (value,)
+        assert not self.is_over, "a deferred value ends once"
+        self.is_over = True
+        self.value = value
         if self._on_value is not None:
             self._on_value(value)
 
     def fail(self, error: Exception) -> None:
-        assert self._outcome is None, "a deferred value ends once"
-        self._outcome = error
+        assert not self.is_over, "a deferred value ends once"
+        self.is_over = True
+        self._error = error
         if self._on_error is not None:
             self._on_error(error)
 
     def then(self, on_value: Callable[[ValueT], None], on_error: Callable[[Exception], None]) -> None:
         assert self._on_value is None, "a deferred value has one listener"
-        self._on_value, self._on_error = on_value, on_error
-        outcome = self._outcome
-        if outcome is None:
+        self._on_value = on_value
+        self._on_error = on_error
+        if not self.is_over:
             return
-        if isinstance(outcome, Exception):
-            on_error(outcome)
+        if self._error is not None:
+            on_error(self._error)
         else:
-            on_value(outcome[0])
+            on_value(cast(ValueT, self.value))
 
     def future(self) -> "asyncio.Future[ValueT]":
         """Return a future for a coroutine that has to wait."""

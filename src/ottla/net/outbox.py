@@ -3,6 +3,8 @@
 Large file regions are sent with ``sendfile`` if the system has it, so their bytes are not copied into this process.
 With TLS they are read and encrypted in chunks. A region keeps its file open until it is released. The outbox releases
 each region exactly once, whether it was sent or not.
+
+``outbox.pxd`` has the types with which this module is compiled.
 """
 
 import os
@@ -58,21 +60,33 @@ class Outbox:
         self._sent_of_head = 0
         self.queued_bytes = 0
 
-    def push(self, segments: list[Segment]) -> None:
+    def push(self, segments: list[Segment]) -> int:
+        """Add segments to the queue, and return their size."""
+        size = 0
         for segment in segments:
-            self.queued_bytes += len(segment)
-            self._queue.append(segment)
+            size += len(segment)
+        self._queue += segments
+        self.queued_bytes += size
+        return size
 
     def drain(self) -> bool:
         """Send until the queue is empty (``True``) or the socket is full (``False``). Raises ``OSError``."""
         queue = self._queue
         while queue:
             head = queue[0]
-            if isinstance(head, _BYTES) or len(head) <= COPIED_BYTES_MAX:
-                sent = self._send_bytes()
-            else:
-                sent = self._send_region(head, len(head))
-            if sent < 0:
+            try:
+                if type(head) is bytes and len(queue) == 1 and not self._sent_of_head:
+                    # Most responses are one segment, and the socket takes all of it.
+                    sent = self._stream.send(head, 0)
+                    if sent == self.queued_bytes:
+                        queue.clear()
+                        self.queued_bytes = 0
+                        return True
+                elif isinstance(head, _BYTES) or len(head) <= COPIED_BYTES_MAX:
+                    sent = self._send_bytes()
+                else:
+                    sent = self._send_region(head, len(head))
+            except (BlockingIOError, InterruptedError):
                 return False
             self._forget(sent)
         return True
@@ -116,26 +130,20 @@ class Outbox:
         if self._sent_of_head:
             buffers[0] = memoryview(buffers[0])[self._sent_of_head :]
         more = MSG_MORE if len(self._queue) > len(buffers) else 0
-        try:
-            if len(buffers) == 1:
-                return self._stream.send(buffers[0], more)
-            return self._stream.sendmsg(buffers, (), more)
-        except (BlockingIOError, InterruptedError):
-            return -1
+        if len(buffers) == 1:
+            return self._stream.send(buffers[0], more)
+        return self._stream.sendmsg(buffers, (), more)
 
     def _send_region(self, region: FileRegion, size: int) -> int:
         position = region.position + self._sent_of_head
         count = size - self._sent_of_head
-        try:
-            if self._tls is not None:
-                sent = self._tls.send_file(region.fileno(), position, count)
-            elif SENDFILE is not None:
-                sent = int(SENDFILE(self._sock.fileno(), region.fileno(), position, count))
-            else:
-                chunk = os.pread(region.fileno(), min(count, COPY_BYTES), position)
-                sent = self._sock.send(chunk) if chunk else 0
-        except (BlockingIOError, InterruptedError):
-            return -1
+        if self._tls is not None:
+            sent = self._tls.send_file(region.fileno(), position, count)
+        elif SENDFILE is not None:
+            sent = int(SENDFILE(self._sock.fileno(), region.fileno(), position, count))
+        else:
+            chunk = os.pread(region.fileno(), min(count, COPY_BYTES), position)
+            sent = self._sock.send(chunk) if chunk else 0
         if sent == 0:
             raise TruncatedRegion(f"file ended {count} bytes before the region did")
         return sent

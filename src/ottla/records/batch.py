@@ -44,6 +44,7 @@ __all__ = [
     "magic_at",
     "next_sequence",
     "read_header",
+    "rewrite_batch",
     "stamp",
     "stamp_timestamp",
     "verify_crc",
@@ -288,6 +289,21 @@ def stamp_timestamp(
     crc = crc32c(covered)
     _pack_u32(buf, position + CRC_POSITION, crc)
     return header._replace(attributes=attributes, max_timestamp=max_timestamp, crc=crc)
+
+
+def rewrite_batch(header: BatchHeader, packed: bytes | bytearray | memoryview, codec: Codec) -> bytearray:
+    """Build a batch of ``header`` and ``packed``, its records compressed with ``codec``. Length and checksum are new.
+
+    The deltas inside the records are not changed, so offsets, sequences and timestamps stay the same.
+    """
+    out = bytearray(BATCH_OVERHEAD + len(packed))
+    out[BATCH_OVERHEAD:] = packed
+    new_header = header._replace(
+        batch_length=len(out) - LENGTH_OVERHEAD, attributes=header.attributes & ~CODEC_MASK | codec, crc=0
+    )
+    HEADER.pack_into(out, 0, *new_header)
+    HEADER.pack_into(out, 0, *new_header._replace(crc=checksum(out)))
+    return out
 
 
 def next_sequence(sequence: int, increment: int = 1) -> int:

@@ -23,6 +23,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from msgspec import Struct
+
 from ottla.records.batch import (
     BATCH_OVERHEAD,
     CODEC_MASK,
@@ -35,15 +37,15 @@ from ottla.records.batch import (
     Codec,
     CorruptRecord,
     TimestampType,
-    magic_at,
     read_header,
+    rewrite_batch,
     stamp_timestamp,
     verify_crc,
 )
 from ottla.records.compression import DECOMPRESSED_BYTES_MAX, CompressionLevels, compress
 from ottla.records.origin import Origin
+from ottla.records.produce_batch import is_ordinary, read_produce_batch
 from ottla.records.reader import Record, read_body, records_of
-from ottla.records.rewrite import rewrite_batch
 from ottla.records.scan import scan
 from ottla.records.varint import read_varint
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -58,15 +60,9 @@ __all__ = [
     "validate",
 ]
 
-LEGACY_OVERHEAD: Final = 14
-"""The smallest message of any format. A smaller size means a corrupt message."""
-MAGIC_END: Final = 17
-ZSTD_PRODUCE_VERSION: Final = 7
 ERRORS_SHOWN: Final = 3
 NO_LOG_APPEND_TIME: Final = -1
 _INT64_MAX: Final = 2**63 - 1
-_LAST_CODEC: Final = int(Codec.ZSTD)
-_UNORDINARY: Final = LOG_APPEND_TIME_FLAG | CONTROL_FLAG
 
 
 class RecordError(NamedTuple):
@@ -122,7 +118,7 @@ class ProduceRules:
         object.__setattr__(self, "size_max", min(self.max_message_bytes, self.segment_bytes))
 
 
-class Validated(NamedTuple):
+class Validated(Struct, frozen=True):
     """Batches that can be stamped with offsets and appended.
 
     ``batches`` is writable. It is the caller's buffer if no batch was changed. ``log_append_time`` is -1 if the topic
@@ -134,45 +130,8 @@ class Validated(NamedTuple):
     log_append_time: int
     max_timestamp: int
     body: bytes | None = None
-
-
-def read_produce_batch(records: bytes | bytearray | memoryview | None, api_version: int) -> BatchHeader:
-    """Return the header of the one batch that a partition of a produce request may have.
-
-    Raises ``KafkaError`` with these codes:
-
-    - INVALID_RECORD: there is no batch, a second batch, or an old message format,
-    - CORRUPT_MESSAGE: a length is impossible,
-    - UNSUPPORTED_COMPRESSION_TYPE: zstd in a request before version 7.
-
-    The batch ends at ``header.size``. A few more bytes, too few for another batch, are ignored as in Kafka.
-    """
-    if records is not None and len(records) >= BATCH_OVERHEAD and api_version >= ZSTD_PRODUCE_VERSION:
-        header = read_header(records)
-        if header.magic == MAGIC and header.batch_length + LENGTH_OVERHEAD == len(records):
-            return header
-    size = _next_batch_size(records, 0) if records is not None else None
-    if size is None or records is None:
-        raise _invalid(f"Produce requests with version {api_version} must have at least one record batch per partition")
-    if magic_at(records) != MAGIC:
-        raise _invalid(
-            f"Produce requests with version {api_version} are only allowed to contain record batches with magic "
-            f"version {MAGIC}"
-        )
-    if size < BATCH_OVERHEAD:
-        raise CorruptRecord(f"Batch size {size} is less than the overhead of a record batch ({BATCH_OVERHEAD})")
-    header = read_header(records)
-    if api_version < ZSTD_PRODUCE_VERSION and header.attributes & CODEC_MASK == Codec.ZSTD:
-        raise KafkaError(
-            ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
-            f"Produce requests with version {api_version} are not allowed to use ZStandard compression",
-        )
-    if len(records) > size and _next_batch_size(records, size) is not None:
-        raise _invalid(
-            f"Produce requests with version {api_version} are only allowed to contain exactly one record batch per "
-            "partition"
-        )
-    return header
+    is_conditional: bool = False
+    """True if the batch had conditions on the last offsets of its keys, which hold and have been removed."""
 
 
 def validate(
@@ -187,10 +146,8 @@ def validate(
     process. Raises ``KafkaError``; then no batch has been changed.
     """
     view = batches if isinstance(batches, memoryview) else memoryview(batches)
-    if rules.header_suffices and len(headers) == 1 and _is_ordinary(view, headers[0], rules, now_ms):
-        header = headers[0][1]
-        verify_crc(view, 0, header)
-        return tuple.__new__(Validated, (view, headers, NO_LOG_APPEND_TIME, header.max_timestamp, None))
+    if rules.header_suffices and is_ordinary(view, headers, rules.size_max, now_ms + rules.timestamp_after_max_ms):
+        return Validated(view, headers, NO_LOG_APPEND_TIME, headers[0][1].max_timestamp)
     return _validate_each(view, headers, rules, now_ms)
 
 
@@ -234,43 +191,6 @@ def _validate_each(
     if changed:
         return _changed(view, headers, rules, now_ms, body)
     return _unchanged(view, headers, total, max_timestamp, body)
-
-
-def _next_batch_size(records: bytes | bytearray | memoryview, position: int) -> int | None:
-    """Return the size of the batch or message at ``position``, or None if it is incomplete."""
-    left = len(records) - position
-    if left < LENGTH_OVERHEAD:
-        return None
-    length = int.from_bytes(records[position + 8 : position + LENGTH_OVERHEAD], "big", signed=True)
-    if length < LEGACY_OVERHEAD:
-        raise CorruptRecord(f"Record size {length} is less than the minimum record overhead ({LEGACY_OVERHEAD})")
-    if left < MAGIC_END:
-        return None
-    magic = magic_at(records, position)
-    if magic > MAGIC:
-        raise CorruptRecord(f"Invalid magic found in record: {magic - 256 if magic > 127 else magic}")
-    return length + LENGTH_OVERHEAD if length + LENGTH_OVERHEAD <= left else None
-
-
-def _is_ordinary(view: memoryview, placed: tuple[int, BatchHeader], rules: ProduceRules, now_ms: int) -> bool:
-    """Return True if a client's batch follows all rules except, perhaps, the checksum.
-
-    This is a fast form of the checks below. If it returns False, they are done one by one to find the error.
-    """
-    position, header = placed
-    base_offset, batch_length, _, magic, _, attributes, last_delta, _, latest, producer_id, _, sequence, count = header
-    size = len(view)
-    return (
-        position == base_offset == 0
-        and magic == MAGIC
-        and batch_length + LENGTH_OVERHEAD == size <= rules.size_max
-        and attributes & _UNORDINARY == 0
-        and attributes & CODEC_MASK <= _LAST_CODEC
-        and count == last_delta + 1 > 0
-        and (producer_id < 0 or sequence >= 0)
-        and NO_TIMESTAMP < latest <= now_ms + rules.timestamp_after_max_ms
-        and not view.readonly
-    )
 
 
 def _check_client_header(header: BatchHeader) -> None:

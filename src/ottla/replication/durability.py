@@ -14,6 +14,7 @@ from enum import StrEnum
 from typing import Final, Protocol
 
 ACKS_ALL: Final = -1
+ACKS_NONE: Final = 0
 
 
 class FlushPolicy(StrEnum):
@@ -65,6 +66,6 @@ def is_acknowledged(
     """Return True if a producer may be told that its records up to ``last_offset`` are stored."""
     if required_acks == ACKS_ALL:
         return high_watermark > last_offset
-    if policy is not _ALWAYS and not log.flush_messages_due:
+    if required_acks == ACKS_NONE or (policy is not _ALWAYS and not log.flush_messages_due):
         return True
     return log.recovery_point > last_offset

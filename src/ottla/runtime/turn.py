@@ -1,8 +1,10 @@
-"""Run callbacks at the end of the present callback of the event loop, without waiting for the loop's next turn.
+"""The turn of the event loop: callbacks that run one after the other, without a poll of the sockets between them.
 
-``call_soon`` costs a whole turn, with a poll of all sockets. Received bytes or a finished sync often lead to more work:
-a flush begins, a fetch looks for new records, a response is sent. That work only has to wait until the present callback
-has ended. There are four such steps on the way of a record from its producer to its consumer.
+A turn has stages, because each registers the next with ``at_end``: the requests of all ready connections are served,
+then each partition writes its batches, then fetches read, and then the responses are sent. So work that many requests
+need is done once. With ``call_soon``, each stage would cost a poll of all sockets.
+
+``turn.pxd`` has the types with which this module is compiled.
 """
 
 import asyncio
@@ -58,7 +60,8 @@ class Turn:
     def at_end(self, callback: Callback) -> None:
         """Call ``callback`` at the end of the present ``run``, after the callbacks that were registered before it.
 
-        Outside of ``run`` it is called in the loop's next turn. Errors go to the loop's exception handler.
+        Outside of ``run`` it is called when the loop has called all ready descriptors. Errors go to the loop's
+        exception handler.
         """
         if not self._runs and not self._callbacks:
             self._loop.call_soon(self._finish)

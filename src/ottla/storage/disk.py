@@ -57,7 +57,7 @@ class Disk:
     def write(self, fd: int, data: Bytes, position: int) -> None:
         """Write all of ``data``, with several system calls if needed. After an error any part may be in the file."""
         written = os.pwrite(fd, data, position)
-        size = memoryview(data).nbytes
+        size = data.nbytes if isinstance(data, memoryview) else len(data)
         while written < size:
             more = os.pwrite(fd, memoryview(data).cast("B")[written:], position + written)
             if more <= 0:

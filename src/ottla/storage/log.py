@@ -21,7 +21,7 @@ from msgspec import Struct
 
 from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
-from ottla.records.batch import BatchHeader
+from ottla.records.batch import CONTROL_FLAG, BatchHeader
 from ottla.records.control import read_end_transaction
 from ottla.runtime.logging import get_logger
 from ottla.storage.deleted_files import DeletedFiles
@@ -210,7 +210,7 @@ class Log:
         self, batches: bytes | bytearray | memoryview, position: int, header: BatchHeader, now_ms: int
     ) -> None:
         marker = None
-        if header.is_control:
+        if header.attributes & CONTROL_FLAG:
             marker = read_end_transaction(memoryview(batches)[position : position + header.size])
         completed = self.producers.record(header, header.base_offset, now_ms, marker=marker)
         if completed is not None and completed.aborted:

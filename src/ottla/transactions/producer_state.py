@@ -70,7 +70,7 @@ class Duplicate(NamedTuple):
     timestamp: int
 
 
-class RetainedBatch(NamedTuple):
+class RetainedBatch(Struct, frozen=True, gc=False):
     """The fields that are kept of an appended batch."""
 
     first_sequence: int
@@ -239,14 +239,14 @@ class ProducerStateTable:
         state = self._producers.get(header.producer_id)
         if state is None or origin is _REPLICATION:
             return None
-        if origin is _CLIENT:
-            duplicate = state.duplicate_of(header) if not state.abridged else self.duplicate_of(header)
-            if duplicate is not None:
+        is_next = header.producer_epoch == state.producer_epoch and _follows(header.base_sequence, state.last_sequence)
+        if not is_next:
+            if origin is _CLIENT and (duplicate := self.duplicate_of(header)) is not None:
                 return duplicate
-        if header.producer_epoch < state.producer_epoch:
-            raise _stale_epoch(header.producer_id, header.producer_epoch, state, "smaller than")
-        if origin is _CLIENT:
-            _check_sequence(header, state)
+            if header.producer_epoch < state.producer_epoch:
+                raise _stale_epoch(header.producer_id, header.producer_epoch, state, "smaller than")
+            if origin is _CLIENT:
+                _check_sequence(header, state)
         if state.transaction_first_offset is not None and not header.attributes & TRANSACTIONAL_FLAG:
             raise KafkaError(
                 ErrorCode.INVALID_TXN_STATE, f"Expected transactional write from producer {header.producer_id}"

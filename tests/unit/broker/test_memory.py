@@ -32,7 +32,8 @@ def test_a_deleted_partition_is_gone_at_once(make_bench, one_led, make_batch):
         partition = bench.partitions.get("orders", 0)
         partition.append(make_batch(b"x"), origin=Origin.CLIENT, required_acks=1, now_ms=bench.clock.now_ms())
         delayed = DelayedFetch(bench.partitions, [TARGET], LIMITS, Timeouts())
-        delayed.watch(0, 60_000)
+        delayed.begin(60_000)
+        await asyncio.sleep(0)
         bench.publish(orders=None)
         found = await delayed.result.future()
         assert found.final

@@ -16,6 +16,7 @@ from ottla.net.accept_rate import AcceptRate
 from ottla.net.connection import Answer, CloseConnection, Connection, Overlapping, Segments
 from ottla.net.deferred import Deferred
 from ottla.net.listener import LAST_WORDS_SECONDS
+from ottla.runtime.turn import of_running_loop
 
 
 @pytest.mark.parametrize("size", [0, 1, 100, 65_531, 65_536, 70_000, 1_000_000, FRAME_MAX])
@@ -153,7 +154,7 @@ def test_the_buffer_grows_for_pipelined_frames_up_to_a_limit(frame_bytes: int, b
             (connection,) = server.listener._connections
             connection._stream = SimpleNamespace(recv_into=recv_into)
             while position < len(data):
-                connection._on_readable()
+                of_running_loop().run(connection._on_readable)
             assert served == data
             assert len(connection._buffer) == buffer_bytes
             connection.close("end of the test")

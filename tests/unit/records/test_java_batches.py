@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from ottla.model import Uuid
-from ottla.records.batch import Codec, iter_headers, read_header, verify_crc
+from ottla.records.batch import Codec, iter_headers, read_header, rewrite_batch, verify_crc
 from ottla.records.builder import BatchBuilder, build_batch
 from ottla.records.compression import compress
 from ottla.records.control import (
@@ -23,7 +23,6 @@ from ottla.records.control import (
     read_end_transaction,
 )
 from ottla.records.reader import read_body, read_records
-from ottla.records.rewrite import rewrite_batch
 from ottla.wire.messages.kraft_version_record import KRaftVersionRecord
 from ottla.wire.messages.leader_change_message import LeaderChangeMessage
 from ottla.wire.messages.leader_change_message import Voter as LeaderVoter

@@ -1,6 +1,7 @@
 """Fetch (1), versions 4-18: read record batches in the form in which they are stored.
 
 Behaviour:
+- A request is read at the end of its turn, so it gets the records that arrived with it.
 - The answer waits until ``min_bytes`` are visible or ``max_wait_ms`` (at most a minute) has passed. Errors and
   divergences are answered at once.
 - Up to 32 KiB of records are copied into the answer; more is sent from the file (``net.outbox``).
@@ -34,7 +35,6 @@ from ottla.broker.replicas.fetch import (
     FetchPass,
     FetchTarget,
     ReadRemote,
-    read_once,
 )
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.idle_partitions import skip_if_idle
@@ -113,9 +113,7 @@ class FetchHandler(Struct, frozen=True, kw_only=True):
             return FetchResponse(error_code=int(error.code))
         return self._read(context, request, session)
 
-    def _read(
-        self, context: RequestContext, request: FetchRequest, session: FetchContext
-    ) -> FetchResponse | Deferred[FetchResponse]:
+    def _read(self, context: RequestContext, request: FetchRequest, session: FetchContext) -> Deferred[FetchResponse]:
         limits = self._limits(context, request, session)
         continued, positions = session.session, session.partitions
         terms = limits.isolation, limits.replica_id, limits.replica_epoch, limits.leader_only, request.rack_id
@@ -123,9 +121,6 @@ class FetchHandler(Struct, frozen=True, kw_only=True):
         access = context.principal, self.partitions.image.acls
         keys = positions if continued is None else continued.active((terms, access))
         targets = [self._target(key, positions[key]) for key in keys]
-        result = read_once(self.partitions, targets, limits)
-        if result.final or result.size >= limits.min_bytes or request.max_wait_ms <= 0 or not positions:
-            return self._respond(context, session, limits, result)
         if continued is None:
             delayed = DelayedFetch(self.partitions, targets, limits, self.timeouts)
         else:
@@ -133,8 +128,7 @@ class FetchHandler(Struct, frozen=True, kw_only=True):
                 self.partitions, targets, limits, self.timeouts, lambda read: continued.rank(key_of(read, session))
             )
             continued.on_activated = lambda key: delayed.add(self._target(key, positions[key]))
-        delayed.watch(result.size, min(request.max_wait_ms, WAIT_MS_MAX))
-        result.release()
+        delayed.begin(min(request.max_wait_ms, WAIT_MS_MAX) if positions else 0)
         return delayed.result.map(partial(self._respond, context, session, limits))
 
     def _limits(self, context: RequestContext, request: FetchRequest, session: FetchContext) -> FetchLimits:

@@ -1,8 +1,10 @@
 """Produce (0), versions 3-13: append record batches.
 
 Behaviour:
+- A batch is checked and gets its offsets at once. It is written at the end of the turn, together with the partition's
+  batches of all other requests (``broker.replicas.append_group``). No answer is sent before that.
 - acks=0 is not answered. An error closes the connection, because the client can notice nothing else.
-- acks=1 is answered after the append, or, with ``ottla.flush=always``, after the flush.
+- acks=1 is answered after the write, or, with ``ottla.flush=always``, after the flush.
 - acks=all is answered when the high watermark has passed the records (``replication.durability``). If ``timeout_ms`` is
   over before, the answer is REQUEST_TIMED_OUT, and the records may still become visible.
 - With schema validation, a batch may be appended after the others of its request (``broker.schemas.validation``). It
@@ -21,6 +23,8 @@ Versions:
 - v11: TRANSACTION_ABORTABLE replaces INVALID_TXN_STATE.
 - v12: for clients of transaction version 2. The coordinator adds the partition instead of only confirming it.
 - v13: topics are named by id, before by name.
+
+``produce.pxd`` has the types with which this module is compiled.
 """
 
 import asyncio
@@ -28,16 +32,18 @@ from collections.abc import Awaitable
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
-from msgspec import Struct, field
 from msgspec.structs import replace
 
 from ottla.broker.coordinators.transaction.produce_verification import (
+    FIRST_TOPIC_ID_VERSION,
     NO_VERDICTS,
     Inquiry,
     ProduceVerification,
     Verdicts,
 )
 from ottla.broker.metrics.counters import BrokerCounters
+from ottla.broker.replicas.acknowledgement import Acknowledgement, PendingResponse
+from ottla.broker.replicas.append_group import AppendGroup
 from ottla.broker.replicas.append_rules import IndexReads, OffsetConflict, require_key_index
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
@@ -47,14 +53,15 @@ from ottla.broker.server.request_context import RequestContext
 from ottla.broker.server.results import NO_RESPONSE, NoResponse
 from ottla.model import TopicPartition
 from ottla.net.connection import CloseConnection
-from ottla.net.deferred import Deferred, all_of
-from ottla.records.batch import BatchHeader
-from ottla.records.validate import Origin, RecordsRejected, read_produce_batch
-from ottla.replication.durability import ACKS_ALL
+from ottla.net.deferred import Deferred
+from ottla.records.batch import TRANSACTIONAL_FLAG, BatchHeader
+from ottla.records.produce_batch import read_produce_batch
+from ottla.records.validate import RecordsRejected
+from ottla.replication.durability import ACKS_ALL, ACKS_NONE
 from ottla.transactions.verification import Guard
 from ottla.wire.conditions import REQUIRES_INDEX_TAG
 from ottla.wire.errors import ErrorCode, KafkaError
-from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
+from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest
 from ottla.wire.messages.produce_response import (
     BatchIndexAndErrorMessage,
     LeaderIdAndEpoch,
@@ -68,8 +75,6 @@ if TYPE_CHECKING:
     from ottla.broker.parts import Schemas
     from ottla.broker.schemas.validation import SchemaValidation
 
-VALID_ACKS = (-1, 0, 1)
-FROM_CLIENT = Origin.CLIENT
 # These errors do not depend on the log. The answers with all others contain the log start offset.
 WITHOUT_LOG_START = frozenset(
     (
@@ -83,42 +88,45 @@ WITHOUT_LOG_START = frozenset(
 )
 
 
-class Unacknowledged(Struct, frozen=True, kw_only=True):
-    """Appended records whose acknowledgement the producer waits for."""
+class AppendRun:
+    """The append of one request."""
 
-    partition: Partition
-    last_offset: int
-    acks: int
-    result: PartitionProduceResponse
+    __slots__ = ("acks", "context", "pending", "reads", "request", "verdicts", "version")
 
-
-class AppendRun(Struct, frozen=True, kw_only=True):
-    """The append of one request. ``waiting`` collects the records that are not acknowledged yet, and ``errors`` the
-    codes of the refused partitions."""
-
-    context: RequestContext
-    request: ProduceRequest
-    verdicts: Verdicts
-    reads: IndexReads = field(default_factory=IndexReads)
-    waiting: list[Unacknowledged] = field(default_factory=list)
-    errors: list[ErrorCode] = field(default_factory=list)
-    validating: list[Deferred[ProduceResponse]] = field(default_factory=list)
-    """For each batch that waits for its schema validation. It resolves when the batch's result is complete."""
+    def __init__(
+        self, context: RequestContext, request: ProduceRequest, verdicts: Verdicts, pending: PendingResponse
+    ) -> None:
+        self.context = context
+        self.request = request
+        self.verdicts = verdicts
+        self.pending = pending
+        self.version = context.header.api_version
+        self.acks = request.acks
+        self.reads = IndexReads()
 
 
-Appended: TypeAlias = ProduceResponse | NoResponse | Deferred[ProduceResponse]
-"""The answer after the append. It is a ``Deferred`` if it waits for an acknowledgement."""
+Appended: TypeAlias = ProduceResponse | NoResponse | Deferred[ProduceResponse] | Deferred[NoResponse]
+"""The answer after the append. It is a ``Deferred`` if it waits for a write or an acknowledgement."""
 
 
-class ProduceHandler(Struct, frozen=True, kw_only=True):
+class ProduceHandler:
     """``leader_hints`` name the current leader to clients; ``verification`` asks the transaction coordinator."""
 
-    partitions: Partitions
-    leader_hints: LeaderHints
-    verification: ProduceVerification
-    schemas: "Schemas | None" = None
-    counters: BrokerCounters = field(default_factory=BrokerCounters)
-    timeouts: Timeouts = field(default_factory=Timeouts)
+    def __init__(
+        self,
+        *,
+        partitions: Partitions,
+        leader_hints: LeaderHints,
+        verification: ProduceVerification,
+        schemas: "Schemas | None" = None,
+        counters: BrokerCounters | None = None,
+    ) -> None:
+        self.partitions = partitions
+        self.leader_hints = leader_hints
+        self.verification = verification
+        self.schemas = schemas
+        self.counters = counters or BrokerCounters()
+        self.timeouts = Timeouts()
 
     def handle(self, context: RequestContext, request: ProduceRequest) -> Appended | Awaitable[Appended]:
         if request.transactional_id is not None:
@@ -129,65 +137,55 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
             if inquiry is not None:
                 keep_records(request)
                 return self._handle_verified(context, request, inquiry)
-        run = AppendRun(context=context, request=request, verdicts=NO_VERDICTS)
-        appended = self._append_all(run)
-        if run.validating and self._backlog(run):
-            return self._after_backlog(run, appended)
+        validation = None if self.schemas is None else self.schemas.validation
+        appended = self._append_all(context, request, NO_VERDICTS, validation)
+        if validation is not None and validation.backlog(context):
+            return after_backlog(validation, context, appended)
         return appended
 
     async def _handle_verified(self, context: RequestContext, request: ProduceRequest, inquiry: Inquiry) -> Appended:
         verdicts = await self.verification.ask(inquiry)
-        run = AppendRun(context=context, request=request, verdicts=verdicts)
-        return await self._after_backlog(run, self._append_all(run))
-
-    async def _after_backlog(self, run: AppendRun, appended: Appended) -> Appended:
-        """Keep the connection from reading while too many of its batches wait for their validation."""
-        if backlog := self._backlog(run):
-            await asyncio.wait(backlog)
-        return appended
-
-    def _backlog(self, run: AppendRun) -> list[asyncio.Task[None]]:
         validation = None if self.schemas is None else self.schemas.validation
-        return [] if validation is None else validation.backlog(run.context)
+        appended = self._append_all(context, request, verdicts, validation)
+        return appended if validation is None else await after_backlog(validation, context, appended)
 
-    def _append_all(self, run: AppendRun) -> Appended:
-        request = run.request
-        response = ProduceResponse(responses=[self._topic(run, topic) for topic in request.topic_data])
-        if request.acks == 0:
-            return no_response(response)
-        if run.validating:
-            return self._after_validation(run, response)
-        if run.errors and not LEADER_ERRORS.isdisjoint(run.errors):
-            self._add_leader_hints(run.context, response)
-        if run.waiting:
-            return Acknowledgement(run.waiting, response, request.timeout_ms, self.timeouts).response
-        return response
-
-    def _topic(self, run: AppendRun, topic: TopicProduceData) -> TopicProduceResponse:
-        name, unknown = topic.name, None
-        if run.context.api_version >= 13:
-            try:
-                name = self.partitions.topic_name(topic.topic_id)
-            except KafkaError as error:
-                unknown = error
-        validation = None if self.schemas is None else self.schemas.validation
-        results = []
-        for part in topic.partition_data:
-            result = PartitionProduceResponse(index=part.index, error_code=0, base_offset=-1)
-            results.append(result)
-            try:
-                if unknown is not None:
-                    raise unknown
-                partition = self.partitions.get(name, part.index)
-                if validation is not None and validation.applies(run.context, partition):
-                    self._append_validated(run, partition, part, result, validation=validation)
-                else:
-                    self._append(run, partition, part, result)
-            except KafkaError as error:
-                record_error(result, error)
-                run.errors.append(error.code)
-                self.counters.record_failed_produce(name)
-        return TopicProduceResponse(name=topic.name, topic_id=topic.topic_id, partition_responses=results)
+    def _append_all(
+        self,
+        context: RequestContext,
+        request: ProduceRequest,
+        verdicts: Verdicts,
+        validation: "SchemaValidation | None",
+    ) -> Appended:
+        topics: list[TopicProduceResponse] = []
+        pending = PendingResponse(ProduceResponse(responses=topics))
+        run = AppendRun(context, request, verdicts, pending)
+        has_errors = False
+        for topic in request.topic_data:
+            results: list[PartitionProduceResponse] = []
+            name = topic.name
+            topics.append(TopicProduceResponse(name=name, topic_id=topic.topic_id, partition_responses=results))
+            for part in topic.partition_data:
+                result = PartitionProduceResponse(index=part.index, base_offset=-1)
+                results.append(result)
+                try:
+                    if run.version >= FIRST_TOPIC_ID_VERSION:
+                        name = self.partitions.topic_name(topic.topic_id)
+                    partition = self.partitions.get(name, part.index)
+                    if validation is not None and validation.applies(context, partition):
+                        self._append_validated(run, partition, part, result, validation)
+                    else:
+                        self._append(run, partition, part, result)
+                except KafkaError as error:
+                    record_error(result, error)
+                    self.counters.record_failed_produce(name)
+                    has_errors = True
+        if run.acks == ACKS_NONE:
+            no_response(pending.response)
+            # The next request of another API waits for the write, and a failed write closes the connection.
+            return pending.complete.map(no_response) if pending.waiting else NO_RESPONSE
+        if has_errors:
+            self._add_leader_hints(context, pending.response)
+        return pending.complete if pending.waiting else pending.response
 
     def _append_validated(
         self,
@@ -195,13 +193,17 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
         partition: Partition,
         part: PartitionProduceData,
         result: PartitionProduceResponse,
-        *,
         validation: "SchemaValidation",
     ) -> None:
-        done: Deferred[ProduceResponse] = Deferred()
+        pending = run.pending
+        if run.acks == ACKS_NONE:
+            # Such a batch holds back no request while it waits.
+            pending = PendingResponse(run.pending.response)
+            close = partial(close_after_error, run.context, result)
+            pending.complete.then(close, close)
 
         def resume(error: KafkaError | None, now_ms: int) -> None:
-            later = AppendRun(context=replace(run.context, now_ms=now_ms), request=run.request, verdicts=run.verdicts)
+            later = AppendRun(replace(run.context, now_ms=now_ms), run.request, run.verdicts, pending)
             try:
                 if error is not None:
                     raise error
@@ -209,83 +211,56 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
             except KafkaError as refusal:
                 record_error(result, refusal)
                 self.counters.record_failed_produce(partition.topic_partition.topic)
-            if run.request.acks != 0:
-                self._acknowledged(later).then(done.set, done.fail)
-            elif result.error_code and run.context.connection is not None:
-                run.context.connection.close(f"produce with acks=0 failed: {ErrorCode(result.error_code).name}")
+                self._add_leader_hints(run.context, pending.response)
+            pending.end_wait()
 
-        if validation.admit(run.context, partition, part, run.request.acks, resume):
+        if validation.admit(run.context, partition, part, run.acks, resume):
             self._append(run, partition, part, result)
         else:
-            run.validating.append(done)
-
-    def _after_validation(self, run: AppendRun, response: ProduceResponse) -> Deferred[ProduceResponse]:
-        def finish(_: object) -> ProduceResponse:
-            self._add_leader_hints(run.context, response)
-            return response
-
-        return all_of([self._acknowledged(run), *run.validating]).map(finish)
-
-    def _acknowledged(self, run: AppendRun) -> Deferred[ProduceResponse]:
-        """Wait for a part of a request. That must begin with its append, or it could miss a change of the leader."""
-        if run.waiting:
-            return Acknowledgement(run.waiting, ProduceResponse(), run.request.timeout_ms, self.timeouts).response
-        done: Deferred[ProduceResponse] = Deferred()
-        done.set(ProduceResponse())
-        return done
+            pending.waiting += 1
 
     def _append(
         self, run: AppendRun, partition: Partition, part: PartitionProduceData, result: PartitionProduceResponse
     ) -> None:
-        context, request = run.context, run.request
         records = part.records
         assert records is None or isinstance(records, memoryview)
-        header = read_produce_batch(records, context.api_version)
-        guard = guard_for(run, partition.topic_partition) if header.is_transactional else None
-        if request.acks not in VALID_ACKS:
-            raise KafkaError(ErrorCode.INVALID_REQUIRED_ACKS, f"acks is -1, 0 or 1, not {request.acks}")
+        header = read_produce_batch(records, run.version)
+        guard = guard_for(run, partition.topic_partition) if header.attributes & TRANSACTIONAL_FLAG else None
+        if not ACKS_ALL <= run.acks <= 1:
+            raise KafkaError(ErrorCode.INVALID_REQUIRED_ACKS, f"acks is -1, 0 or 1, not {run.acks}")
         assert records is not None
-        if part.unknown_tagged_fields:
-            check_index_tag(partition, part, header)
         try:
-            appended = partition.append(
-                records,
-                origin=FROM_CLIENT,
-                required_acks=request.acks,
-                now_ms=context.now_ms,
-                headers=((0, header),),
-                guard=guard,
-                reads=run.reads,
-            )
-        except OffsetConflict as conflict:
-            self._report_conflict(run, partition, conflict_error(conflict, part), result)
-            return
+            group = partition.append_group(len(records), header.producer_id, run.context.now_ms)
+            if part.unknown_tagged_fields:
+                check_index_tag(partition, part, header)
+            appended = group.add(records, ((0, header),), run.acks, guard, run.reads)
         except KafkaError as error:
             if error.code not in WITHOUT_LOG_START:
                 result.log_start_offset = partition.log.log_start_offset
-            raise
-        if not appended.duplicate:
-            self.counters.record_produce(partition.topic_partition.topic, header.record_count, len(records))
+            if not isinstance(error, OffsetConflict):
+                raise
+            self.counters.record_conflict(partition.topic_partition.topic)
+            record_error(result, conflict_error(error, part))
+            self._acknowledgement(run, partition, group, ACKS_ALL).add(run.pending, result, conflict_end(partition))
+            return
         result.base_offset = appended.base_offset
         result.log_append_time_ms = appended.log_append_time
         result.log_start_offset = appended.log_start_offset
-        acks = ACKS_ALL if appended.needs_acks_all else request.acks
-        if not partition.is_acknowledged(appended.last_offset, acks):
-            run.waiting.append(
-                Unacknowledged(partition=partition, last_offset=appended.last_offset, acks=acks, result=result)
-            )
+        acks = ACKS_ALL if appended.needs_acks_all else run.acks
+        acknowledgement = None if appended.duplicate else group.shared_acknowledgement(acks, run.request.timeout_ms)
+        if acknowledgement is None:
+            acknowledgement = self._acknowledgement(run, partition, group, acks)
+        if not appended.duplicate:
+            acknowledgement.count(header.record_count, len(records))
+        acknowledgement.add(run.pending, result, appended.last_offset)
 
-    def _report_conflict(
-        self, run: AppendRun, partition: Partition, conflict: KafkaError, result: PartitionProduceResponse
-    ) -> None:
-        self.counters.record_conflict(partition.topic_partition.topic)
-        record_error(result, conflict)
-        result.log_start_offset = partition.log.log_start_offset
-        last_offset = partition.log.log_end_offset - 1
-        if not partition.is_acknowledged(last_offset, ACKS_ALL):
-            run.waiting.append(
-                Unacknowledged(partition=partition, last_offset=last_offset, acks=ACKS_ALL, result=result)
-            )
+    def _acknowledgement(self, run: AppendRun, partition: Partition, group: AppendGroup, acks: int) -> Acknowledgement:
+        """Return a new wait, which begins with the write of ``group``. With acks=0 it ends there too."""
+        if run.acks == ACKS_NONE:
+            acks = ACKS_NONE
+        acknowledgement = Acknowledgement(partition, acks, run.request.timeout_ms, self.timeouts, self.counters)
+        group.acknowledgements.append(acknowledgement)
+        return acknowledgement
 
     def _add_leader_hints(self, context: RequestContext, response: ProduceResponse) -> None:
         """Name the current leaders of the partitions that this broker does not lead (v10 and later)."""
@@ -305,40 +280,23 @@ class ProduceHandler(Struct, frozen=True, kw_only=True):
         ]
 
 
-class Acknowledgement:
-    """Wait for all partitions of one request. ``response`` resolves when all are acknowledged or the time is over."""
+async def after_backlog(validation: "SchemaValidation", context: RequestContext, appended: Appended) -> Appended:
+    """Keep the connection from reading while too many of its batches wait for their validation."""
+    if backlog := validation.backlog(context):
+        await asyncio.wait(backlog)
+    return appended
 
-    __slots__ = ("_answer", "_timeout_ms", "_timeouts", "_unresolved", "response")
 
-    def __init__(
-        self, waiting: list[Unacknowledged], answer: ProduceResponse, timeout_ms: int, timeouts: Timeouts
-    ) -> None:
-        self.response: Deferred[ProduceResponse] = Deferred()
-        self._timeout_ms = timeout_ms
-        self._timeouts = timeouts
-        self._answer = answer
-        self._unresolved = dict(enumerate(waiting))
-        timeouts.add(timeout_ms, self._expire)
-        for key, item in enumerate(waiting):
-            resolve = partial(self._resolve, key)
-            if item.partition.on_acknowledged(item.last_offset, resolve, item.acks):
-                resolve(None)
+def close_after_error(context: RequestContext, result: PartitionProduceResponse, outcome: object) -> None:
+    """End the wait of a batch with acks=0 whose request is over. ``outcome`` is that of its ``PendingResponse``."""
+    if context.connection is not None and (result.error_code or isinstance(outcome, Exception)):
+        reason = ErrorCode(result.error_code).name if result.error_code else repr(outcome)
+        context.connection.close(f"produce with acks=0 failed: {reason}")
 
-    def _resolve(self, key: int, error: KafkaError | None) -> None:
-        item = self._unresolved.pop(key, None)
-        if item is None:
-            return
-        if error is not None:
-            record_late_error(item.result, error)
-        if not self._unresolved:
-            self._timeouts.discard(self._timeout_ms, self._expire)
-            # Consumers are answered before the producer. The high watermark has just moved, and the waiting fetches
-            # read at the end of this callback.
-            self._timeouts.turn.at_last(partial(self.response.set, self._answer))
 
-    def _expire(self) -> None:
-        for key in tuple(self._unresolved):
-            self._resolve(key, KafkaError(ErrorCode.REQUEST_TIMED_OUT, "not acknowledged in time"))
+def conflict_end(partition: Partition) -> int:
+    """Return the offset that must be committed before a conflict is answered."""
+    return partition.log.log_end_offset - 1
 
 
 def record_error(result: PartitionProduceResponse, error: KafkaError) -> None:
@@ -351,21 +309,10 @@ def record_error(result: PartitionProduceResponse, error: KafkaError) -> None:
         ]
 
 
-def record_late_error(result: PartitionProduceResponse, error: KafkaError) -> None:
-    """Record an error that came after the append. The records may or may not stay, so no offset is returned."""
-    record_error(result, error)
-    result.record_errors = []
-    result.base_offset = -1
-    result.log_append_time_ms = -1
-    result.log_start_offset = -1
-
-
 def check_index_tag(partition: Partition, part: PartitionProduceData, header: BatchHeader) -> None:
     """Refuse a batch that requires a key index if the topic has none, unless it was appended while there was one."""
-    if has_index_tag(part):
-        partition.require_serving()
-        if partition.log.producers.duplicate_of(header) is None:
-            require_key_index(partition.log)
+    if has_index_tag(part) and partition.log.producers.duplicate_of(header) is None:
+        require_key_index(partition.log)
 
 
 def has_index_tag(part: PartitionProduceData) -> bool:

@@ -32,16 +32,16 @@ class BrokerCounters:
         self._node_id = node_id
         self._image = ClusterImage()
 
-    def record_produce(self, topic: str, records: int, size: int) -> None:
+    def record_produce(self, topic: str, records: int, size: int, batches: int = 1) -> None:
         traffic = self.topics.get(topic) or self._first_traffic(topic)
-        traffic.produces += 1
+        traffic.produces += batches
         traffic.records_in += records
         traffic.bytes_in += size
 
-    def record_failed_produce(self, topic: str) -> None:
+    def record_failed_produce(self, topic: str, batches: int = 1) -> None:
         traffic = self.topics.get(topic) or self._first_traffic(topic)
-        traffic.produces += 1
-        traffic.failed_produces += 1
+        traffic.produces += batches
+        traffic.failed_produces += batches
 
     def record_conflict(self, topic: str) -> None:
         """Count a conflict. It is a normal answer, so it raises no alert for failed produce requests."""

@@ -58,27 +58,6 @@ class OffsetConflict(RecordsRejected):
         self.equal_offset = equal_offset
 
 
-class AppendRules:
-    """The rules of one log for each origin. They are made again only after its configuration has changed."""
-
-    __slots__ = ("_by_origin", "_config", "_decompressed_bytes_max")
-
-    def __init__(self, decompressed_bytes_max: int) -> None:
-        self._decompressed_bytes_max = decompressed_bytes_max
-        self._by_origin: dict[Origin, ProduceRules] = {}
-        self._config: LogConfig | None = None
-
-    def of(self, config: LogConfig, origin: Origin) -> ProduceRules:
-        if self._config is not config:
-            self._by_origin.clear()
-            self._config = config
-        rules = self._by_origin.get(origin)
-        if rules is None:
-            rules = produce_rules(config, origin, self._decompressed_bytes_max)
-            self._by_origin[origin] = rules
-        return rules
-
-
 def produce_rules(config: LogConfig, origin: Origin, decompressed_bytes_max: int) -> ProduceRules:
     """Return the rules for batches from ``origin``."""
     codec = config.compression_type

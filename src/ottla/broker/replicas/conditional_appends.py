@@ -4,18 +4,19 @@ The rules are in ``keys``. This module is imported with the first such batch.
 """
 
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final
+
+from msgspec.structs import replace
 
 from ottla.broker.replicas.append_rules import Headers, IndexReads, OffsetConflict
 from ottla.broker.replicas.indexed_log import IndexedLog
 from ottla.keys.conditional_batch import Condition, read_conditions, without_conditions
 from ottla.keys.conditions import find_conflicts, find_equal_record, find_first_attempt, find_misplaced
 from ottla.keys.latest import LatestRecords
-from ottla.records.batch import BatchHeader, read_header
+from ottla.records.batch import BatchHeader, read_header, rewrite_batch
 from ottla.records.compression import compress
 from ottla.records.errors import CorruptRecord
 from ottla.records.reader import read_body
-from ottla.records.rewrite import rewrite_batch
 from ottla.records.scan import scan
 from ottla.records.validate import ProduceRules, RecordsRejected, Validated
 from ottla.runtime.logging import get_logger
@@ -30,15 +31,6 @@ TRY_AGAIN: Final = ErrorCode.NOT_ENOUGH_REPLICAS
 """All clients retry it and know that nothing was appended. Apache Kafka uses it so for unverified transactions."""
 WARNING_INTERVAL_MS: Final = 60_000
 POSTPONED_PRODUCERS_MAX: Final = 1000
-
-
-class Admitted(NamedTuple):
-    """A batch to append, without its conditions."""
-
-    batches: memoryview
-    headers: Headers
-    body: bytes
-    is_conditional: bool
 
 
 class ConditionalAppends:
@@ -57,7 +49,7 @@ class ConditionalAppends:
 
     def admit(
         self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int, reads: IndexReads
-    ) -> Admitted | Duplicate:
+    ) -> Validated | Duplicate:
         """Check a batch for the end of ``log``. Raises ``KafkaError``, and ``OffsetConflict`` for a conflict."""
         [(_, header)] = validated.headers
         try:
@@ -71,7 +63,7 @@ class ConditionalAppends:
 
     def _admit(
         self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int, reads: IndexReads
-    ) -> Admitted | Duplicate:
+    ) -> Validated | Duplicate:
         [(_, header)] = validated.headers
         try:
             body = validated.body or read_body(validated.batches, header, limit=rules.decompressed_bytes_max)
@@ -81,14 +73,14 @@ class ConditionalAppends:
             # The index could not read this batch either. CORRUPT_MESSAGE would make the producer retry.
             raise KafkaError(ErrorCode.INVALID_RECORD, error.message) from error
         if not conditions:
-            return Admitted(validated.batches, validated.headers, body, is_conditional=False)
+            return replace(validated, body=body)
         if reads.is_over_limit:
             raise KafkaError(TRY_AGAIN, "The conditions of this request need more reads; a retry continues them")
         self._check_partition(log, conditions, now_ms)
         duplicate = self._check_offsets(log, header, conditions, reads)
         if duplicate is not None:
             return duplicate
-        return _rewritten(header, without_conditions(body, fields, conditions), rules)
+        return _rewritten(validated, without_conditions(body, fields, conditions), rules)
 
     def _check_partition(self, log: Log, conditions: list[Condition], now_ms: int) -> None:
         errors = find_misplaced(conditions, log.topic_partition.partition, self._partition_count())
@@ -119,13 +111,16 @@ class ConditionalAppends:
         raise OffsetConflict(errors, find_equal_record(indexed, header, conditions))
 
 
-def _rewritten(header: BatchHeader, body: bytes, rules: ProduceRules) -> Admitted:
+def _rewritten(validated: Validated, body: bytes, rules: ProduceRules) -> Validated:
+    [(_, header)] = validated.headers
     codec = header.codec
     batch = rewrite_batch(header, compress(codec, body, rules.levels.of(codec)), codec)
     if len(batch) > rules.size_max:
         message = f"Compressed at the topic's level, the batch has {len(batch)} bytes, more than {rules.size_max}"
         raise KafkaError(ErrorCode.MESSAGE_TOO_LARGE, message)
-    return Admitted(memoryview(batch), [(0, read_header(batch))], body, is_conditional=True)
+    return replace(
+        validated, batches=memoryview(batch), headers=[(0, read_header(batch))], body=body, is_conditional=True
+    )
 
 
 def _is_unknown_producer(log: Log, header: BatchHeader) -> bool:

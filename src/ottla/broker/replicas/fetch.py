@@ -258,11 +258,11 @@ def divergence(partition: Partition, target: FetchTarget) -> tuple[int, int] | N
 
 
 class DelayedFetch:
-    """A fetch request that waits until ``min_bytes`` are visible or its time is over.
+    """A fetch request until its answer: it is read at the end of its turn, when the turn's batches are in the logs,
+    and then waits until ``min_bytes`` are visible or its time is over.
 
     ``result`` resolves with the pass to answer with: one with enough bytes, one that must be answered at once, or, when
-    the time is over, the records that there are. Call ``watch`` in the same callback as the first pass, so that no
-    append happens between the two.
+    the time is over, the records that there are.
 
     ``order`` sorts the targets after ``add`` was called.
     """
@@ -270,14 +270,14 @@ class DelayedFetch:
     def __init__(
         self,
         partitions: Partitions,
-        targets: Sequence[FetchTarget],
+        targets: list[FetchTarget],
         limits: FetchLimits,
         timeouts: Timeouts,
         order: Callable[[FetchTarget], int] | None = None,
     ) -> None:
         self.result: Deferred[FetchPass] = Deferred()
         self._partitions = partitions
-        self._targets = list(targets)
+        self._targets = targets
         self._order = order
         self._is_sorted = True
         self._limits = limits
@@ -285,22 +285,29 @@ class DelayedFetch:
         self._missing_bytes = limits.min_bytes
         self._timeouts = timeouts
         self._max_wait_ms = 0
+        self._has_waited = False
         self._read_is_scheduled = False
         self._time_is_up = False
 
-    def watch(self, already_bytes: int, max_wait_ms: int) -> None:
-        """Begin to wait. ``already_bytes`` is the size of the first pass."""
-        self._missing_bytes = self._limits.min_bytes - already_bytes
+    def begin(self, max_wait_ms: int) -> None:
+        """Read last in this turn, and wait for at most ``max_wait_ms`` if that returns too few bytes."""
         self._max_wait_ms = max_wait_ms
-        self._timeouts.add(max_wait_ms, self._on_time_up)
-        for target in self._targets:
-            self._watch(target)
+        self._time_is_up = max_wait_ms <= 0
+        self._timeouts.turn.at_last(self._read)
 
     def add(self, target: FetchTarget) -> None:
-        """Wait for one more partition, which was idle when the request arrived."""
+        """Read one more partition, which was idle when the request arrived."""
         if not self.result.is_over:
             self._targets.append(target)
             self._is_sorted = False
+            if self._has_waited:
+                self._watch(target)
+
+    def _wait(self) -> None:
+        """Begin to wait. Called right after the first pass, so that no append happens between the two."""
+        self._has_waited = True
+        self._timeouts.add(self._max_wait_ms, self._on_time_up)
+        for target in self._targets:
             self._watch(target)
 
     def _watch(self, target: FetchTarget) -> None:
@@ -340,7 +347,7 @@ class DelayedFetch:
             self._targets.sort(key=self._order)
             self._is_sorted = True
         try:
-            result = read_once(self._partitions, self._targets, self._limits, has_waited=True)
+            result = read_once(self._partitions, self._targets, self._limits, has_waited=self._has_waited)
         except Exception as error:
             self._unwatch()
             self.result.fail(error)
@@ -351,8 +358,12 @@ class DelayedFetch:
         else:
             self._missing_bytes = self._limits.min_bytes - result.size
             result.release()
+            if not self._has_waited:
+                self._wait()
 
     def _unwatch(self) -> None:
+        if not self._has_waited:
+            return
         self._timeouts.discard(self._max_wait_ms, self._on_time_up)
         for partition in self._watched:
             partition.waiters_of(self._limits.isolation).discard(self)

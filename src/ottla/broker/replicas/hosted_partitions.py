@@ -128,7 +128,10 @@ class Partitions:
     def get(self, topic: str, partition: int) -> Partition:
         """Return a partition. Raises ``KafkaError`` if it does not exist, has no replica here, or its log is
         offline."""
-        key = tuple.__new__(TopicPartition, (topic, partition))
+        key: TopicPartition = (topic, partition)  # type: ignore[assignment]
+        if not self._backlog and (found := self._partitions.get(key)) is not None:
+            return found
+        key = TopicPartition(topic, partition)
         if self._backlog and key in self._backlog and self._requested_changes < CHANGES_AT_ONCE:
             self._requested_changes += 1
             self._apply_late(key)

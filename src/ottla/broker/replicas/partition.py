@@ -1,7 +1,10 @@
 """One partition on this broker: its log, the leader's ledger, and the requests that wait for either.
 
 Invariants:
-- ``append`` is one synchronous block: check the producer and the conditions, stamp, write, update the ledger.
+- The batches of producers are written at the end of the turn, all together (``append_group``). ``append`` writes at
+  once. The write and the update of the ledger are one synchronous block.
+- An open group is written before the leader, the ISR or the configuration changes. It is dropped, with an error for
+  its producers, when the partition stops serving.
 - Consumers read only below the high watermark, and the leader counts towards it only as ``ottla.flush`` demands
   (``replication.durability`` has the rules). So with a policy that waits for the disk, a power cut takes back no record
   that a consumer has read or that an acks=all producer was told is stored.
@@ -9,7 +12,7 @@ Invariants:
   does the same, except for a full disk: that refuses the one append and leaves the log online.
 - Every change that a fetch can see wakes ``idle_watchers``, before the ledger and the waiting fetches are told.
 
-The way of an append to its readers: ``append`` writes it, and ``_appended`` starts a flush if one is needed and none is
+The way of an append to its readers: ``_write`` writes it, and ``_appended`` starts a flush if one is needed and none is
 running. When the flush ends, ``_flushed`` calls ``_appended`` again: that moves the high watermark, which wakes the
 waiting fetches and producers, and starts the next flush for the records appended meanwhile.
 """
@@ -17,11 +20,11 @@ waiting fetches and producers, and starts the next flush for the records appende
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from ottla.broker.replicas.append_rules import AppendResult, AppendRules, Headers, IndexReads, duplicate_result
+from ottla.broker.replicas.append_group import AppendGroup, AppendState
+from ottla.broker.replicas.append_rules import AppendResult, Headers
 from ottla.broker.replicas.isolation import HIGH_WATERMARK, LOG_END, Isolation
 from ottla.broker.replicas.partition_protocols import Flushes, FollowerFetch, Marker
 from ottla.broker.replicas.partition_state import state_of
@@ -29,26 +32,24 @@ from ottla.broker.replicas.purgatory import DataWaiters, IdleWatchers, Invisible
 from ottla.config.log import LogConfig
 from ottla.metadata.image import PartitionImage
 from ottla.model import TopicPartition, Uuid
-from ottla.records.batch import BatchHeader, iter_headers, read_header, stamp
+from ottla.records.batch import iter_headers, read_header
 from ottla.records.control import end_transaction_batch
-from ottla.records.validate import Origin, validate
+from ottla.records.origin import Origin
 from ottla.replication import durability
 from ottla.replication.durability import ACKS_ALL, FlushPolicy
 from ottla.replication.leader import Eligibility, IsrChange, LeaderLedger, PartitionState
 from ottla.runtime.futures import settle
 from ottla.runtime.logging import get_logger
+from ottla.runtime.turn import of_running_loop
 from ottla.storage.log import Log
 from ottla.storage.segments.file_region import FileRegion
-from ottla.transactions.producer_state import Duplicate
-from ottla.transactions.verification import Asker, Guard, Verifications
+from ottla.transactions.verification import Asker, Guard
 from ottla.wire.errors import ErrorCode, KafkaError
-
-if TYPE_CHECKING:
-    from ottla.broker.replicas.conditional_appends import ConditionalAppends
 
 log = get_logger(__name__)
 
 NO_EPOCH = -1
+FROM_CLIENT = Origin.CLIENT
 CUT_OFF = "this broker is cut off from the controller and the in-sync followers"
 
 
@@ -95,8 +96,12 @@ class Partition:
         self._eligible = eligible
         self._local_brokers = local_brokers
         self.partition_count = partition_count
-        self._rules = AppendRules(settings.decompressed_bytes_max)
-        self._conditions: ConditionalAppends | None = None
+        self._appends = AppendState(
+            decompressed_bytes_max=settings.decompressed_bytes_max,
+            verify_transactions=settings.verify_transactions,
+            partition_count=partition_count,
+        )
+        self._group: AppendGroup | None = None
         self._known_high_watermark = min(high_watermark, log.log_end_offset)
         """The high watermark while this broker is not the leader: the checkpoint's, its own as leader, or the present
         leader's."""
@@ -118,7 +123,6 @@ class Partition:
         """Waiting fetches of followers: every append wakes them, because the high watermark depends on them."""
         self.idle_watchers = IdleWatchers()
         log.on_start_advanced = self.idle_watchers.wake
-        self._verifications = Verifications()
         self._invisible = InvisibleAppends()
 
     # -- state -------------------------------------------------------------------------------------------------------
@@ -189,6 +193,7 @@ class Partition:
         """Apply the controller's decision on the leader, the replicas, the in-sync replicas and the epochs."""
         if image.partition_epoch <= self.partition_epoch:
             return
+        self._end_group()
         self.idle_watchers.wake()
         new_term = image.leader_epoch != self.leader_epoch
         if new_term:
@@ -244,6 +249,7 @@ class Partition:
 
     def set_config(self, config: LogConfig) -> None:
         """Apply a changed topic configuration from the next append on."""
+        self._end_group()
         self.log.config = config
         if self._ledger is not None:
             self._ledger.min_insync_replicas = config.min_insync_replicas
@@ -258,6 +264,15 @@ class Partition:
 
     # -- append ------------------------------------------------------------------------------------------------------
 
+    def append_group(self, size: int, producer_id: int, now_ms: int) -> AppendGroup:
+        """Return the group to which a producer's batch is added now. Raises ``KafkaError`` as ``require_serving``."""
+        group = self._group
+        if group is None or not group.takes(size, producer_id):
+            self._end_group()
+            group = self._group = AppendGroup(self.log, self.require_serving(), self._appends, FROM_CLIENT, now_ms)
+            of_running_loop().at_end(self._end_group)
+        return group
+
     def append(
         self,
         records: memoryview | bytes,
@@ -267,69 +282,47 @@ class Partition:
         now_ms: int,
         headers: Headers | None = None,
         guard: Guard | None = None,
-        reads: IndexReads | None = None,
     ) -> AppendResult:
-        """Append as leader.
+        """Append as leader, and write at once. Raises ``KafkaError``; then nothing was appended.
 
         ``headers``: the batches of ``records``, if the caller has read them already. ``guard``: the result of
-        ``start_verification``, if these are the first records of a transaction. ``reads``: those of the request.
-
-        Raises ``KafkaError``; then nothing was appended.
+        ``start_verification``, if these are the first records of a transaction.
         """
-        ledger = self.require_serving()
-        if required_acks == ACKS_ALL:
-            ledger.check_acks_all()
-        if headers is None:
-            headers = list(iter_headers(records))
-        log = self.log
-        rules = self._rules.of(log.config, origin)
-        validated = validate(records, headers, rules, now_ms)
-        batches, headers, log_append_time, _, body = validated
-        if self._conditions is not None:
-            self._conditions.check_order(log, headers)
-        for _, header in headers:
-            if header.producer_id >= 0 and not header.is_control:
-                if header.is_transactional:
-                    required = self._settings.verify_transactions()
-                    duplicate = self._verifications.check_batch(log.producers, header, origin, guard, required=required)
-                else:
-                    duplicate = log.producers.check(header, origin)
-                if duplicate is not None:
-                    return duplicate_result(duplicate, log)
-        is_conditional = False
-        if log.key_index is not None and origin is Origin.CLIENT:
-            admitted = self._conditional_appends().admit(log, validated, rules, now_ms, reads or IndexReads())
-            if isinstance(admitted, Duplicate):
-                return duplicate_result(admitted, log)
-            batches, headers, body, is_conditional = admitted
-            if is_conditional:
-                ledger.check_acks_all()
-        base_offset = log.log_end_offset
-        self._write(batches, headers, body, now_ms)
-        result = AppendResult(
-            base_offset, log.log_end_offset - 1, log_append_time, log.log_start_offset, is_conditional
-        )
-        self._appended(ledger, urgent=required_acks == ACKS_ALL)
+        self._end_group()
+        group = AppendGroup(self.log, self.require_serving(), self._appends, origin, now_ms)
+        result = group.add(records, headers or list(iter_headers(records)), required_acks, guard, None)
+        self._write(group)
         return result
 
-    def _write(self, batches: memoryview, headers: Headers, body: bytes | None, now_ms: int) -> None:
-        offset = self.log.log_end_offset
-        stamped: list[tuple[int, BatchHeader]] = []
-        for position, header in headers:
-            stamp(batches, position, base_offset=offset, leader_epoch=self.leader_epoch)
-            stamped.append((position, BatchHeader._make((offset, header[1], self.leader_epoch, *header[3:]))))
-            offset += header.last_offset_delta + 1
-        self.log.append(batches, stamped, now_ms, body)
+    def _end_group(self) -> None:
+        """Write the open group, if there is one, and report the outcome to its producers."""
+        group = self._group
+        if group is None:
+            return
+        self._group = None
+        try:
+            self._write(group)
+        except KafkaError as error:
+            group.finish(error.with_traceback(None))
+        except Exception as error:  # A bug. The dispatch handles it, as if the handler had raised it.
+            group.finish(error)
+        else:
+            group.finish(None)
+
+    def _write(self, group: AppendGroup) -> None:
+        size = group.size
+        if not size:
+            return
+        group.write(self.log)
         self.idle_watchers.wake()
-        if self._verifications:
-            for _, header in headers:
-                self._verifications.record(header)
-        self._invisible.add(offset, len(batches))
+        self._invisible.add(self.log.log_end_offset, size)
         if self.follower_waiters:
-            self.follower_waiters.notify(len(batches))
+            self.follower_waiters.notify(size)
+        self._appended(group.ledger, urgent=group.is_urgent)
 
     def append_marker(self, marker: Marker, now_ms: int) -> AppendResult:
         """Append the marker that ends a transaction. Raises ``KafkaError``; then nothing was appended."""
+        self._end_group()
         self.require_leader()
         batch = bytearray(
             end_transaction_batch(
@@ -356,20 +349,13 @@ class Partition:
         the leader, or INVALID_PRODUCER_EPOCH.
         """
         self.require_serving()
-        return self._verifications.start(self.log.producers, asker, now_ms, adds_partition=adds_partition)
+        return self._appends.verifications.start(self.log.producers, asker, now_ms, adds_partition=adds_partition)
 
     def expire_producers(self, now_ms: int, after_ms: int) -> None:
         """Forget producers, and pending verifications of transactions, that were not used for ``after_ms``."""
         self.log.producers.expiration_ms = after_ms
         self.log.producers.expire(now_ms)
-        self._verifications.expire(now_ms, after_ms)
-
-    def _conditional_appends(self) -> "ConditionalAppends":
-        if self._conditions is None:
-            from ottla.broker.replicas.conditional_appends import ConditionalAppends  # noqa: PLC0415 - start time
-
-            self._conditions = ConditionalAppends(self.partition_count)
-        return self._conditions
+        self._appends.verifications.expire(now_ms, after_ms)
 
     # -- acknowledgement ---------------------------------------------------------------------------------------------
 
@@ -578,8 +564,7 @@ class Partition:
 
     def _lead(self, state: PartitionState, now_ms: int) -> None:
         end = self.log.log_end_offset
-        self._verifications.clear()
-        self._conditions = None
+        self._appends.begin_epoch()
         try:
             self.log.epochs.assign(state.leader_epoch, end)
         except OSError as error:
@@ -667,6 +652,9 @@ class Partition:
     def _fail_waiters(self, error: KafkaError) -> None:
         """Fail the requests that wait for an offset. Waiting fetches read again and find the error themselves."""
         self.idle_watchers.wake()
+        if (group := self._group) is not None:
+            self._group = None
+            group.finish(error)
         self._acknowledgements.fail(error)
         self._flush_waiters.fail(error)
         self._deletions.fail(error)

@@ -1,8 +1,9 @@
-"""What a ``Partition`` needs from the objects that are passed to it."""
+"""What a ``Partition`` and the objects that are passed to it need from each other."""
 
 from typing import Protocol
 
 from ottla.broker.replicas.purgatory import Resolve
+from ottla.model import TopicPartition
 from ottla.records.control import EndTransaction
 from ottla.storage.log import Log
 
@@ -32,6 +33,15 @@ class Flushes(Protocol):
     def when_flushed(self, log: Log, offset: int, resolve: Resolve, /, *, urgent: bool) -> None: ...
 
     def make_urgent(self, log: Log, /) -> None: ...
+
+
+class Acknowledging(Protocol):
+    """The part of a ``Partition`` that a waiting producer uses."""
+
+    @property
+    def topic_partition(self) -> TopicPartition: ...
+
+    def on_acknowledged(self, last_offset: int, resolve: Resolve, required_acks: int, /) -> bool: ...
 
 
 class FollowerFetch(Protocol):

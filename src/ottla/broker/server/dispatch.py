@@ -4,25 +4,27 @@ mean.
 A request that cannot be decoded closes the connection, as in Apache Kafka: unknown API, unsupported version, malformed
 body. The exception is an ApiVersions request of an unknown version. It is answered in version 0, so that a newer client
 can find a common version.
+
+``dispatch.pxd`` has the types with which this module is compiled.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, Self, cast
+from typing import TYPE_CHECKING, Any, Protocol, Self
 
 from msgspec import Struct
 
 from ottla.broker.server.request_context import RequestContext
 from ottla.broker.server.results import NO_RESPONSE
-from ottla.net.connection import LENGTH_BYTES, Answer, CloseConnection, Connection, Overlapping, Segments
+from ottla.net.connection import Answer, CloseConnection, Connection, Overlapping, Segments
 from ottla.net.deferred import Deferred
 from ottla.runtime.clock import Clock
 from ottla.runtime.logging import get_logger
 from ottla.security.identity import ANONYMOUS, Identity
-from ottla.wire import DecodeError, EncodeError, decode, encode_segments
+from ottla.wire import DecodeError, EncodeError, decode
 from ottla.wire.apis import API_SPECS, ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
-from ottla.wire.frame import RequestHeader, read_request_header, response_header
+from ottla.wire.frame import RequestHeader, encode_response, read_request_header
 
 if TYPE_CHECKING:
     from ottla.broker.quotas.throttler import QuotaThrottler
@@ -84,13 +86,48 @@ class Route(Struct, frozen=True, kw_only=True):
         )
 
 
-class _Ready(Struct):
-    """A route after its first request, with the message classes and the handler."""
+class _Ready:
+    """A route after its first request, with the message classes and the handler.
 
-    route: Route
-    request_class: type[Any]
-    response_class: type[Any]
-    handle: Callable[[RequestContext, Any], Any]
+    ``failed`` returns the answer to a request whose handler has raised an error, or raises ``CloseConnection``.
+    """
+
+    def __init__(self, route: Route, failed: Callable[[Route, RequestHeader, Exception], Segments]) -> None:
+        self.route = route
+        self.min_version = route.min_version
+        self.max_version = route.max_version
+        self.overlaps = route.overlaps
+        classes: tuple[type[Any], type[Any]] = API_SPECS[route.api_key].load()
+        self.request_class, self.response_class = classes
+        self.handle = route.build().handle
+        self.failed = partial(failed, route)
+
+
+class _Encoder:
+    """Encodes a response that comes later. It does what ``Deferred.map`` would, with fewer objects and calls."""
+
+    __slots__ = ("_header", "_ready", "frame")
+
+    def __init__(self, ready: _Ready, header: RequestHeader) -> None:
+        self.frame: Deferred[Segments] = Deferred()
+        self._ready = ready
+        self._header = header
+
+    def on_response(self, response: Any) -> None:
+        try:
+            segments = [] if response is NO_RESPONSE else encode_answer(self._header, response)
+        except Exception as error:
+            self.on_error(error)
+        else:
+            self.frame.set(segments)
+
+    def on_error(self, error: Exception) -> None:
+        try:
+            segments = self._ready.failed(self._header, error)
+        except Exception as raised:
+            self.frame.fail(raised)
+        else:
+            self.frame.set(segments)
 
 
 Serve = Callable[[Connection, memoryview, Identity], Answer]
@@ -108,7 +145,7 @@ class Dispatch:
         self._routes = routes
         self._ready: dict[int, _Ready] = {}
         self._listener_name = listener_name
-        self._clock = clock
+        self._now_ms = clock.now_ms
         self._fail = fail
         self.throttler: QuotaThrottler | None = None
         """Set while the cluster has client quotas."""
@@ -122,19 +159,19 @@ class Dispatch:
         except DecodeError as error:
             raise CloseConnection(f"request header: {error}") from error
         ready = self._ready.get(header.api_key) or self._prepare(header)
-        route = ready.route
-        if not route.min_version <= header.api_version <= route.max_version:
+        version = header.api_version
+        if not ready.min_version <= version <= ready.max_version:
             return self._unsupported_version(ready, header)
         try:
             # librdkafka appends a few bytes to some requests. Apache Kafka ignores them, too.
-            request = decode(ready.request_class, frame, header.api_version, start=position, allow_trailing=True)
+            request = decode(ready.request_class, frame, version, start=position, allow_trailing=True)
         except DecodeError as error:
-            raise CloseConnection(f"{route.api_key.name} v{header.api_version}: {error}") from error
+            raise CloseConnection(f"{ready.route.api_key.name} v{version}: {error}") from error
         context = RequestContext(
             header=header,
             client_address=connection.peer,
             listener_name=self._listener_name,
-            now_ms=self._clock.now_ms(),
+            now_ms=self._now_ms(),
             principal=identity.principal,
             token_authenticated=identity.token_authenticated,
             connection=connection,
@@ -147,14 +184,14 @@ class Dispatch:
         except CloseConnection:
             raise
         except Exception as error:
-            return self._failed(ready, header, error)
+            return ready.failed(header, error)
+        if isinstance(result, Deferred):
+            answer = _encode_later(ready, header, result)
+            return Overlapping(header.api_key, answer) if ready.overlaps else answer
         if isinstance(result, (ready.response_class, Written)):
             return encode_answer(header, result)
         if result is NO_RESPONSE:
             return None
-        if isinstance(result, Deferred):
-            answer = self._encoded(ready, header, result)
-            return Overlapping(header.api_key, answer) if route.overlaps else answer
         return self._finish(ready, header, result)
 
     async def _finish(
@@ -165,24 +202,19 @@ class Dispatch:
         except CloseConnection:
             raise
         except Exception as error:
-            return self._failed(ready, header, error)
+            return ready.failed(header, error)
         if result is NO_RESPONSE:
             return None
         if isinstance(result, Deferred):
             assert ready.route.overlaps, "a coroutine returns the answer itself"
-            return Overlapping(header.api_key, self._encoded(ready, header, result))
+            return Overlapping(header.api_key, _encode_later(ready, header, result))
         return encode_answer(header, result)
-
-    def _encoded(self, ready: _Ready, header: RequestHeader, response: Deferred[Any]) -> Deferred[Segments]:
-        return response.map(partial(encode_answer, header), partial(self._failed, ready, header))
 
     def _prepare(self, header: RequestHeader) -> _Ready:
         route = self._routes.get(header.api_key)
         if route is None:
             raise CloseConnection(f"api key {header.api_key} is not served on listener {self._listener_name}")
-        request_class, response_class = API_SPECS[header.api_key].load()
-        ready = _Ready(route, request_class, response_class, route.build().handle)
-        self._ready[header.api_key] = ready
+        ready = self._ready[header.api_key] = _Ready(route, self._failed)
         return ready
 
     def _unsupported_version(self, ready: _Ready, header: RequestHeader) -> Segments:
@@ -198,9 +230,8 @@ class Dispatch:
         ]
         return encode_answer(header, response, version=0)
 
-    def _failed(self, ready: _Ready, header: RequestHeader, error: Exception) -> Segments:
-        """Answer a request whose handler raised an error."""
-        name = f"{ready.route.api_key.name} v{header.api_version}"
+    def _failed(self, route: Route, header: RequestHeader, error: Exception) -> Segments:
+        name = f"{route.api_key.name} v{header.api_version}"
         if isinstance(error, CloseConnection):
             raise error
         if isinstance(error, AssertionError):
@@ -209,11 +240,17 @@ class Dispatch:
         code = error.code if isinstance(error, KafkaError) else ErrorCode.UNKNOWN_SERVER_ERROR
         if not isinstance(error, KafkaError):
             log.error("request failed", api=name, client=header.client_id, exc_info=error)
-        response = ready.response_class()
+        response = API_SPECS[route.api_key].load_response()()
         if not hasattr(response, "error_code"):
             raise CloseConnection(f"{name}: {error}") from error
         response.error_code = int(code)
         return encode_answer(header, response)
+
+
+def _encode_later(ready: _Ready, header: RequestHeader, response: Deferred[Any]) -> Deferred[Segments]:
+    encoder = _Encoder(ready, header)
+    response.then(encoder.on_response, encoder.on_error)
+    return encoder.frame
 
 
 def encode_answer(header: RequestHeader, response: Any, version: int | None = None) -> Segments:
@@ -221,14 +258,8 @@ def encode_answer(header: RequestHeader, response: Any, version: int | None = No
     if isinstance(response, Written):
         return response.segments
     version = header.api_version if version is None else version
-    head = response_header(header.api_key, version, header.correlation_id)
     try:
-        segments = cast(Segments, encode_segments(response, version, prefix=bytes(LENGTH_BYTES) + head))
+        return encode_response(header.api_key, version, header.correlation_id, response)  # type: ignore[return-value]
     except EncodeError as error:
         log.error("answer cannot be written", api=header.api_key, version=version, exc_info=error)
         raise CloseConnection(f"answer cannot be written: {error}") from error
-    length = (sum(map(len, segments)) - LENGTH_BYTES).to_bytes(LENGTH_BYTES)
-    first = segments[0]
-    assert isinstance(first, bytes)
-    segments[0] = length + first[LENGTH_BYTES:]
-    return segments

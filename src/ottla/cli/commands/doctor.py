@@ -91,5 +91,5 @@ def _scanner() -> HealthRow:
 
     if COMPILED:
         return ok("record scanner", "compiled")
-    fix = "reinstall Ottla with a C compiler available to speed up consumers."
+    fix = "reinstall Ottla with a C compiler available to speed up the broker and consumers."
     return warning("record scanner", "pure Python", fix)

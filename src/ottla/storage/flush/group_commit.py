@@ -243,7 +243,7 @@ class _KernelRounds:
         self._closed = False
         self._closing = Lock()
         """Held by the loop and by ``close``, which may be called from any thread."""
-        turn.loop.add_reader(kernel.fileno(), turn.run, self._on_synced)
+        turn.loop.add_reader(kernel.fileno(), turn.at_end, self._on_synced)
 
     def add(self, request: FlushRequest) -> None:
         with self._closing:

@@ -33,7 +33,7 @@ class RollPolicy:
         last = headers[-1][1]
         if last.base_offset + last.last_offset_delta - active.base_offset > RELATIVE_OFFSET_MAX:
             return True
-        timestamp = last.max_timestamp if len(headers) == 1 else max(header.max_timestamp for _, header in headers)
+        timestamp = max([header.max_timestamp for _, header in headers]) if len(headers) > 1 else last.max_timestamp
         age_ms = active.age_ms(now_ms, timestamp) + self._jitter_ms
         if last.is_control:
             # A marker has the broker's time. In Kafka it ends a segment of old records, which is then cleaned at once.

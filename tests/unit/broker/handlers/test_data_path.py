@@ -104,6 +104,8 @@ class Served:
             answer = answer.future()
         if not isinstance(answer, list):
             answer = await answer
+        if not answer:
+            return None
         raw = b"".join(part if isinstance(part, bytes) else part.pread() for part in answer)
         assert int.from_bytes(raw[:4]) == len(raw) - 4
         correlation_id, begin = read_response_header(key, version, raw[4:])
@@ -610,6 +612,7 @@ def test_consumers_are_answered_before_the_producer_whose_records_they_wait_for(
         request = ProduceRequest(acks=-1, timeout_ms=1000, topic_data=records)
         answer = served.send(ApiKey.PRODUCE, 9, request)
         answer.then(lambda _: order.append("producer"), order.append)
+        await asyncio.sleep(0)
         await served.bench.flushes.flush()
         await asyncio.sleep(0.01)
         assert order == ["consumer", "producer"]

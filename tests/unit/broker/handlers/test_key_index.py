@@ -26,10 +26,9 @@ from ottla.model.murmur2 import murmur2
 from ottla.net.connection import CloseConnection
 from ottla.net.deferred import Deferred
 from ottla.records import reader
-from ottla.records.batch import Codec, read_header
+from ottla.records.batch import Codec, read_header, rewrite_batch
 from ottla.records.builder import BatchBuilder
 from ottla.records.control import EndTransaction
-from ottla.records.rewrite import rewrite_batch
 from ottla.records.validate import Origin
 from ottla.transactions.verification import Asker
 from ottla.wire.conditions import EXPECTED_OFFSET_HEADER, REQUIRES_INDEX_TAG, Conflict, parse_conflict
@@ -38,7 +37,7 @@ from ottla.wire.messages.fetch_by_key_request import FetchByKeyRequest, KeyParti
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
 
 NOW = 1_700_000_000_000
-CONTEXT = SimpleNamespace(api_version=9, now_ms=NOW + 5)
+CONTEXT = SimpleNamespace(header=SimpleNamespace(api_version=9), api_version=9, now_ms=NOW + 5)
 FOLLOWER = 2
 
 

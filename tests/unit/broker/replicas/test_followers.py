@@ -29,9 +29,10 @@ def waiting_fetch(make_bench, one_led, make_batch):
             limits = FetchLimits(
                 max_bytes=1 << 20, min_bytes=1, isolation=Isolation.LOG_END, replica_id=FOLLOWER, now_ms=0
             )
-            assert read_once(bench.partitions, [TARGET], limits).size == 0
             delayed = DelayedFetch(bench.partitions, [TARGET], limits, Timeouts())
-            delayed.watch(0, 60_000)
+            delayed.begin(60_000)
+            await asyncio.sleep(0)
+            assert len(partition.follower_waiters) == 1
 
             def append():
                 partition.append(make_batch(b"x"), origin=Origin.CLIENT, required_acks=-1, now_ms=bench.clock.now_ms())

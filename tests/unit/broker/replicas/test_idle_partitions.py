@@ -18,10 +18,10 @@ from ottla.broker.replicas.throttles import ReplicationThrottles
 from ottla.broker.server.request_context import RequestContext
 from ottla.config.broker import ReplicationConfig
 from ottla.metadata.image import PartitionImage
-from ottla.net.deferred import Deferred
 from ottla.records.builder import BatchBuilder
 from ottla.records.origin import Origin
 from ottla.replication.fetch_session import FetchSessionCache
+from ottla.runtime.turn import of_running_loop
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.frame import RequestHeader
@@ -103,7 +103,9 @@ class Fetcher:
             listener_name="PLAINTEXT",
             now_ms=self.leader.bench.clock.now_ms(),
         )
-        return self.leader.handler.handle(context, request)
+        answers = []
+        of_running_loop().run(lambda: answers.append(self.leader.handler.handle(context, request)))
+        return answers[0]
 
     def take(self, response: FetchResponse) -> list[Row]:
         assert response.error_code == 0
@@ -119,7 +121,7 @@ class Fetcher:
         return rows
 
     def fetch(self, **options: Any) -> list[Row]:
-        return self.take(self.send(**options))
+        return self.take(self.send(**options).value)
 
     def settle(self) -> "Fetcher":
         while self.fetch():
@@ -147,7 +149,7 @@ async def test_replicating_and_consuming_a_record_reads_no_other_partition(
     follower, consumer = Fetcher(leader, FOLLOWER).settle(), Fetcher(leader, CONSUMER).settle()
     reads = record_calls(monkeypatch, fetch, "read_partition")
     copying, consuming = follower.send(wait_ms=60_000), consumer.send(wait_ms=60_000)
-    assert isinstance(copying, Deferred)
+    assert not copying.is_over
     assert reads == []
 
     leader.append(7)

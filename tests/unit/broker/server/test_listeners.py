@@ -86,7 +86,8 @@ async def test_a_request_that_arrives_as_the_start_fails_is_awaited(tmp_path: Pa
         client.sendall(frame(b"request"))
         (connection,) = listener._connections
         select.select([connection._sock], [], [], 30)
-        # The loop reads the request in the iteration in which this task fails.
+        # The loop reads the request in the next iteration, and serves it in the one in which this task fails.
+        await asyncio.sleep(0)
         await asyncio.sleep(0)
         raise OSError("no room")
 

@@ -283,4 +283,4 @@ def test_help_loads_no_command() -> None:
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert "Exit codes" in done.stdout
-    assert set(done.stderr.split()) == {"ottla", "ottla.cli", "ottla.cli.main"}
+    assert set(done.stderr.split()) == {"ottla", "ottla._compiled_sources", "ottla.cli", "ottla.cli.main"}

@@ -28,6 +28,7 @@ from ottla.metadata.delta import ImageDelta, TopicDelta
 from ottla.metadata.image import ClusterImage, Provenance
 from ottla.model import TopicPartition, Uuid
 from ottla.model.internal_topics import CONSUMER_OFFSETS, TRANSACTION_STATE
+from ottla.net.deferred import Deferred
 from ottla.records.batch import iter_headers
 from ottla.records.builder import BatchBuilder
 from ottla.records.control import EndTransaction as EndMarker
@@ -265,7 +266,9 @@ def context(api_key, version, clock):
 
 async def answered(answer):
     """The answer of a handler that may or may not have had to wait."""
-    return await answer if hasattr(answer, "__await__") else answer
+    if hasattr(answer, "__await__"):
+        answer = await answer
+    return await answer.future() if isinstance(answer, Deferred) else answer
 
 
 def code_of(answer):
@@ -294,7 +297,7 @@ def test_a_transaction_is_marked_and_completed(run):
     async def body(broker):
         owner = await broker.init()
         await broker.add(owner)
-        assert code_of(await broker.produce(owner, 0)) is ErrorCode.NONE
+        assert code_of(await answered(broker.produce(owner, 0))) is ErrorCode.NONE
         assert broker.bench.partitions.get(*DATA).last_stable_offset == 0
         await broker.end(owner)
         assert await broker.settled() is TransactionState.COMPLETE_COMMIT
@@ -487,9 +490,11 @@ def test_offsets_wait_for_the_marker_in_the_living_shard(run):
 def test_records_need_the_coordinators_consent(run):
     async def body(broker):
         owner = await broker.init()
-        assert code_of(await broker.produce(owner, 0)) is ErrorCode.INVALID_TXN_STATE
-        assert code_of(await broker.produce(owner, 0, version=11)) is ErrorCode.TRANSACTION_ABORTABLE
-        assert code_of(await broker.produce(owner, 0, version=12)) is ErrorCode.NONE, "which is asked for and given"
+        assert code_of(await answered(broker.produce(owner, 0))) is ErrorCode.INVALID_TXN_STATE
+        assert code_of(await answered(broker.produce(owner, 0, version=11))) is ErrorCode.TRANSACTION_ABORTABLE
+        assert code_of(await answered(broker.produce(owner, 0, version=12))) is ErrorCode.NONE, (
+            "which is asked for and given"
+        )
         assert code_of(await answered(broker.produce(owner, 1))) is ErrorCode.NONE
 
     run(body)
@@ -499,7 +504,7 @@ def test_a_batch_does_not_overtake_one_that_waits_for_consent(run):
     async def body(broker):
         owner = await broker.init()
         await broker.add(owner)
-        answers = await asyncio.gather(*(broker.produce(owner, sequence) for sequence in range(5)))
+        answers = await asyncio.gather(*(answered(broker.produce(owner, sequence)) for sequence in range(5)))
         assert [code_of(answer) for answer in answers] == [ErrorCode.NONE] * 5
         offsets = [answer.responses[0].partition_responses[0].base_offset for answer in answers]
         assert offsets == list(range(5))
@@ -552,7 +557,7 @@ def test_records_that_wait_outlive_the_buffer_they_came_in(run):
         request = ProduceRequest(transactional_id="tx", acks=-1, timeout_ms=1000, topic_data=data)
         waiting = broker.produce_handler.handle(context(0, 12, broker.bench.clock), request)
         buffer[:] = bytes(len(buffer))
-        assert code_of(await waiting) is ErrorCode.NONE
+        assert code_of(await answered(waiting)) is ErrorCode.NONE
 
     run(body)
 

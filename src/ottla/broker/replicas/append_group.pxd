@@ -1,0 +1,43 @@
+# cython: language_level=3
+# The types that make C of append_group.py.
+cimport cython
+
+from ottla.broker.replicas.acknowledgement cimport Acknowledgement
+from ottla.records.produce_batch cimport stamp_batch
+
+@cython.final
+cdef class AppendState:
+    cdef readonly object verify_transactions, verifications, conditions
+    cdef object _decompressed_bytes_max, _partition_count, _config
+    cdef dict _rules
+
+    cpdef object rules(self, object config, object origin)
+
+@cython.final
+cdef class AppendGroup:
+    cdef readonly object ledger
+    cdef readonly Py_ssize_t size
+    cdef readonly bint is_urgent
+    cdef readonly list acknowledgements
+    cdef AppendState _state
+    cdef object _log, _origin, _now_ms, _rules, _leader_epoch, _body
+    cdef bint _has_conditions, _has_enough_replicas
+    cdef long long _end_offset, _size_max
+    cdef list _batches, _headers
+    cdef set _producer_ids
+
+    cpdef bint takes(self, Py_ssize_t size, object producer_id) except -1
+
+    @cython.locals(position=Py_ssize_t)
+    cpdef object add(self, object records, object headers, int acks, object guard, object reads)
+
+    @cython.locals(last=Acknowledgement)
+    cpdef Acknowledgement shared_acknowledgement(self, int acks, int timeout_ms)
+
+    @cython.locals(acknowledgement=Acknowledgement)
+    cpdef finish(self, object error)
+
+    cdef _require_enough_replicas(self)
+
+    @cython.locals(state=AppendState)
+    cdef object _admit(self, object validated, object guard, object reads)

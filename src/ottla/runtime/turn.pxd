@@ -1,0 +1,12 @@
+# cython: language_level=3
+# The types that make C of turn.py.
+cimport cython
+
+@cython.final
+cdef class Turn:
+    cdef object _loop, _callbacks
+    cdef list _last
+    cdef bint _runs
+
+    cpdef at_end(self, object callback)
+    cpdef at_last(self, object callback)
