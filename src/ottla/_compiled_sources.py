@@ -27,13 +27,13 @@ def changed_since_compiled(files: Iterable[str]) -> list[str]:
 
 
 def record_compiled(files: Iterable[str]) -> None:
-    with open(CHECKSUMS, "w", encoding="ascii") as checksums:
+    with open(CHECKSUMS, "w", encoding="utf-8") as checksums:
         checksums.writelines(f"{file} {_checksum(file)}\n" for file in files)
 
 
 def _recorded() -> dict[str, str]:
     try:
-        with open(CHECKSUMS, encoding="ascii") as checksums:
+        with open(CHECKSUMS, encoding="utf-8") as checksums:
             return dict(map(str.split, checksums))
     except FileNotFoundError:
         return {}
