@@ -68,16 +68,20 @@ class CompileHook(BuildHookInterface):
     """Adds the extensions to the wheel."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        if self.target_name != "wheel" or os.environ.get("OTTLA_PURE"):
+        if self.target_name != "wheel":
             return
         root = Path(self.root)
         try:
+            if os.environ.get("OTTLA_PURE"):
+                raise CannotCompile("OTTLA_PURE is set")
             if version == "editable":
                 compile_in_place(root)
                 return
             extensions = compile_modules(MODULES, root, Path(tempfile.mkdtemp()))
         except CannotCompile as reason:
             self.app.display_warning(f"ottla is built as pure Python: {reason}")
+            if version == "editable":
+                remove_in_place(root)
             return
         for name, extension in extensions.items():
             build_data["force_include"][str(extension)] = f"ottla/{name}{SUFFIX}"

@@ -26,7 +26,7 @@ import suites
 REPOSITORY = Path(__file__).resolve().parent.parent
 PYTHON_PATHS = ("src", "tests", "tools", "bench", "examples")
 UNIT_SUITES = ("tests/unit", "tests/chaos/test_rules.py", "tests/chaos/test_proxy.py")
-COMPILED_SOURCES = "src/ottla/_compiled_sources.txt"
+COMPILED_SOURCES = f"src/ottla/_compiled_sources.{sys.implementation.cache_tag}.txt"
 """Exists if the checkout is compiled in place."""
 OUTPUT_LINES_MAX = 60
 DEFAULT_BASE = "main"

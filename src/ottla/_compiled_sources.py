@@ -4,11 +4,13 @@
 """
 
 import os
+import sys
 import zlib
 from collections.abc import Iterable
 
 _PACKAGE = os.path.dirname(__file__)
-CHECKSUMS = os.path.join(_PACKAGE, "_compiled_sources.txt")
+CHECKSUMS = os.path.join(_PACKAGE, f"_compiled_sources.{sys.implementation.cache_tag}.txt")
+"""Each version of Python has its own compiled modules."""
 
 
 def require_current() -> None:

@@ -380,9 +380,10 @@ class Connection:
         try:
             self._take_frames()
         except Exception as error:
-            # The requests before this one were correct, so send their responses.
+            # The requests before this one were correct, so send those of their responses that this turn completes.
+            self.drain_and_stop()
             self._send_ready()
-            self._answer_failed(error)
+            self._loop.call_soon(self._answer_failed, error)
             return
         if self._outbox.queued_bytes:
             self._send_ready()

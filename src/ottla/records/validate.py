@@ -14,7 +14,7 @@ Records are decoded only
 So, unlike Kafka, this module does not detect other wrong fields under a correct checksum, such as a wrong record count
 or a greatest timestamp that is too low. The readers of the batch do.
 
-There are two steps. ``read_produce_batch`` finds the one batch of a partition in the request. ``validate`` checks it
+There are two steps. ``produce_batch`` finds the one batch of a partition in the request. ``validate`` checks it
 against the topic's ``ProduceRules``. The bytes of a batch change only if the topic has log-append time or a codec of
 its own, or to fill in the greatest timestamp.
 """
@@ -44,7 +44,7 @@ from ottla.records.batch import (
 )
 from ottla.records.compression import DECOMPRESSED_BYTES_MAX, CompressionLevels, compress
 from ottla.records.origin import Origin
-from ottla.records.produce_batch import is_ordinary, read_produce_batch
+from ottla.records.produce_batch import is_ordinary
 from ottla.records.reader import Record, read_body, records_of
 from ottla.records.scan import scan
 from ottla.records.varint import read_varint
@@ -56,7 +56,6 @@ __all__ = [
     "RecordError",
     "RecordsRejected",
     "Validated",
-    "read_produce_batch",
     "validate",
 ]
 

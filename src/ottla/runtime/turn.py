@@ -31,11 +31,6 @@ class Turn:
     def loop(self) -> asyncio.AbstractEventLoop:
         return self._loop
 
-    @property
-    def runs(self) -> bool:
-        """True if ``at_end`` would call its callback within the present callback of the loop."""
-        return self._runs
-
     def run(self, callback: Callback) -> None:
         """Call ``callback``, and then all callbacks that it registered with ``at_end``.
 
@@ -51,7 +46,7 @@ class Turn:
             self._finish()
 
     def run_from_thread(self, callback: Callback) -> None:
-        """Call ``run`` in the loop's next turn, from any thread.
+        """Call ``run`` on the loop, from any thread.
 
         Raises ``RuntimeError`` if the loop has been closed.
         """

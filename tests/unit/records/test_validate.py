@@ -19,8 +19,9 @@ from ottla.records.batch import (
 from ottla.records.builder import BatchBuilder, build_batch
 from ottla.records.compression import CompressionLevels
 from ottla.records.origin import Origin
+from ottla.records.produce_batch import read_produce_batch
 from ottla.records.reader import Record, read_records
-from ottla.records.validate import ProduceRules, RecordsRejected, Validated, read_produce_batch, validate
+from ottla.records.validate import ProduceRules, RecordsRejected, Validated, validate
 from ottla.wire.errors import ErrorCode, KafkaError
 
 NOW = 1_700_000_000_000

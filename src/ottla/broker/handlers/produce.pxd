@@ -3,12 +3,13 @@
 cimport cython
 
 from ottla.broker.replicas.acknowledgement cimport Acknowledgement, PendingResponse
-from ottla.broker.replicas.append_group cimport AppendGroup
+from ottla.broker.replicas.append_group cimport AppendGroup, AppendTerms
 from ottla.records.produce_batch cimport read_produce_batch
 
 @cython.final
 cdef class AppendRun:
-    cdef readonly object context, request, verdicts, reads
+    cdef readonly object context, request, verdicts
+    cdef readonly AppendTerms terms
     cdef readonly PendingResponse pending
     cdef readonly int version, acks
 

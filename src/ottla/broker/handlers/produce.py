@@ -43,8 +43,8 @@ from ottla.broker.coordinators.transaction.produce_verification import (
 )
 from ottla.broker.metrics.counters import BrokerCounters
 from ottla.broker.replicas.acknowledgement import Acknowledgement, PendingResponse
-from ottla.broker.replicas.append_group import AppendGroup
-from ottla.broker.replicas.append_rules import IndexReads, OffsetConflict, require_key_index
+from ottla.broker.replicas.append_group import AppendGroup, AppendTerms
+from ottla.broker.replicas.append_rules import OffsetConflict, require_key_index
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
 from ottla.broker.replicas.partition import Partition
@@ -91,7 +91,7 @@ WITHOUT_LOG_START = frozenset(
 class AppendRun:
     """The append of one request."""
 
-    __slots__ = ("acks", "context", "pending", "reads", "request", "verdicts", "version")
+    __slots__ = ("acks", "context", "pending", "request", "terms", "verdicts", "version")
 
     def __init__(
         self, context: RequestContext, request: ProduceRequest, verdicts: Verdicts, pending: PendingResponse
@@ -102,7 +102,7 @@ class AppendRun:
         self.pending = pending
         self.version = context.header.api_version
         self.acks = request.acks
-        self.reads = IndexReads()
+        self.terms = AppendTerms(request.acks, context.now_ms)
 
 
 Appended: TypeAlias = ProduceResponse | NoResponse | Deferred[ProduceResponse] | Deferred[NoResponse]
@@ -230,10 +230,10 @@ class ProduceHandler:
             raise KafkaError(ErrorCode.INVALID_REQUIRED_ACKS, f"acks is -1, 0 or 1, not {run.acks}")
         assert records is not None
         try:
-            group = partition.append_group(len(records), header.producer_id, run.context.now_ms)
+            group = partition.append_group(header)
             if part.unknown_tagged_fields:
                 check_index_tag(partition, part, header)
-            appended = group.add(records, ((0, header),), run.acks, guard, run.reads)
+            appended = group.add(records, ((0, header),), run.terms, guard)
         except KafkaError as error:
             if error.code not in WITHOUT_LOG_START:
                 result.log_start_offset = partition.log.log_start_offset

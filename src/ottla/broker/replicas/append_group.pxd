@@ -6,6 +6,11 @@ from ottla.broker.replicas.acknowledgement cimport Acknowledgement
 from ottla.records.produce_batch cimport stamp_batch
 
 @cython.final
+cdef class AppendTerms:
+    cdef readonly int acks
+    cdef readonly object now_ms, reads
+
+@cython.final
 cdef class AppendState:
     cdef readonly object verify_transactions, verifications, conditions
     cdef object _decompressed_bytes_max, _partition_count, _config
@@ -22,14 +27,15 @@ cdef class AppendGroup:
     cdef AppendState _state
     cdef object _log, _origin, _now_ms, _rules, _leader_epoch, _body
     cdef bint _has_conditions, _has_enough_replicas
-    cdef long long _end_offset, _size_max
+    cdef long long _end_offset, _last_offset_max, _size_max
     cdef list _batches, _headers
     cdef set _producer_ids
 
-    cpdef bint takes(self, Py_ssize_t size, object producer_id) except -1
+    @cython.locals(size=Py_ssize_t, last_offset="long long")
+    cpdef bint takes(self, object header) except -1
 
     @cython.locals(position=Py_ssize_t)
-    cpdef object add(self, object records, object headers, int acks, object guard, object reads)
+    cpdef object add(self, object records, object headers, AppendTerms terms, object guard)
 
     @cython.locals(last=Acknowledgement)
     cpdef Acknowledgement shared_acknowledgement(self, int acks, int timeout_ms)
@@ -40,4 +46,4 @@ cdef class AppendGroup:
     cdef _require_enough_replicas(self)
 
     @cython.locals(state=AppendState)
-    cdef object _admit(self, object validated, object guard, object reads)
+    cdef object _admit(self, object validated, AppendTerms terms, object guard)

@@ -16,13 +16,14 @@ from typing import TYPE_CHECKING, Final
 from ottla.broker.replicas.acknowledgement import Acknowledgement
 from ottla.broker.replicas.append_rules import AppendResult, Headers, IndexReads, duplicate_result, produce_rules
 from ottla.config.log import LogConfig
-from ottla.records.batch import CONTROL_FLAG, TRANSACTIONAL_FLAG, BatchHeader
+from ottla.records.batch import CONTROL_FLAG, LENGTH_OVERHEAD, TRANSACTIONAL_FLAG, BatchHeader
 from ottla.records.origin import Origin
 from ottla.records.produce_batch import stamp_batch
 from ottla.records.validate import ProduceRules, Validated, validate
 from ottla.replication.durability import ACKS_ALL
 from ottla.replication.leader import LeaderLedger
 from ottla.storage.log import Log
+from ottla.storage.segments.offset_index import RELATIVE_OFFSET_MAX
 from ottla.transactions.producer_state import Duplicate
 from ottla.transactions.verification import Guard, Verifications
 
@@ -31,6 +32,17 @@ if TYPE_CHECKING:
 
 BYTES_MAX: Final = 32 * 1024
 """Of a group with several batches. To join more of them would cost as much as the writes that it saves."""
+
+
+class AppendTerms:
+    """What the batches of one request have in common. ``reads`` counts what their conditions have cost."""
+
+    __slots__ = ("acks", "now_ms", "reads")
+
+    def __init__(self, acks: int, now_ms: int) -> None:
+        self.acks = acks
+        self.now_ms = now_ms
+        self.reads = IndexReads()
 
 
 class AppendState:
@@ -84,6 +96,7 @@ class AppendGroup:
         "_has_conditions",
         "_has_enough_replicas",
         "_headers",
+        "_last_offset_max",
         "_leader_epoch",
         "_log",
         "_now_ms",
@@ -98,7 +111,7 @@ class AppendGroup:
         "size",
     )
 
-    def __init__(self, log: Log, ledger: LeaderLedger, state: AppendState, origin: Origin, now_ms: int) -> None:
+    def __init__(self, log: Log, ledger: LeaderLedger, state: AppendState, origin: Origin) -> None:
         self.ledger = ledger
         self.size = 0
         self.is_urgent = False
@@ -108,7 +121,7 @@ class AppendGroup:
         self._log = log
         self._state = state
         self._origin = origin
-        self._now_ms = now_ms
+        self._now_ms = 0
         self._rules = state.rules(log.config, origin)
         self._leader_epoch = ledger.leader_epoch
         self._has_conditions = log.key_index is not None and origin is Origin.CLIENT
@@ -119,28 +132,35 @@ class AppendGroup:
         self._body: bytes | None = None
         self._producer_ids: set[int] = set()
         self._size_max = 0
+        # A write goes to one segment, so the group ends where the active one has no room for more bytes or offsets.
+        active = log.active_segment
+        self._last_offset_max = active.base_offset + RELATIVE_OFFSET_MAX
         if log.key_index is None:
-            # With this limit a segment ends behind the same batch as if each were written by itself.
-            self._size_max = min(BYTES_MAX, log.config.segment_bytes - log.active_segment.size)
+            self._size_max = min(BYTES_MAX, log.config.segment_bytes - active.size)
 
-    def takes(self, size: int, producer_id: int) -> bool:
+    def takes(self, header: BatchHeader) -> bool:
         """Return True if a batch may be added now, and False if the group has to be written first."""
         if not self.size:
             return True
-        return self.size + size <= self._size_max and (producer_id < 0 or producer_id not in self._producer_ids)
+        size = header.batch_length + LENGTH_OVERHEAD
+        last_offset = self._end_offset + max(header.last_offset_delta, 0)
+        return (
+            self.size + size <= self._size_max
+            and last_offset <= self._last_offset_max
+            and header.producer_id not in self._producer_ids
+        )
 
     def add(
-        self, records: memoryview | bytes, headers: Headers, acks: int, guard: Guard | None, reads: IndexReads | None
+        self, records: memoryview | bytes, headers: Headers, terms: AppendTerms, guard: Guard | None
     ) -> AppendResult:
         """Check batches and give them their offsets. Raises ``KafkaError``; then nothing was added.
 
         ``guard``: the result of ``Partition.start_verification``, if these are the first records of a transaction.
-        ``reads``: those of the request.
         """
-        if acks == ACKS_ALL:
+        if terms.acks == ACKS_ALL:
             self._require_enough_replicas()
-        validated = validate(records, headers, self._rules, self._now_ms)
-        admitted = self._admit(validated, guard, reads)
+        validated = validate(records, headers, self._rules, terms.now_ms)
+        admitted = self._admit(validated, terms, guard)
         if isinstance(admitted, Duplicate):
             return duplicate_result(admitted, self._log)
         if admitted.is_conditional:
@@ -156,7 +176,8 @@ class AppendGroup:
         self._body = admitted.body if self._has_conditions else None
         self._batches.append(batches)
         self.size += len(batches)
-        self.is_urgent = self.is_urgent or acks == ACKS_ALL
+        self.is_urgent = self.is_urgent or terms.acks == ACKS_ALL
+        self._now_ms = max(self._now_ms, terms.now_ms)
         log_start_offset = self._log.log_start_offset
         return AppendResult(
             base_offset, self._end_offset - 1, admitted.log_append_time, log_start_offset, admitted.is_conditional
@@ -190,7 +211,7 @@ class AppendGroup:
             self.ledger.check_acks_all()
             self._has_enough_replicas = True
 
-    def _admit(self, validated: Validated, guard: Guard | None, reads: IndexReads | None) -> Validated | Duplicate:
+    def _admit(self, validated: Validated, terms: AppendTerms, guard: Guard | None) -> Validated | Duplicate:
         """Check sequence numbers, transactions and conditions. Return the batches to append, or where they are."""
         log, state = self._log, self._state
         if state.conditions is not None:
@@ -208,5 +229,5 @@ class AppendGroup:
             if duplicate is not None:
                 return duplicate
         if self._has_conditions:
-            return state.conditional_appends().admit(log, validated, self._rules, self._now_ms, reads or IndexReads())
+            return state.conditional_appends().admit(log, validated, self._rules, terms.now_ms, terms.reads)
         return validated

@@ -23,7 +23,7 @@ from functools import partial
 
 from msgspec import Struct
 
-from ottla.broker.replicas.append_group import AppendGroup, AppendState
+from ottla.broker.replicas.append_group import AppendGroup, AppendState, AppendTerms
 from ottla.broker.replicas.append_rules import AppendResult, Headers
 from ottla.broker.replicas.isolation import HIGH_WATERMARK, LOG_END, Isolation
 from ottla.broker.replicas.partition_protocols import Flushes, FollowerFetch, Marker
@@ -32,7 +32,7 @@ from ottla.broker.replicas.purgatory import DataWaiters, IdleWatchers, Invisible
 from ottla.config.log import LogConfig
 from ottla.metadata.image import PartitionImage
 from ottla.model import TopicPartition, Uuid
-from ottla.records.batch import iter_headers, read_header
+from ottla.records.batch import BatchHeader, iter_headers, read_header
 from ottla.records.control import end_transaction_batch
 from ottla.records.origin import Origin
 from ottla.replication import durability
@@ -193,7 +193,7 @@ class Partition:
         """Apply the controller's decision on the leader, the replicas, the in-sync replicas and the epochs."""
         if image.partition_epoch <= self.partition_epoch:
             return
-        self._end_group()
+        self.end_group()
         self.idle_watchers.wake()
         new_term = image.leader_epoch != self.leader_epoch
         if new_term:
@@ -249,7 +249,7 @@ class Partition:
 
     def set_config(self, config: LogConfig) -> None:
         """Apply a changed topic configuration from the next append on."""
-        self._end_group()
+        self.end_group()
         self.log.config = config
         if self._ledger is not None:
             self._ledger.min_insync_replicas = config.min_insync_replicas
@@ -264,13 +264,13 @@ class Partition:
 
     # -- append ------------------------------------------------------------------------------------------------------
 
-    def append_group(self, size: int, producer_id: int, now_ms: int) -> AppendGroup:
+    def append_group(self, header: BatchHeader) -> AppendGroup:
         """Return the group to which a producer's batch is added now. Raises ``KafkaError`` as ``require_serving``."""
         group = self._group
-        if group is None or not group.takes(size, producer_id):
-            self._end_group()
-            group = self._group = AppendGroup(self.log, self.require_serving(), self._appends, FROM_CLIENT, now_ms)
-            of_running_loop().at_end(self._end_group)
+        if group is None or not group.takes(header):
+            self.end_group()
+            group = self._group = AppendGroup(self.log, self.require_serving(), self._appends, FROM_CLIENT)
+            of_running_loop().at_end(self.end_group)
         return group
 
     def append(
@@ -288,13 +288,13 @@ class Partition:
         ``headers``: the batches of ``records``, if the caller has read them already. ``guard``: the result of
         ``start_verification``, if these are the first records of a transaction.
         """
-        self._end_group()
-        group = AppendGroup(self.log, self.require_serving(), self._appends, origin, now_ms)
-        result = group.add(records, headers or list(iter_headers(records)), required_acks, guard, None)
+        self.end_group()
+        group = AppendGroup(self.log, self.require_serving(), self._appends, origin)
+        result = group.add(records, headers or list(iter_headers(records)), AppendTerms(required_acks, now_ms), guard)
         self._write(group)
         return result
 
-    def _end_group(self) -> None:
+    def end_group(self) -> None:
         """Write the open group, if there is one, and report the outcome to its producers."""
         group = self._group
         if group is None:
@@ -303,7 +303,8 @@ class Partition:
         try:
             self._write(group)
         except KafkaError as error:
-            group.finish(error.with_traceback(None))
+            # A new error: the frames of this one and its cause refer to the group, which would be a reference cycle.
+            group.finish(KafkaError(error.code, error.message))
         except Exception as error:  # A bug. The dispatch handles it, as if the handler had raised it.
             group.finish(error)
         else:
@@ -322,7 +323,7 @@ class Partition:
 
     def append_marker(self, marker: Marker, now_ms: int) -> AppendResult:
         """Append the marker that ends a transaction. Raises ``KafkaError``; then nothing was appended."""
-        self._end_group()
+        self.end_group()
         self.require_leader()
         batch = bytearray(
             end_transaction_batch(

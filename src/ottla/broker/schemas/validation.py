@@ -28,7 +28,7 @@ from ottla.formats.framing import Part
 from ottla.model import TopicPartition, Uuid
 from ottla.net.connection import Connection
 from ottla.records.batch import BatchHeader
-from ottla.records.validate import read_produce_batch
+from ottla.records.produce_batch import read_produce_batch
 from ottla.runtime.clock import Clock
 from ottla.runtime.metrics import Exposition
 from ottla.runtime.supervisor import Supervisor
@@ -187,6 +187,8 @@ class SchemaValidation:
     def _conclude(self, batch: _Batch, error: KafkaError | None) -> KafkaError | None:
         """Return the final error of a batch that has waited. Meanwhile another attempt may have been appended."""
         partition = batch.partition
+        if error is not None:
+            partition.end_group()
         try:
             partition.require_serving()
             if error is None or _is_duplicate(batch):

@@ -386,6 +386,7 @@ class TieredLeader:
 
     def _restored(self) -> list[RemoteSegment]:
         """Return the segments of `ottla topic restore` if the log is empty and ends before them."""
+        self.partition.end_group()  # Else the log could seem empty although a batch has been accepted for it.
         finished, own = self._remote.finished, self.partition.log
         is_behind = finished and finished[-1].restored and finished[-1].next_offset > own.log_end_offset
         return finished if is_behind and not own.size else []

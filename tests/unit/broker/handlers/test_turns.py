@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import shutil
 import socket
 import struct
 from collections import Counter
@@ -26,6 +27,7 @@ from ottla.config.log import LogConfig
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.image import PartitionImage
 from ottla.net.connection import Connection
+from ottla.records.crc import crc32c
 from ottla.replication.durability import FlushPolicy
 from ottla.replication.fetch_session import FetchSessionCache
 from ottla.storage.disk import Disk
@@ -281,6 +283,52 @@ def test_each_batch_is_answered_as_if_it_were_alone(run, make_batch, seed):
         assert len(broker.writes) < sum(map(len, offsets))
 
     run(body, rng.choice((FlushPolicy.NEVER, FlushPolicy.AUTO, FlushPolicy.ALWAYS)))
+
+
+def test_a_batch_that_claims_all_offsets_of_a_segment_shares_no_write(run, make_batch, tmp_path):
+    huge = bytearray(make_batch(b"x"))
+    struct.pack_into(">i", huge, 23, 2**31 - 2)
+    struct.pack_into(">i", huge, 57, 2**31 - 1)
+    struct.pack_into(">I", huge, 17, crc32c(huge[21:]))
+
+    async def body(broker):
+        batches = [make_batch(b"a"), huge, huge, *(make_batch(bytes(5000)) for _ in range(3))]
+        clients = [broker.connect() for _ in batches]
+        for client, batch in zip(clients, batches, strict=True):
+            client.produce({0: batch})
+        assert [(await client.results())[0][0] for client in clients] == [0] * len(batches)
+        log = broker.bench.partitions.get("orders", 0).log
+        recovered = Log.open(shutil.copytree(log.directory, tmp_path / "orders-0"), log.topic_partition, log.config)
+        recovered.release()
+        assert recovered.log_end_offset == log.log_end_offset == 2 * (2**31 - 1) + 4
+
+    run(body)
+
+
+def test_each_batch_gets_the_append_time_of_its_own_request(run, make_batch):
+    async def body(broker):
+        broker.bench.partitions.get("orders", 0).set_config(LogConfig(message_timestamp_type="LogAppendTime"))
+        began_ms = broker.bench.clock.now_ms()
+        before, after = broker.connect(), broker.connect()
+        before.produce({0: make_batch(b"x")})
+        broker.before_the_writes(lambda: broker.bench.clock.advance(9))
+        after.produce({0: make_batch(b"y")})
+        results = [(await client.response()).responses[0].partition_responses[0] for client in (before, after)]
+        assert [result.log_append_time_ms - began_ms for result in results] == [0, 9]
+        assert len(broker.writes) == 1
+
+    run(body)
+
+
+def test_a_batch_before_a_malformed_frame_is_answered(run, make_batch):
+    async def body(broker):
+        client = broker.connect()
+        client.produce({0: make_batch(b"x")}, acks=1)
+        client.sock.sendall(b"\xff\xff\xff\xff")
+        assert await client.results() == {0: (0, 0)}
+        assert await client.response() is None
+
+    run(body)
 
 
 def test_a_full_disk_refuses_the_batches_of_its_write_and_their_retries_succeed(run, make_batch):

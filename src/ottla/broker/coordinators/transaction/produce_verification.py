@@ -16,7 +16,7 @@ from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.server.request_context import RequestContext
 from ottla.model import TopicPartition
 from ottla.records.batch import BatchHeader
-from ottla.records.validate import read_produce_batch
+from ottla.records.produce_batch import read_produce_batch
 from ottla.transactions.verification import Asker, Guard
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.produce_request import ProduceRequest
