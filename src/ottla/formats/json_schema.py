@@ -106,7 +106,7 @@ def _check(root: Any) -> None:
         except jsonschema_rs.ValidationError as error:
             place = "/".join(map(str, (*path, *error.instance_path)))
             raise JsonSchemaError(f"/{place}: {error.message[:MESSAGE_CHARACTERS_MAX]}") from None
-        except (ValueError, jsonschema_rs.ReferencingError) as error:  # type: ignore[misc]  # an incomplete stub
+        except (ValueError, jsonschema_rs.ReferencingError) as error:  # an incomplete stub
             raise JsonSchemaError(str(error)) from None
         waiting += [((*path, *steps), inner) for steps, inner in reversed(subschemas.items()) if inner]
 

@@ -136,7 +136,7 @@ def json_validator(text: str, references: Mapping[str, str]) -> Callable[[Any], 
     try:
         known = jsonschema_rs.Registry(resources, retriever=refuse) if resources else None
         validator = jsonschema_rs.validator_for(with_draft(schema), registry=known, retriever=refuse, **options)
-    except (ValueError, jsonschema_rs.ReferencingError) as error:  # type: ignore[misc]  # an incomplete stub
+    except (ValueError, jsonschema_rs.ReferencingError) as error:  # an incomplete stub
         if missing:
             raise JsonSchemaError(f"$ref {missing[0]!r} is not among the schema's references") from None
         raise JsonSchemaError(str(error).partition("\n")[0]) from None
