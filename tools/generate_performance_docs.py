@@ -18,6 +18,7 @@ from performance_docs.sections import SECTIONS
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 TEMPLATE = Path(__file__).with_name("performance_docs") / "page.md"
+OTTLA = "Ottla"
 WORDS_MAX = 1500
 README_SECTION = re.compile(r"(?<=\n## Performance\n\n).*?(?=\n\n## )", re.DOTALL)
 
@@ -114,11 +115,21 @@ def _setup(parts: Mapping[str, Results]) -> str:
     versions: dict[str, str] = {}
     for _, results in sorted(parts.items()):
         for name, version in results.versions.items():
-            if versions.setdefault(name, version) != version:
+            if versions.setdefault(name, version) != version and name != OTTLA:
                 raise Unpublishable(f"the results mix {name} {versions[name]} and {version}")
+    versions[OTTLA] = _ottla_versions(parts)
     dates = ", ".join(sorted({results.date for results in parts.values()}))
     software = ", ".join(f"{name} {version}" for name, version in versions.items())
     return f"Measured on {machine} on {dates}, with {software}."
+
+
+def _ottla_versions(parts: Mapping[str, Results]) -> str:
+    """Return the version of most parts, and name the others: a part is measured again when its code has changed."""
+    by_version: dict[str, list[str]] = {}
+    for name, results in sorted(parts.items()):
+        by_version.setdefault(results.versions[OTTLA], []).append(f"`{name}`")
+    usual, *others = sorted(by_version, key=lambda version: -len(by_version[version]))
+    return usual + "".join(f" ({', '.join(by_version[version])}: {version})" for version in others)
 
 
 def _machine(parts: Mapping[str, Results]) -> str:

@@ -20,7 +20,9 @@ def partitions(*rounds_of_ottla: list[float]) -> Results:
         name: {"records_per_second": {"ottla-default": rounds, **others}, **conditions}
         for name, rounds in zip(PARTITIONS, rounds_of_ottla, strict=True)
     }
-    return Results(command="compare", date="2026-01-01", machine=MACHINE, versions={"Ottla": "1"}, samples=samples)
+    return Results(
+        command="compare", date="2026-01-01", machine=MACHINE, versions={"Ottla": "1", "Java": "17"}, samples=samples
+    )
 
 
 RESULTS = partitions([1100] * 3, [900, 400, 500], [2000] * 3)
@@ -58,6 +60,12 @@ def test_small_requests_fit_beside_the_published_results_and_give_the_capacity_o
         assert "serves 24,000 Produce requests/s of single idempotent records (30 MB/s), or 21,000 with" in text
 
 
+def test_a_part_that_was_measured_with_another_version_of_ottla_is_named() -> None:
+    parts = {name: replace(results, versions={"Ottla": "1"}) for name, results in load(PUBLISHED).items()}
+    parts["broker"] = replace(parts["broker"], versions={"Ottla": "2"})
+    assert "with Ottla 1 (`broker`: 2)." in generator.page(parts)
+
+
 def test_a_part_without_results_is_listed_and_keeps_its_anchor() -> None:
     published, others = generator.page({"partitions": RESULTS}).split("## Other benchmarks")
     assert "## Schema registry" not in published
@@ -71,7 +79,7 @@ def test_results_that_are_not_comparable_are_refused() -> None:
         ({"partitions": partitions([1] * 3, [1] * 2, [1] * 3)}, "2 of at least 3 rounds"),
         ({"sql": RESULTS}, "0 of at least 3 rounds"),
         ({"partitions": RESULTS, "demo": replace(demo, machine=replace(MACHINE, cores=4))}, "one machine"),
-        ({"partitions": RESULTS, "demo": replace(demo, versions={"Ottla": "2"})}, "mix Ottla 2 and 1"),
+        ({"partitions": RESULTS, "demo": replace(demo, versions={"Ottla": "1", "Java": "21"})}, "mix Java 21 and 17"),
         ({"trial": RESULTS}, "no section"),
     ):
         with pytest.raises(Unpublishable, match=reason):
