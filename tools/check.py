@@ -79,6 +79,7 @@ def checks() -> tuple[Check, ...]:
         Check(name="lint", command=(ruff, "check", "--quiet", "--output-format", "concise", *PYTHON_PATHS)),
         Check(name="tidy", command=(python, "tools/tidy.py")),
         Check(name="suites", command=(python, "tools/suites.py")),
+        Check(name="doc references", command=(python, "tools/doc_references.py")),
         Check(name="imports", command=(str(scripts / "lint-imports"), "--no-cache")),
         Check(
             name="generated messages",
