@@ -43,7 +43,7 @@ SOURCE_SUFFIXES = (".py", ".ts", ".tsx", ".java", ".toml", ".sh", ".yml")
 FENCED_BLOCK = re.compile(r"^[ \t]*(`{3,}).*?^[ \t]*\1", re.MULTILINE | re.DOTALL)
 CODE_SPAN = re.compile(r"(`+)(.+?)\1", re.DOTALL)
 PATH = re.compile(r"[\w.*-]+(/[\w.*-]+)*/?")
-PATH_AND_NAME = re.compile(r"([\w/]+/\w+)\.([A-Z][\w.]*|\w+_\w+)")
+PATH_AND_NAME = re.compile(r"([\w/]+/\w+)\.([\w.]+)")
 PLACEHOLDER = re.compile(r"\b[A-Z]{2,}\b")
 NAME = re.compile(r"([A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*)(\(.*\))?")
 WORD_BYTES = bytes(byte if re.match(rb"\w", bytes([byte])) else ord(" ") for byte in range(256))
@@ -160,8 +160,9 @@ def spans_of(page: str) -> Iterator[tuple[int, str]]:
 
 def is_missing(span: str, source: Source, *, for_contributors: bool) -> bool:
     """Return True if a code span is a path or a name that the source does not have."""
-    if member := PATH_AND_NAME.fullmatch(span):
-        return any(is_missing(part, source, for_contributors=for_contributors) for part in member.groups())
+    member = PATH_AND_NAME.fullmatch(span)
+    if member and span not in source.path_ends and f"{member[1]}.py" in source.path_ends:
+        return for_contributors and not source.has_name(member[2])
     if for_contributors:
         span = span.removeprefix("../")
     first, slash, _ = span.partition("/")

@@ -17,7 +17,7 @@ FILES = {
 }
 EXISTING = (
     *("shop/cart", "shop/cart.py", "cart.py", "shop/", "shop/test_cart.py", "../shop/cart.py", "shop/cart.Cart"),
-    *("src/ottla/shop/cart.py", "shop/NAME.py", "tests/*/test_*.py"),
+    *("src/ottla/shop/cart.py", "shop/NAME.py", "shop/till.pay", "tests/*/test_*.py"),
     *("ITEMS_MAX", "Cart", "Cart.add_item", "Cart.weigh_all", "ring_up()", "ring_up(total=1)"),
     *("ottla.shop", "ottla.shop.Cart", "ottla.shop.cart.Cart.add_item"),
     *("ottla.till.open", "ottla.till.of.NAME", "ottla.shop.pay.by.card"),
