@@ -10,6 +10,8 @@ Only a `code span` that is one path or one name is checked; fenced blocks are no
   of a base class. In `path/module.Name`, the path and the name are each checked.
 
 In paths, `*` and placeholders in capitals (`handlers/NAME.py`) match any name.
+
+A design chapter that a source file cites by its path must exist, and so must the heading of an anchor after the path.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ CONTRIBUTOR_PAGES = (
     "bench/*",
     "tests/*",
 )
-UNCHECKED_PAGES = ("CHANGELOG.md", "docs/upgrading*", "docs/decisions/*")
+UNCHECKED_PAGES = ("CHANGELOG.md", "docs/upgrading*")
 """These name what earlier releases had."""
 SOURCE_SUFFIXES = (".py", ".ts", ".tsx", ".java", ".toml", ".sh", ".yml")
 """Files with these suffixes, and scripts without one, have the words that a page may name."""
@@ -46,6 +48,8 @@ PATH = re.compile(r"[\w.*-]+(/[\w.*-]+)*/?")
 PATH_AND_NAME = re.compile(r"([\w/]+/\w+)\.([\w.]+)")
 PLACEHOLDER = re.compile(r"\b[A-Z]{2,}\b")
 NAME = re.compile(r"([A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*)(\(.*\))?")
+CITATION = re.compile(rb"docs/design/[a-z-]+\.md(#[\w-]+)?")
+HEADING = re.compile(r"^#+ (.+)", re.MULTILINE)
 WORD_BYTES = bytes(byte if re.match(rb"\w", bytes([byte])) else ord(" ") for byte in range(256))
 
 
@@ -181,8 +185,22 @@ def is_missing(span: str, source: Source, *, for_contributors: bool) -> bool:
     return for_contributors and is_code and not source.has_name(name)
 
 
+def _missing_citations(source: Source) -> Iterator[str]:
+    chapters = fnmatch.filter(source.files, "docs/design/*.md")
+    targets = set(chapters)
+    for chapter in chapters:
+        for heading in HEADING.findall((source.root / chapter).read_text(encoding="utf-8")):
+            anchor = re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+            targets.add(f"{chapter}#{anchor}")
+    for file, text in source.texts.items():
+        for citation in CITATION.finditer(text):
+            if citation[0].decode() not in targets:
+                line = text.count(b"\n", 0, citation.start()) + 1
+                yield f"{file}:{line}: {citation[0].decode()} does not exist"
+
+
 def problems_of(root: Path) -> list[str]:
-    """Return a line for each missing path or name in the pages of a checkout."""
+    """Return a line for each missing path or name in the pages of a checkout, and each broken citation."""
     source = Source(root)
     problems = []
     for page in source.files:
@@ -192,7 +210,7 @@ def problems_of(root: Path) -> list[str]:
         for line, span in spans_of((root / page).read_text(encoding="utf-8")):
             if is_missing(span, source, for_contributors=for_contributors):
                 problems.append(f"{page}:{line}: `{span}` is not in the source")
-    return problems
+    return [*problems, *_missing_citations(source)]
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -7,7 +7,10 @@ from pathlib import Path
 import pytest
 
 TOOL = Path(__file__).resolve().parents[2] / "tools" / "doc_references.py"
+DESIGN = "docs/design"
+"""Joined to the names of chapters, so that the tool does not take them for citations in this file."""
 FILES = {
+    f"{DESIGN}/till.md": "# The till\n\n## Self-service\n\n### Why there's no `Cart`\n",
     "src/ottla/__init__.py": "",
     "src/ottla/shop/__init__.py": 'from ottla.shop.cart import Cart\nPREFIX = "ottla.shop."\n',
     "src/ottla/shop/basket.py": "class Basket:\n    def weigh_all(self): ...\n",
@@ -47,7 +50,7 @@ def check(root: Path, page: str, text: str) -> tuple[int, list[str]]:
     ("page", "missing"),
     [
         ("ARCHITECTURE.md", ALL_MISSING),
-        ("docs/design/shop.md", ALL_MISSING),
+        (f"{DESIGN}/shop.md", ALL_MISSING),
         ("tests/unit/README.md", ALL_MISSING),
         ("docs/shop.md", MISSING_ON_ANY_PAGE),
         ("docs/upgrading.md", ()),
@@ -63,3 +66,12 @@ def test_each_missing_reference_is_reported_with_its_line(tmp_path: Path, page: 
 def test_fenced_blocks_and_spans_over_two_lines_hide_nothing_after_them(tmp_path: Path) -> None:
     text = "  ```bash\n  echo `Wagon`\n  ```\nRun `ottla\nstart`, ``a ` b`` and `Wagon`.\n"
     assert check(tmp_path, "CONTRIBUTING.md", text) == (1, ["CONTRIBUTING.md:5: `Wagon` is not in the source"])
+
+
+def test_a_cited_chapter_and_its_heading_must_exist(tmp_path: Path) -> None:
+    missing = ("wagon.md", "wagon.md#self-service", "till.md#self", "till.md#cash")
+    existing = ("till.md", "till.md#self-service", "till.md#why-theres-no-cart")
+    file = "src/ottla/shop/door.py"
+    status, lines = check(tmp_path, file, "".join(f"# See {DESIGN}/{name}.\n" for name in (*missing, *existing)))
+    assert lines == [f"{file}:{line}: {DESIGN}/{name} does not exist" for line, name in enumerate(missing, 1)]
+    assert status == 1
