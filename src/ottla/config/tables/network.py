@@ -37,9 +37,9 @@ max.connection.creation.rate | int | 2147483647 | medium | cluster-wide | 0.. | 
     Maximum new connections per second; more are delayed. After ten idle seconds, their whole allowance may arrive in a
     burst.
 max.connections | int | 2147483647 | medium | cluster-wide | 0.. | active
-    Maximum number of open connections on this node; further ones are closed immediately.
+    Maximum number of open connections on each listener; further ones are closed immediately.
 max.connections.per.ip | int | 2147483647 | medium | cluster-wide | 0.. | active
-    Maximum number of open connections from one address.
+    Maximum number of open connections from one address, on each listener.
 max.connections.per.ip.overrides | string | "" | medium | cluster-wide | any | active
     Exceptions to max.connections.per.ip, as HOST:COUNT separated by commas.
 max.incremental.fetch.session.cache.slots | int | 1000 | medium | read-only | 0.. | active
