@@ -1,1 +1,1 @@
-"""Backups of any Kafka cluster, and their restore as a data directory (decision 0090)."""
+"""Backups of any Kafka cluster, and their restore as a data directory (docs/design/tiering-and-backup.md#backups)."""

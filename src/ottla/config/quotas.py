@@ -24,9 +24,10 @@ class QuotaConfig(Struct, frozen=True, kw_only=True):
 
 
 def service_user(config: NodeRoles) -> str | None:
-    """Return the user of this node's services, to which no default quota applies (decision 0102).
+    """Return the user of this node's services, to which no default quota applies.
 
     Return None unless they log in with a password: the name in a token or a certificate is known only at the login.
+    See docs/design/security.md#quotas-in-the-services.
     """
     if not config.is_secured:
         return None

@@ -1,4 +1,4 @@
-"""Connect's REST API with its secrets masked, whichever worker serves it (decision 0103).
+"""Connect's REST API with its secrets masked, whichever worker serves it (docs/design/security.md#masking-secrets).
 
 Apache Kafka's workers return passwords in plain text, and would store a placeholder as the password. So the console
 masks their responses, and puts the secrets back into a configuration that is saved. What Ottla's workers return is

@@ -1,4 +1,4 @@
-"""Decide whether the conditions of a batch hold (decision 0120).
+"""Decide whether the conditions of a batch hold (docs/design/storage.md#conditional-appends).
 
 A condition is compared with the log end, not with the high watermark: two records with the same expectation must not
 both pass. Tombstones count, and so do earlier records of the same batch. Aborted records do not.

@@ -1,4 +1,4 @@
-"""The one mechanism that keeps secrets out of what Ottla shows and logs (decision 0103).
+"""The one mechanism that keeps secrets out of what Ottla shows and logs (docs/design/security.md#masking-secrets).
 
 | to show | use |
 |---|---|

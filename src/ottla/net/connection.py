@@ -66,7 +66,7 @@ READ_FRAMES = 64
 READ_BYTES = 64 * 1024
 """For pipelined requests the buffer grows until one read takes this many frames or bytes, whichever is less. The
 requests of one read share a turn of the event loop, a flush round and a send. With more bytes, librdkafka's
-throughput falls (decision 0061)."""
+throughput falls (docs/design/request-path.md#many-partitions)."""
 FRAME_BYTES_PER_SECOND_MIN = 16 * 1024
 """A client that sends a frame at this rate or faster counts as slow, and is not disconnected."""
 LENGTH_BYTES = 4

@@ -27,8 +27,8 @@ THROTTLED_CONNECTIONS_MAX = 256
 """Beyond this number, a connection above the quota of its address is closed without a delay."""
 TCP_SEGMENT_BYTES_MAX = 15_000
 """Linux sizes a client's send buffer in segments. With loopback's 64 KB, megabytes of small Produce requests wait
-there, whose records the client would otherwise batch (decision 0104). This size fits in 16 KiB with the kernel's
-overhead, and is above that of Ethernet's jumbo frames."""
+there, whose records the client would otherwise batch (docs/design/request-path.md#many-partitions). This size fits in
+16 KiB with the kernel's overhead, and is above that of Ethernet's jumbo frames."""
 NOT_ON_THIS_HOST = frozenset((errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL))
 """Errors for the address of all interfaces, on a host without IPv6 or without IPv4."""
 OUT_OF_DESCRIPTORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))

@@ -1,10 +1,11 @@
-"""The election rules for a configured voter that has started with an empty log (decision 0033).
+"""The election rules for a configured voter that has started with an empty log.
 
 Such a voter cannot tell whether its cluster is new, or whether it has lost its disk, and with it records that it helped
 to commit. A majority that includes it proves nothing about those records. So until it has caught up with a leader, it
 supports only a candidate whose log is at least as new as that of every voter, itself as a candidate included.
 
 With kraft.version 1 the rules are not needed: a new directory is a new voter (KIP-853).
+See docs/design/replication.md#bootstrap-and-voters.
 """
 
 from typing import TYPE_CHECKING

@@ -1,4 +1,4 @@
-"""The rule by which a follower gives up its leader before the fetch timeout (decision 0062).
+"""The rule by which a follower gives up its leader before the fetch timeout (docs/design/replication.md#crashes).
 
 A leader that has answered within the fetch timeout and now refuses connections has probably crashed. The follower then
 grants pre-votes and asks for them. A wrong guess deposes no leader: an election still needs a majority that has lost

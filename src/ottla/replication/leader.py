@@ -8,8 +8,8 @@ Follows Kafka's leader rules (KIP-497 and later):
   metadata.
 
 Under constant load the high watermark has moved on by the time of each fetch, so a replica outside the ISR would never
-reach it. So it waits briefly for a replica that is one round trip behind (the *join wait*, decision 0089). Apache
-Kafka waits up to ``replica.lag.time.max.ms`` for any replica that was caught up within that time.
+reach it. So it waits briefly for a replica that is one round trip behind (the *join wait*). Apache Kafka waits up to
+``replica.lag.time.max.ms`` for any replica that was caught up within that time (docs/design/replication.md#followers).
 
 With a single replica the high watermark is the end of the log.
 

@@ -1,4 +1,4 @@
-"""The rule by which a leader that is cut off stops serving its clients (decision 0089).
+"""The rule by which a leader that is cut off stops serving its clients (docs/design/replication.md#self-fencing).
 
 A leader fences itself for a partition if all of this holds:
 

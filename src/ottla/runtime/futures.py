@@ -58,7 +58,7 @@ def coalesced(seconds: float) -> float:
     """Return the next wait of work that repeats every ``seconds``. It is never longer than that.
 
     After a few waits, they end at multiples of ``seconds`` on the loop's clock. So work with the same interval shares
-    one wake-up of the process, which costs more than a heartbeat does (decision 0107).
+    one wake-up of the process, which costs more than a heartbeat does.
     """
     if seconds <= EARLY_SECONDS:
         return seconds

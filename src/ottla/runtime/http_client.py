@@ -1,4 +1,4 @@
-"""The one HTTP client: for schema registries, identity providers, SQL servers and sinks (decision 0030).
+"""The one HTTP client: for schema registries, identity providers, SQL servers and sinks (docs/design/services.md#http).
 
 It blocks, so an event loop calls it in a thread. urllib3 is imported with the first request.
 

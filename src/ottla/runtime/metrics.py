@@ -1,4 +1,4 @@
-"""Metrics in Prometheus' text exposition format, version 0.0.4 (decision 0066).
+"""Metrics in Prometheus' text exposition format, version 0.0.4 (docs/design/clients.md#metrics).
 
 There is no registry: a scrape creates an ``Exposition`` and fills it from the state that the program has anyway.
 """

@@ -1,7 +1,8 @@
-"""The guard in front of every service: it rejects cross-origin requests and unknown host names (decision 0029).
+"""The guard in front of every service: it rejects cross-origin requests and unknown host names.
 
 It reads only ``Host`` and the headers that browsers add and pages cannot forge, so requests of curl and of client
 libraries pass whatever their content type. Allowed origins get CORS headers and answers to their preflight requests.
+See docs/design/security.md#cross-origin-guard.
 """
 
 import asyncio

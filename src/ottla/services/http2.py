@@ -1,7 +1,8 @@
-"""HTTP/2, by ALPN or by prior knowledge (RFC 9113, sections 3.2 and 3.3), as a protocol of uvicorn (decision 0048).
+"""HTTP/2, by ALPN or by prior knowledge (RFC 9113, sections 3.2 and 3.3), as a protocol of uvicorn.
 
 The ``h2`` library frames and validates; this module maps its streams to ASGI. Flow control is end to end: a request's
 window reopens only when the application has read the data, and ``send`` returns only when the client's window took it.
+See docs/design/services.md#http.
 """
 
 import asyncio

@@ -1,7 +1,8 @@
-"""Runs an application that reads topics by pattern, and follows the topics as they come and go (decision 0085).
+"""Runs an application that reads topics by pattern, and follows the topics as they come and go.
 
 A worker has fixed inputs. When the matching topics change, it commits and stops as at a restart, and a new one takes
 its place. So new topics pass the checks of a start, and watermarks, assignments and tasks need no second mechanism.
+See docs/design/streams.md#batches.
 """
 
 import asyncio

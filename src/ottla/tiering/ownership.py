@@ -1,4 +1,4 @@
-"""The rules by which one history of a cluster owns its objects in the bucket (decision 0087).
+"""The rules by which one history of a cluster owns its objects in the bucket.
 
 A copy of a data directory has the ids of the original, so no id tells them apart. Their futures do:
 
@@ -9,6 +9,8 @@ A copy of a data directory has the ids of the original, so no id tells them apar
 3. A broker that starts could still be an exact copy of one that is running. Unless it knows that the writers of all
    claims have ended, it writes a *challenge*, which running brokers answer with new claims. Rule 2 judges the answer.
 4. Brokers see the same bucket if each finds the claims of the others in it.
+
+See docs/design/tiering-and-backup.md#bucket-ownership.
 """
 
 from collections.abc import Collection, Mapping

@@ -60,7 +60,7 @@ def parse_expected_offset(value: bytes | None) -> int | None:
 
 
 def rename_unchecked(headers: Iterable[tuple[str, bytes | None]]) -> tuple[tuple[str, bytes | None], ...]:
-    """Return stored headers, with ``ottla.expected.offset`` renamed (decision 0121).
+    """Return stored headers, with ``ottla.expected.offset`` renamed (docs/design/storage.md#in-the-client).
 
     A broker that checks this header removes it, so a stored one was never checked. Under its own name it would become a
     condition on another topic in every program that forwards records with their headers.

@@ -1,4 +1,4 @@
-"""Two ways to drive DuckDB, behind one ``interface`` (decision 0116).
+"""Two ways to drive DuckDB, behind one ``interface`` (docs/design/sql.md#analytics).
 
 ``public`` works with every supported release. ``private`` is a shortcut for the releases whose private interfaces are
 tested: it tells DuckDB the size of each topic, and binds any statement without running it.

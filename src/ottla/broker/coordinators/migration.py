@@ -1,7 +1,7 @@
 """Move groups and transactional ids from their partitions in format 1 to those that Apache Kafka chooses.
 
 All copies are flushed before the first original is deleted, and no client is served before the end. So the next start
-can repeat a migration that was interrupted. See docs/decisions/0028.
+can repeat a migration that was interrupted (docs/design/storage.md#directory-formats).
 """
 
 from collections.abc import Iterator, Sequence

@@ -11,7 +11,8 @@ Behaviour:
   gets INVALID_RECORD, or NOT_ENOUGH_REPLICAS if the registry cannot be asked about an unknown schema.
 - Records of a transaction need a transactional id, or the answer is TRANSACTIONAL_ID_AUTHORIZATION_FAILED. Before the
   first records of a transaction are appended to a partition, the coordinator must confirm that the partition takes part
-  (``broker.produce_verification``). NOT_ENOUGH_REPLICAS then means that the client should try again.
+  (``broker.coordinators.transaction.produce_verification``). NOT_ENOUGH_REPLICAS then means that the client should try
+  again.
 - On a topic with a key index, a batch with conditions is answered as with acks=all, also with acks=1: an offset that
   can still be truncated and reused must not become the next expected offset. A conflict is answered only when the
   records before it are committed. Until then, another leader may have accepted an earlier attempt of the same batch.

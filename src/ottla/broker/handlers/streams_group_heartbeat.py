@@ -8,7 +8,7 @@ Behaviour:
 Versions:
 - v1: the acceptable recovery lag has 64 bits, and the status can be MISSING_CLIENT_TAGS.
 
-Deviations (decision 0115):
+Deviations:
 - The assignment is sent again to a member that reports other tasks.
 - The endpoints are also sent after a member is removed, after a topic changes, and by a new coordinator.
 """

@@ -3,7 +3,8 @@
 So the id has to be configured on no node. A directory that has an id already keeps it.
 
 The first of controller.quorum.bootstrap.servers founds a cluster only if all the others answer that they are new, too.
-One that does not answer may have the cluster of which this node has lost its disk (decision 0033).
+One that does not answer may have the cluster of which this node has lost its disk
+(docs/design/replication.md#bootstrap-and-voters).
 """
 
 import asyncio

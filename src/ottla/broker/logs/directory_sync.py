@@ -2,7 +2,7 @@
 
 The first flush of a partition makes it durable, which syncs four names besides the record. That is done here in
 advance, one log after the other, while the disk has little other work. The logs of coordinators are also extended
-(``storage.fill_ahead``), because a client that joins a group waits for the first flush of one.
+(``storage.flush.preallocation``), because a client that joins a group waits for the first flush of one.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Bring the directories of a node from format 1 to format 2, once, before it serves (docs/decisions/0028)."""
+"""Bring the directories of a node from format 1 to format 2, once, before it serves.
+
+See docs/design/storage.md#directory-formats.
+"""
 
 import os
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Schema validation on the path of a Produce request (decision 0118).
+"""Schema validation on the path of a Produce request (docs/design/request-path.md#schema-validation).
 
 A batch whose schemas are known is admitted at once. One that needs the registry or a decoder waits outside its request,
 so that the connection's other partitions are appended meanwhile. The connection's later batches for the same partition

@@ -45,7 +45,7 @@ CREATE TABLE revenue WITH (KAFKA_TOPIC='revenue') AS
   GROUP BY product EMIT CHANGES;
 """
 QUERY_SETTINGS: Final = {"auto.offset.reset": "earliest", "commit.interval.ms": "2000"}
-"""Transactions take most of the demo's CPU time (decision 0107)."""
+"""Transactions take most of the demo's CPU time."""
 
 
 def create_pipeline(addresses: Mapping[str, str], database: Path) -> None:

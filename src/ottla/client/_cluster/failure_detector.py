@@ -1,10 +1,11 @@
-"""Detects brokers that keep their connections open but are no longer in the cluster (decision 0034).
+"""Detects brokers that keep their connections open but are no longer in the cluster.
 
 A frozen process, or a machine without power, closes no socket. While a broker is silent, the detector asks another one
 for the live brokers. Once the silent broker is missing there, the controller has fenced it and moved its leaderships.
 Its connections are closed then, and every part of the client recovers as it does from any lost connection.
 
 Invariant: silence alone closes nothing. A broker that the cluster lists has the full request timeout.
+See docs/design/replication.md#frozen-brokers.
 """
 
 import asyncio

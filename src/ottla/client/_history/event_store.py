@@ -1,7 +1,7 @@
-"""The event store: the events of each key in a topic, with optimistic concurrency (decision 0121).
+"""The event store: the events of each key in a topic, with optimistic concurrency.
 
 A key's version is the offset of its latest record. The store keeps no state for a key: every load asks the leaders, and
-the leader checks every append.
+the leader checks every append. See docs/design/storage.md#in-the-client.
 """
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence

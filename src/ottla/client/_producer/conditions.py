@@ -1,4 +1,4 @@
-"""Conditional appends: records with the header ``ottla.expected.offset`` (decision 0121).
+"""Conditional appends: records with the header ``ottla.expected.offset`` (docs/design/storage.md#in-the-client).
 
 Invariants of a conditional batch:
 - It holds one append, and is never split. So a conflict fails no other record.

@@ -4,7 +4,7 @@ A session belongs to its connection. When that ends, the broker releases the ses
 
 Each request has the next epoch of the session, so none can overtake a fetch that waits at the broker. A fetch therefore
 waits there only while the member holds no records. Otherwise it returns almost at once, and the session waits in the
-client, where an acknowledgement can interrupt it (decision 0113).
+client, where an acknowledgement can interrupt it (docs/design/clients.md#share-consumer).
 """
 
 import asyncio

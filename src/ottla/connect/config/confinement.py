@@ -1,8 +1,8 @@
-"""What a team's connector may not do (decision 0100). Each error says what to add, or what the operator can grant.
+"""What a team's connector may not do. Each error says what to add, or what the operator can grant.
 
 The settings of Kafka clients and registry clients are recognized by the ends of their names, below any prefix, so a
 connector cannot forget one. The connector itself declares its other servers and files: ``confine`` and ``files``.
-Nothing here opens a file, constructs a plugin or connects.
+Nothing here opens a file, constructs a plugin or connects. See docs/design/security.md#connector-teams.
 """
 
 import re

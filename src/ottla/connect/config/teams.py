@@ -1,7 +1,8 @@
-"""Teams: the namespaces in which users without Alter on the cluster manage connectors (decision 0100).
+"""Teams: the namespaces in which users without Alter on the cluster manage connectors.
 
 The team ``a`` has the connectors whose names start with ``a.``. They get nothing of the worker but the addresses and
 the trust stores of its cluster and registry, and what the operator grants in ``ottla.connect.team.a.*``.
+See docs/design/security.md#connector-teams.
 """
 
 import re

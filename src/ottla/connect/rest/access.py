@@ -1,4 +1,4 @@
-"""The permissions to see and change a connector (decisions 0069 and 0100).
+"""The permissions to see and change a connector (docs/design/security.md#connector-teams).
 
 An administrator may do everything. For a team's connector NAME, the ACLs of the group ``connect-NAME`` decide too.
 The ACL is checked before the connector is looked up, so a refusal says nothing about another team's connectors.

@@ -1,8 +1,8 @@
 """The config topic, in the format of Java's workers: the connectors, and what should happen to them.
 
 Tasks have no configurations of their own here. Every worker derives their number from the connector's configuration.
-Java's workers ignore the fields ``ottla.*``: the author, a revocation, the team and a restore (decisions 0070, 0100),
-and the offsets topic that a config provider has named.
+Java's workers ignore the fields ``ottla.*``: the author, a revocation, the team and a restore, and the offsets topic
+that a config provider has named.
 """
 
 from collections.abc import Callable, Mapping

@@ -2,7 +2,7 @@
 In a backlog, the next batch is converted in a second thread while the task waits for the other system.
 
 Partitions are divided among the tasks by a fixed function, so the sink's consumer group has offsets but no members and
-no rebalances (decision 0053).
+no rebalances (docs/design/connect.md#tasks).
 
 ``sink_offsets`` decides what is committed, and ``sink_group`` commits it and keeps it from expiring.
 

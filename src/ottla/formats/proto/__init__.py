@@ -1,1 +1,4 @@
-"""Protobuf schemas without a compiler, and their values through the `protobuf` library (decision 0025)."""
+"""Protobuf schemas without a compiler, and their values through the `protobuf` library.
+
+See docs/design/services.md#protobuf.
+"""

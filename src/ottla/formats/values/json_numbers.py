@@ -1,4 +1,4 @@
-"""JSON whose numbers keep all their digits (decision 0036).
+"""JSON whose numbers keep all their digits (docs/design/services.md#exact-values).
 
 A JSON number may have any precision, and a double has 15 to 17 digits. Where a schema decides the type of a number,
 ``decode_decimals`` defers the decision. Where nothing does, ``decode_json`` returns floats, as programs expect, and a

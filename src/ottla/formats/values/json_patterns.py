@@ -1,4 +1,4 @@
-"""Bounds the time that a JSON Schema's regular expressions take on one value (decision 0036).
+"""Bounds the time that a JSON Schema's regular expressions take on one value (docs/design/services.md#exact-values).
 
 Most patterns run on the linear-time engine of ``jsonschema_rs``. Lookaround and backreferences need backtracking, and
 long counted repetitions make even that engine slow; such patterns run on ``regex``, which takes a timeout.

@@ -1,4 +1,4 @@
-"""The rule by which a controller tells a crashed broker from one that is slow, paused or cut off (decision 0062).
+"""The rule by which a controller tells a crashed broker from one that is slow, paused or cut off.
 
 A controller keeps an idle connection to each unfenced broker. The broker has crashed if all of this holds:
 
@@ -8,6 +8,7 @@ A controller keeps an idle connection to each unfenced broker. The broker has cr
 3. At each refusal, the broker has no open connection to the active controller.
 
 Refusals are counted, not timed, so that a controller that stalls does not take its own delay for a broker's silence.
+See docs/design/replication.md#crashes.
 """
 
 from collections.abc import Set as AbstractSet

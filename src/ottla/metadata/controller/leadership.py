@@ -256,7 +256,7 @@ def leader_and_isr_changes(
             change = partition_change(state, topic, index, alive=alive)
             rest = tuple(replica for replica in partition.isr if replica not in gone)
             # After a restart of the whole cluster the other members may be lost. If every broker that returns left the
-            # ISR, only the lost one would remain in it (decision 0022).
+            # ISR, only the lost one would remain in it.
             stays = departure.has_all_records and bool(rest) and not any(map(runs, rest))
             change.target_isr = partition.isr if stays else rest
             if departure.unclean is not None:

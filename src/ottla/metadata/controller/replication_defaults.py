@@ -1,7 +1,7 @@
-"""The replication factor and ``min.insync.replicas`` of a topic that is created without them (decision 0033).
+"""The replication factor and ``min.insync.replicas`` of a topic that is created without them.
 
 The minimum is stored with the topic, not for the cluster: a topic with two replicas must stay writable with one of
-them, and Apache Kafka reads a topic's setting in the same way.
+them, and Apache Kafka reads a topic's setting in the same way. See docs/design/replication.md#safe-defaults.
 """
 
 from fnmatch import fnmatchcase

@@ -1,4 +1,4 @@
-"""Finds the quotas that let one user's load slow a service for all (decision 0102).
+"""Finds the quotas that let one user's load slow a service for all (docs/design/security.md#quotas-in-the-services).
 
 A service does the work of all users under one login, so they share any quota of that login with each other and with the
 service's own topics. Ottla's brokers apply no default to the user of their own services. Elsewhere, an entity for the

@@ -71,7 +71,7 @@ def trusted_certificates(content: bytes, password: str | None) -> Trusted:
         raise NothingTrusted("the certificates of this PKCS12 store are encrypted, and its password is not set")
     if contents.entries or not contents.unmarked:
         raise NothingTrusted("the store has no trusted certificate")
-    # The output of `openssl pkcs12 -nokeys` can serve no other purpose, and 0.3.0 trusted it (decision 0098).
+    # The output of `openssl pkcs12 -nokeys` can serve no other purpose, and 0.3.0 trusted it.
     trusted = as_anchors(contents.unmarked)
     return Trusted(certificates=trusted.certificates, remarks=[*trusted.remarks, _NOT_MARKED])
 

@@ -1,7 +1,8 @@
 """Reads PKCS12 (RFC 7292) into the entries that Java finds in it.
 
 A certificate is an entry only with the attribute that ``keytool -importcert`` adds. Any other certificate can only be
-part of a key's chain. The reader of ``cryptography`` shows neither that attribute nor a second key (decision 0098).
+part of a key's chain. The reader of ``cryptography`` shows neither that attribute nor a second key
+(docs/design/services.md#key-stores).
 """
 
 from collections.abc import Iterator

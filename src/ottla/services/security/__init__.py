@@ -1,1 +1,1 @@
-"""TLS, authentication and authorization of the HTTP services (decision 0069)."""
+"""TLS, authentication and authorization of the HTTP services (docs/design/security.md#users-of-the-services)."""

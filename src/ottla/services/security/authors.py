@@ -1,7 +1,8 @@
-"""The authors of persistent queries and connectors, which run with the service's credentials (decision 0070).
+"""The authors of persistent queries and connectors, which run with the service's credentials.
 
 No credentials of an author are stored, so the service evaluates the cluster's ACLs itself. It records an author only if
 these ACLs explain the author's permissions, and pauses the job when they no longer do.
+See docs/design/security.md#authors-of-jobs.
 """
 
 import asyncio

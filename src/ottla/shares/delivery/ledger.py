@@ -8,7 +8,8 @@ A record is ARCHIVING until the group's dead-letter topic has it.
 
 A change takes effect at once and is never rolled back. ``take_update`` returns the changes for the share coordinator,
 and an acknowledgement may be confirmed only when they are committed. The start offset, and the stored delivery count
-and state of an offset, only grow. So an update may be repeated, or arrive after a later one (decision 0112).
+and state of an offset, only grow. So an update may be repeated, or arrive after a later one
+(docs/design/coordinators.md#share-partition-leaders).
 """
 
 from collections.abc import Iterable, Sequence

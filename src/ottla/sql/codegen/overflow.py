@@ -1,4 +1,4 @@
-"""What becomes of a number that does not fit its type (decision 0086).
+"""What becomes of a number that does not fit its type (docs/design/sql.md#overflow).
 
 In a pull query with aggregates it fails the query: ksqlDB has no such queries, and one such row would spoil a total.
 Elsewhere an integer wraps and a DECIMAL becomes NULL, as in ksqlDB, and the query reports that.

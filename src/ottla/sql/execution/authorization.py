@@ -2,7 +2,8 @@
 
 A stream or table has the ACLs of its topic, and its creator may remove it. Names are checked before a statement is
 planned, because planning samples topics and its errors name columns. The plan is checked too, because the catalog may
-have changed meanwhile. A name that is not in the user's view of the catalog is unknown (decision 0101).
+have changed meanwhile. A name that is not in the user's view of the catalog is unknown
+(docs/design/security.md#visibility-in-sql).
 """
 
 from collections.abc import Collection, Iterable

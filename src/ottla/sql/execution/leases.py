@@ -1,7 +1,8 @@
-"""Lets the server read a table's state from disk, without waiting for the worker process (decision 0051).
+"""Lets the server read a table's state from disk, without waiting for the worker process.
 
 A lease is a file that the worker writes beside the state. It exists only while the worker runs all partitions of the
 store, and they have all that it has committed. A read is valid if its lease is neither deleted nor expired afterwards.
+See docs/design/sql.md#pull-queries-and-local-state.
 """
 
 import os

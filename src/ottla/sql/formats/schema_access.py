@@ -1,7 +1,7 @@
 """The schemas whose field names a user may see.
 
 The server reads the registry with its own credentials, and a user can write any schema id into a record. So `PRINT`
-and all queries apply the registry's rule for reading a schema by id (decision 0101).
+and all queries apply the registry's rule for reading a schema by id (docs/design/security.md#visibility-in-sql).
 """
 
 from collections.abc import Awaitable, Callable, Collection

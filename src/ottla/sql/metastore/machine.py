@@ -1,4 +1,4 @@
-"""The replicated machine behind SQL. Its log is the command topic (decision 0047).
+"""The replicated machine behind SQL. Its log is the command topic (docs/design/sql.md#stored-plans).
 
 ``decide`` resolves a statement and changes nothing. ``apply`` is the only mutator, and neither parses nor plans, except
 for the commands of releases that stored only their text.

@@ -1,4 +1,4 @@
-"""A user's view of the catalog (decision 0101).
+"""A user's view of the catalog (docs/design/security.md#visibility-in-sql).
 
 Statements are resolved against the view, so no message, hint or listing can name what is not in it.
 """

@@ -1,10 +1,12 @@
-"""Partial aggregation: during a backlog, one state for each key and pane takes the place of its rows (decision 0106).
+"""Partial aggregation: during a backlog, one state for each key and pane takes the place of its rows.
 
 A pane is a range of timestamps that are in the same windows. Three rules keep the same rows late as without this:
 
 - A row that closes a window has a state of its own, and so has a row that has missed a window.
 - States are forwarded in the order of time, so none follows the row that closes one of its windows.
 - A late row keeps its place, and is never held together with a row that closes a window.
+
+See docs/design/sql.md#partial-aggregation.
 """
 
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""The records of the command topic (decision 0047). This is a storage format.
+"""The records of the command topic (docs/design/sql.md#stored-plans). This is a storage format.
 
 A command has the text of its statement, and the change that the statement was resolved to. A new field needs a default
 that keeps the behaviour of stored commands; any other change needs a new ``COMMAND_VERSION``.

@@ -2,7 +2,7 @@
 
 ``CleaningPass`` usually runs in another process than the broker, and never changes a file that is in use. A cleaned
 segment is durable under ``.cleaned`` names, beside the segments that it was made from. The log replaces them later
-(``Log.replace_segments``). ``records.cleaning`` decides which records stay. ``storage.cleanable`` decides which logs
+(``Log.replace_segments``). ``records.cleaning`` decides which records stay. ``cleanable_range`` decides which logs
 are cleaned, and up to which offset.
 
 A batch with a damaged header or a wrong checksum raises ``CorruptLogError``. A batch that cannot be decompressed within

@@ -42,7 +42,7 @@ SERIAL_FLUSHES_MAX: Final = 8
 PARALLEL_FLUSHES: Final = 4
 """Files of one directory that are synced at the same time. Several small ones take little longer than one."""
 DELAY_SECONDS: Final = 0.005
-"""Pause between two rounds of flushes that are not urgent (decision 0010)."""
+"""Pause between two rounds of flushes that are not urgent (docs/design/storage.md#flushing)."""
 DESCRIPTORS_WAIT_SECONDS: Final = 30.0
 DESCRIPTORS_RETRY_SECONDS: Final = 0.05
 

@@ -1,4 +1,4 @@
-"""The key index of one log: finds the records of a key without a scan (decision 0119).
+"""The key index of one log: finds the records of a key without a scan (docs/design/storage.md#key-index).
 
 The index is a list of *parts*, each with the entries of one range of offsets: buffers in memory and runs on disk. An
 append adds to the last buffer, a full buffer becomes a run, and runs are merged.

@@ -1,4 +1,4 @@
-"""Restores the order of event time behind repartition topics (decision 0073).
+"""Restores the order of event time behind repartition topics (docs/design/streams.md#event-time).
 
 A partition of a repartition topic interleaves the records of all upstream tasks, which may be days apart in event time
 while they work off a backlog. The task that reads it holds the records back until the watermark has passed them, and

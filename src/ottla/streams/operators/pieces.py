@@ -1,4 +1,4 @@
-"""Emits results that are due all at once in pieces, so that the task can commit in between (decision 0084).
+"""Emits results that are due all at once in pieces, so that the task can commit in between.
 
 An operator describes such results as ``DueResults``, whose progress is in its stores and marks. Each step has a budget
 of results. Those beyond it wait, and the task takes no input until they are emitted. They wait only where nothing can
@@ -7,7 +7,7 @@ overtake them, so the results and their order are the same for every budget:
     between two records   always: timers and TTLs, which precede their record, and whatever idle input closes
     within a batch        if no other branch meets them, and if the operator can finish the batch without them
 
-Anywhere else they are emitted at once.
+Anywhere else they are emitted at once. See docs/design/streams.md#steps.
 """
 
 from collections.abc import Callable, Mapping

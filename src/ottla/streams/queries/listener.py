@@ -1,6 +1,7 @@
 """The HTTP server of an application with ``http=``, and the address at which other instances reach it.
 
-TLS and authentication have the settings of the services (decision 0069), and are off until they are set.
+TLS and authentication have the settings of the services (docs/design/security.md#users-of-the-services), and are off
+until they are set.
 """
 
 import socket

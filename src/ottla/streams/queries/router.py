@@ -1,4 +1,4 @@
-"""Runs a scan in all partitions of a store, wherever they are (decision 0045).
+"""Runs a scan in all partitions of a store, wherever they are (docs/design/streams.md#interactive-queries).
 
 Invariants: a result is complete or there is none, so a key is reported as missing only if every partition lacks it. A
 forwarded scan is answered from local state alone, so it cannot loop. Queries run on threads of their own and take no

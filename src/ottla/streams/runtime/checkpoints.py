@@ -1,4 +1,4 @@
-"""Detects that a changelog lost data which the committed input offsets depend on (decision 0032).
+"""Detects that a changelog lost data which the committed input offsets depend on (docs/design/streams.md#checkpoints).
 
 A task commits its input offsets with a checkpoint of each of its changelogs in the offsets' metadata. A changelog that
 no longer covers its checkpoint cannot restore the state, and to process on would restart the totals.

@@ -1,4 +1,4 @@
-"""The serdes of values in stores and repartition topics (decision 0083).
+"""The serdes of values in stores and repartition topics (docs/design/streams.md#stored-values).
 
 Invariant: what ``serialize`` accepts, ``deserialize`` returns as an equal value. A value in JSON or a registry format
 is read back when it is written. If it is unchanged, those bytes are kept, which Kafka Streams can read too. Otherwise

@@ -1,1 +1,4 @@
-"""The Apache Iceberg sink, on pyiceberg (decision 0058). ``connector`` and the settings import without that library."""
+"""The Apache Iceberg sink, on pyiceberg. ``connector`` and the settings import without that library.
+
+See docs/design/connect.md#iceberg.
+"""

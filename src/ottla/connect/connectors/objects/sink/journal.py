@@ -2,7 +2,7 @@
 
 Before objects are uploaded, their names, checksums and the offsets of their records are written to the journal. The
 Kafka offset is committed after the uploads. A task that starts between these steps reads the records again, and skips
-those whose objects exist. So no complete object is ever replaced or deleted (decision 0057).
+those whose objects exist. So no complete object is ever replaced or deleted (docs/design/connect.md#object-stores).
 """
 
 from bisect import bisect_right
