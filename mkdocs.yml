@@ -126,6 +126,18 @@ nav:
       - internals/request-flows.md
       - internals/invariants.md
       - internals/glossary.md
+      - Design:
+          - design/architecture.md
+          - design/request-path.md
+          - design/storage.md
+          - design/replication.md
+          - design/coordinators.md
+          - design/security.md
+          - design/tiering-and-backup.md
+          - design/clients.md
+          - design/services.md
+          - design/connect.md
+          - design/streams.md
+          - design/sql.md
 not_in_nav: |
-  /decisions/*
   /connect/settings/*

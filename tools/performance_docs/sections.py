@@ -161,7 +161,7 @@ def capacity(parts: Mapping[str, Results]) -> str:
 def _partitions(results: Results) -> Iterator[str]:
     yield (
         "confluent-kafka (librdkafka in Python) spreads the records evenly, with `linger.ms=5`. "
-        "Ottla [tunes TCP for loopback](decisions/0104-small-tcp-segments-instead-of-a-journal.md), so remote "
+        "Ottla [tunes TCP for loopback](design/request-path.md#many-partitions), so remote "
         "producers may see other ratios."
     )
     rows = [_broker_row(load.label, load, RATE) for load in workloads(results, PARTITIONS)]
