@@ -31,7 +31,7 @@ def acknowledge_without_appending() -> None:
     """Some records are acknowledged but not appended."""
     from ottla.broker.replicas.partition import Partition
 
-    _every(40, Partition, "append", lambda self, before: self.log.truncate_to(before))
+    _every(40, Partition, "_write", lambda self, before: self.log.truncate_to(before))
 
 
 @bug
@@ -102,17 +102,14 @@ def window_of_one() -> None:
 @bug
 def answer_with_a_wrong_offset() -> None:
     """Every fortieth answer contains the next offset."""
-    from ottla.broker.replicas.partition import Partition
+    from ottla.broker.replicas import append_group
 
-    original, calls = Partition.append, itertools.count(1)
+    original, calls = append_group.AppendResult, itertools.count(1)
 
-    @wraps(original)
-    def append(self: Any, *arguments: Any, **named: Any) -> Any:
-        result = original(self, *arguments, **named)
-        off = int(next(calls) % 40 == 0)
-        return replace(result, base_offset=result.base_offset + off)
+    def result(base_offset: int, *arguments: Any) -> Any:
+        return original(base_offset + int(next(calls) % 40 == 0), *arguments)
 
-    Partition.append = append
+    append_group.AppendResult = result
 
 
 @bug

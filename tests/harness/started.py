@@ -17,10 +17,12 @@ NAMES = ("bootstrap", "registry", "connect", "sql", "console")
 
 @contextmanager
 def started(
-    directory: Path, *options: str, lines: int = len(NAMES), cwd: Path | None = None
+    directory: Path, *options: str, lines: int = len(NAMES), cwd: Path | None = None, open_files: int | None = None
 ) -> Iterator[tuple[Any, dict[str, str]]]:
-    """Run `ottla start`, and give the addresses that it prints."""
+    """Run `ottla start`, and give the addresses that it prints. `open_files` is its soft limit of those."""
     command = [*ottla_command(), "start", "--port", "0", "--data", str(directory / "data"), *options]
+    if open_files is not None:
+        command = ["sh", "-c", f'ulimit -Sn {open_files} && exec "$@"', "sh", *command]
     process = spawn(command, stderr=directory / "log", cwd=cwd)
     try:
         printed = [first_line(process, seconds=30).removeprefix("ready ") for _ in range(lines)]

@@ -57,14 +57,9 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def platform(home: Path) -> Iterator[dict[str, str]]:
     """Two brokers with all services, started with macOS's limit of open files."""
     directories = f"ottla.connect.allowed.directories={home / 'files'}"
-    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (256, limits[1]))
-    try:
-        with started(home, "--brokers", "2", "--services", "all", "-c", directories, *ALLOWED) as (process, addresses):
-            resource.setrlimit(resource.RLIMIT_NOFILE, limits)
-            yield {**addresses, "pid": str(process.pid)}
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    options = ("--brokers", "2", "--services", "all", "-c", directories, *ALLOWED)
+    with started(home, *options, open_files=256) as (process, addresses):
+        yield {**addresses, "pid": str(process.pid)}
 
 
 @pytest.mark.parametrize("name", SERVICES)

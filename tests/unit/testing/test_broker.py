@@ -123,7 +123,8 @@ def test_the_plugin_loads_nothing_of_the_broker() -> None:
         "print(*sorted(name for name in set(sys.modules) - before))"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert set(done.stdout.split()) <= {"ottla", "ottla.testing", "ottla.testing.plugin", "ottla.testing.scopes"}
+    own = {"ottla", "ottla._compiled_sources", "ottla.testing", "ottla.testing.plugin", "ottla.testing.scopes"}
+    assert set(done.stdout.split()) <= own
 
 
 def test_pytest_rewrites_no_module_of_the_broker(tmp_path: Path) -> None:

@@ -9,7 +9,8 @@ from messages.schema import Versions
 
 def test_the_checked_in_modules_are_up_to_date() -> None:
     wanted = generate(schema.load())
-    present = {path: path.read_text() for path in [*WIRE.glob("messages/*.py"), WIRE / "api_table.py"]}
+    paths = [*WIRE.glob("messages/*.py"), WIRE / "api_table.py", WIRE / "layouts.py"]
+    present = {path: path.read_text() for path in paths}
     assert sorted(wanted) == sorted(present)
     assert [path.name for path in wanted if wanted[path] != present[path]] == []
 
