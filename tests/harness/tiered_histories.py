@@ -157,6 +157,9 @@ class Replica:
 
     last_stable_offset = high_watermark
 
+    def end_group(self) -> None:
+        """Its records are written when they are appended."""
+
 
 class History:
     """`run` plays the history of a seed, and then lets the last leader finish its work without faults."""

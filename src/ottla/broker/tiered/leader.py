@@ -336,6 +336,7 @@ class TieredLeader:
         return bool(self.partition.awaits_remote_log or self._restored() or self._lost_history())
 
     async def _recover(self) -> None:
+        self.partition.end_group()  # Else the log could seem empty although a batch has been accepted for it.
         if self.partition.awaits_remote_log:
             await self._resume()
         elif restored := self._restored():
@@ -386,7 +387,6 @@ class TieredLeader:
 
     def _restored(self) -> list[RemoteSegment]:
         """Return the segments of `ottla topic restore` if the log is empty and ends before them."""
-        self.partition.end_group()  # Else the log could seem empty although a batch has been accepted for it.
         finished, own = self._remote.finished, self.partition.log
         is_behind = finished and finished[-1].restored and finished[-1].next_offset > own.log_end_offset
         return finished if is_behind and not own.size else []
