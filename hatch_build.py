@@ -94,6 +94,7 @@ def compile_in_place(root: Path) -> list[str]:
     package = root / "src" / "ottla"
     sources = runpy.run_path(str(package / "_compiled_sources.py"))
     files = [path.relative_to(package).as_posix() for name in MODULES for path in _sources_of(package, name)]
+    checksums = sources["checksums_of"](files)
     changed = sources["changed_since_compiled"](files)
     # A .pxd file is also a part of the modules that import its types.
     types_changed = any(file.endswith(".pxd") for file in changed)
@@ -106,7 +107,7 @@ def compile_in_place(root: Path) -> list[str]:
     with tempfile.TemporaryDirectory(dir=root, prefix=".compiled-") as scratch:
         for name, extension in compile_modules(names, root, Path(scratch)).items():
             extension.replace(package / f"{name}{SUFFIX}")
-    sources["record_compiled"](files)
+    sources["record_compiled"](checksums)
     return names
 
 

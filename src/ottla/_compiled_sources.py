@@ -28,9 +28,14 @@ def changed_since_compiled(files: Iterable[str]) -> list[str]:
     return [file for file in files if recorded.get(file) != _checksum(file)]
 
 
-def record_compiled(files: Iterable[str]) -> None:
-    with open(CHECKSUMS, "w", encoding="utf-8") as checksums:
-        checksums.writelines(f"{file} {_checksum(file)}\n" for file in files)
+def checksums_of(files: Iterable[str]) -> dict[str, str]:
+    return {file: _checksum(file) for file in files}
+
+
+def record_compiled(checksums: dict[str, str]) -> None:
+    """Store checksums that were taken before compiling, so that a source saved meanwhile counts as changed."""
+    with open(CHECKSUMS, "w", encoding="utf-8") as stored:
+        stored.writelines(f"{file} {checksum}\n" for file, checksum in checksums.items())
 
 
 def _recorded() -> dict[str, str]:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import ottla
 
-RECORD = "from ottla import _compiled_sources; _compiled_sources.record_compiled(['turn.py', 'turn.pxd'])"
+RECORD = "from ottla import _compiled_sources as s; s.record_compiled(s.checksums_of(['turn.py', 'turn.pxd']))"
 
 
 def test_a_changed_source_is_refused_until_it_is_compiled_again(tmp_path: Path) -> None:
@@ -32,7 +32,8 @@ def test_a_changed_source_is_refused_until_it_is_compiled_again(tmp_path: Path) 
     assert f"{package / 'turn.pxd'} has changed since it was compiled" in refused.stderr
     # As `hatch_build.py` does it: by its path, because the package cannot be imported.
     by_path = (
-        f"import runpy; runpy.run_path({str(package / '_compiled_sources.py')!r})['record_compiled'](['turn.pxd'])"
+        f"import runpy; s = runpy.run_path({str(package / '_compiled_sources.py')!r}); "
+        "s['record_compiled'](s['checksums_of'](['turn.pxd']))"
     )
     assert run(by_path).returncode == 0
     assert run("import ottla").returncode == 0
