@@ -34,6 +34,14 @@ CATCHES = {
 }
 CLUSTER = {"acknowledge-without-followers"}
 """Bugs that need three brokers."""
+IN_CI = {
+    "forget-duplicates",
+    "acknowledge-before-flush",
+    "commit-for-any-generation",
+    "forget-aborted-transactions",
+    "mark-half-of-a-transaction",
+}
+"""A bug for each kind of workload, and one for power cuts. The others test the same checker, and run in `tools/soak`."""
 ELSEWHERE = {
     "ignore-conditions": "test_accounts",
     "skip-the-first-record-of-a-key": "test_accounts",
@@ -47,9 +55,10 @@ ELSEWHERE = {
 
 def test_every_bug_is_looked_for():
     assert CATCHES.keys() | ELSEWHERE.keys() == BUGS.keys()
+    assert CATCHES.keys() >= IN_CI
 
 
-@pytest.mark.parametrize("bug", CATCHES)
+@pytest.mark.parametrize("bug", [bug if bug in IN_CI else pytest.param(bug, marks=pytest.mark.soak) for bug in CATCHES])
 def test_a_planted_bug_is_named(bug, planted, tmp_path):
     workload, faults, rules = CATCHES[bug]
     if workload != "log":
