@@ -70,6 +70,11 @@ def _loaded(graph: Graph) -> Iterator[DuckDBPyConnection]:
         load = f"CREATE TEMP TABLE events AS SELECT unnest(from_json(?, '{_EVENTS}'), recursive := true)"
         database.execute(load, [json.dumps(events)])
         database.execute("CREATE TEMP TABLE instants AS SELECT DISTINCT t FROM events")
+        has_finals = any("EMIT FINAL" in query.statement for query in graph.queries)
+        if has_finals and any(operator.startswith("join_as_of") for operator in graph.operators):
+            # A table of final rows changes at the ends of windows, which need not be the time of any event.
+            ends = f"SELECT unnest(range(t - t % 5 + 4, t + 1200, 5)) FROM events WHERE t < {graph.horizon_ms}"
+            database.execute(f"INSERT INTO instants {ends} EXCEPT FROM instants")
         for view in graph.views:
             database.execute(view)
         yield database
