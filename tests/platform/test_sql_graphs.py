@@ -202,7 +202,7 @@ def test_a_join_with_the_history_of_an_aggregation_warns_and_its_subquery_does_n
     assert rows == [{"ID": number, "N": number} for number in range(1, 1000)]
 
 
-def test_the_history_of_a_terminated_query_fills_windows_and_warns_where_its_order_matters(server: Server) -> None:
+def test_the_history_of_a_terminated_query_is_read_by_time_unless_it_lacks_versions(server: Server) -> None:
     server.run(
         "CREATE STREAM taps (k STRING KEY, id INT) WITH (KAFKA_TOPIC='taps', VALUE_FORMAT='JSON', PARTITIONS=1);"
     )
@@ -221,8 +221,25 @@ def test_the_history_of_a_terminated_query_fills_windows_and_warns_where_its_ord
     create(server, f"CREATE TABLE tap_counts AS SELECT k, COUNT(*) AS n FROM tapped {window} GROUP BY k EMIT FINAL;")
     wait_until(lambda: len(records_of(server, "TAP_COUNTS")) >= 6, seconds=SECONDS, what="the final counts")
     assert [json.loads(record.value) for record in records_of(server, "TAP_COUNTS")] == 6 * [{"N": 10}]
-    (entity,) = server.run("CREATE TABLE last_taps AS SELECT k, LATEST_BY_OFFSET(id) FROM tapped GROUP BY k;")
-    assert "rows that a terminated query has written" in entity["warnings"][0]["message"]
+
+    first = "SELECT k, EARLIEST_BY_OFFSET(id) AS id FROM tapped GROUP BY k"
+    wait_drained(server, create(server, f"CREATE TABLE first_taps AS {first};"))
+    assert json.loads(records_of(server, "FIRST_TAPS")[-1].value) == {"ID": 0}
+
+    join = "SELECT t.k, t.id AS id, n FROM tapped t JOIN {} c ON t.k = c.k"
+    count = "SELECT k, COUNT(*) AS n FROM tapped GROUP BY k"
+    wait_drained(server, create(server, f"CREATE TABLE all_taps AS {count};"))
+    (entity,) = server.run(f"CREATE STREAM rough_taps AS {join.format('all_taps')};")
+    assert "RECOMPUTE that query's table" in entity["warnings"][0]["message"]
+    server.run(f"TERMINATE {server.query('all_taps')['id']};")
+    (entity,) = server.run(f"CREATE STREAM old_taps AS {join.format('all_taps')};")
+    assert "is terminated" in entity["warnings"][0]["message"]
+    create(server, f"CREATE STREAM numbered_taps AS {join.format(f'({count})')};")
+    wait_until(
+        lambda: len(records_of(server, "NUMBERED_TAPS")) >= len(seconds), seconds=SECONDS, what="the joined taps"
+    )
+    rows = [json.loads(record.value) for record in records_of(server, "NUMBERED_TAPS")]
+    assert rows == [{"ID": second, "N": number} for number, second in enumerate(sorted(seconds), 1)]
 
 
 def test_estimates_cut_lists_and_expiring_results_are_announced_unless_the_advice_is_taken(server: Server) -> None:

@@ -153,11 +153,9 @@ class LocalRun:
         if not waiting or any(task.can_process() for task in self.tasks):
             return []
         for task in sorted(waiting, key=lambda task: len(self._graph.ancestors(self._stages[task.topology.number]))):
-            time = min(task.holds.newest_time(), self._upstream_hold(task))
-            if time > task.holds.upstream_time:
-                task.holds.upstream_time = time
-                if outputs := task.process():
-                    return outputs
+            task.holds.release(task.holds.newest_time(), self._upstream_hold(task))
+            if outputs := task.process():
+                return outputs
         return []
 
     def _upstream_hold(self, reader: Task) -> float:

@@ -369,7 +369,8 @@ class Task:
                 operator.caught_up()
             if self._budget.unfinished or not self.holds.advance_next():
                 break
-        if self.watermark.is_upstream_idle and not any(map(self.queued, self._queues)):
+        is_waiting = any(map(self.queued, self._queues)) or self.holds.has_waiting_input()
+        if self.watermark.is_upstream_idle and not is_waiting and not self.holds.awaits_upstream():
             self.mark_drained()
 
     def _head(self, queue: InputQueue) -> Head:

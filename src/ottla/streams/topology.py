@@ -46,6 +46,8 @@ class Node(Struct, kw_only=True, eq=False):
     """Whether the timestamps of its records close windows, so that older records are late."""
     delayed_by: "Node | None" = None
     """If its results can follow newer ones: the node whose operator keeps them until then (``event_time/holds``)."""
+    awaits_advances: bool = False
+    """Whether it also waits for the records that held operators of other tasks are about to release."""
     grace_ms: int | None = None
     """The grace period of its windows."""
     is_table_lookup: bool = False

@@ -37,7 +37,7 @@ REST_POLLS = 3
 REST_SECONDS_MAX = 10
 GROUP_PREFIX = "_confluent-ksql-default_query_"
 WARNED = "graphs with a result that CREATE has warned of"
-INEXACT_WARNINGS = ("may have merged its earlier updates", "depends on the order of rows", "changes after newer events")
+INEXACT_WARNINGS = ("may have merged its earlier updates", "lacks versions of its rows")
 """With these, CREATE says that a result can differ from the batch result. No other warning excuses that."""
 
 

@@ -7,11 +7,13 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from random import Random
 
+from msgspec.structs import replace
+
 from harness.event_time.inputs import partition_of
 from harness.event_time.simulation import Simulation
 from harness.graphs.graph import Graph, Record, Row
 from harness.sql_log import CommandLog
-from ottla.sql.health.history import delay_warnings
+from ottla.sql.health.history import lacks_versions
 from ottla.sql.metastore.lineage import Lineage
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query
@@ -22,9 +24,17 @@ from ottla.streams.partitioning.placement import Placement
 
 
 def planned(graph: Graph) -> list[Query]:
+    """Return the queries, after the RECOMPUTE that CREATE advises for a joined table which lacks versions."""
     log = CommandLog("\n".join(source.statement for source in graph.sources))
     for query in graph.queries:
         log.run(query.statement, dict(query.properties))
+    queries = list(log.catalog.queries.values())
+    if any(lacks_versions(query.plan, log.catalog) for query in queries):
+        # The results keep their topics here, which a real recomputation cannot.
+        for query in queries:
+            plan = log.catalog.delays().planned(query.plan, query.sink.name)
+            log.catalog.queries[query.id] = replace(query, plan=plan)
+    assert not any(lacks_versions(query.plan, log.catalog) for query in log.catalog.queries.values())
     return list(log.catalog.queries.values())
 
 
@@ -36,12 +46,8 @@ def builds(queries: Iterable[Query]) -> dict[str, Callable[[App], None]]:
 
 
 async def simulate(graph: Graph, random: Random) -> tuple[dict[str, Counter[Row]], int]:
-    """Return the rows of each result that CREATE has not warned of, and the number of late records."""
+    """Return the rows of each result, and the number of late records."""
     queries = planned(graph)
-    lineage = Lineage(queries)
-    warned = [own for own, query in zip(graph.queries, queries, strict=True) if delay_warnings(query.plan, lineage)]
-    assert all(query.needs_order for query in warned), warned
-    inexact = graph.with_dependants({query.result for query in warned})
     counts = {source.name: source.partitions + source.added_partitions for source in graph.sources}
     counts |= {query.result: query.partitions for query in graph.queries}
     misplaced = {
@@ -54,7 +60,7 @@ async def simulate(graph: Graph, random: Random) -> tuple[dict[str, Counter[Row]
     }
     simulation = Simulation(applications, counts, graph.events, random)
     await simulation.run(graph.queries[-1].result, history=graph.history, may_wait=True)
-    records: dict[str, list[Record]] = {result: [] for result in graph.results if result not in inexact}
+    records: dict[str, list[Record]] = {result: [] for result in graph.results}
     for (topic, partition), entries in simulation.log.partitions.items():
         if topic in records:
             committed = (entry for entry in entries if entry.transaction.state == "committed")

@@ -112,6 +112,8 @@ class Accumulator(Struct, frozen=True, kw_only=True):
     """Whether ``result`` takes an optional ``OnOverflow`` after the state."""
     depends_on_order: bool = False
     """Whether another order of the same rows can give another result. Rows then reach it in the order of time."""
+    by_time: "Accumulator | None" = None
+    """The same computation for rows in any order. Its ``add`` takes a row's timestamp before the arguments."""
     limit: Limit | None = None
 
 

@@ -1,4 +1,4 @@
-"""Warns when a new query needs history that the topics before it may no longer have, or not in its order."""
+"""Warns when a new query needs history that the topics before it may no longer have."""
 
 from collections.abc import Sequence
 from math import inf
@@ -7,7 +7,6 @@ from typing import Final
 from ottla.client import Admin, KafkaError
 from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.lineage import Lineage, table_lookups
-from ottla.sql.operators.aggregates import depends_on_order
 from ottla.sql.operators.partials import UNCOALESCED_RECORDS
 from ottla.sql.plan import steps
 from ottla.sql.plan.commands import Query
@@ -18,78 +17,42 @@ MERGED_UPDATES: Final = (
     "the wrong rows. From now on it keeps every update. For the exact history, compute the table in a subquery of the "
     "join"
 )
-UNKNOWN_ORDER: Final = (
-    "this query depends on the order of rows that a terminated query has written, and reads them in the order of "
-    "arrival. For the order of event time, compute them in a subquery"
+MISSING_VERSIONS: Final = (
+    "a table of this join lacks versions of its rows, because a foreign-key join or a query over delayed rows has "
+    "computed it before a stream was joined with it, so events can meet the wrong rows. RECOMPUTE that query's table "
+    "now, or compute it in a subquery of the join"
 )
-DELAYED_TABLE: Final = (
-    "a table of this join gets its changes after newer events, from a foreign-key join, an outer join of streams, "
-    "final windows or OVER, so events can meet outdated rows. Join the stream with the sources of that table "
-    "instead"
-)
-UNMATCHED_ORDER: Final = (
-    "this query depends on the order of rows, but an outer join before it emits unmatched rows after newer ones. To "
-    "take them in the order of event time, use OVER with ORDER BY ROWTIME"
+TERMINATED_TABLE: Final = (
+    "a table of this join lacks versions of its rows, and the query that has computed it is terminated, so old events "
+    "can meet the wrong rows. Compute the table in a subquery of the join"
 )
 
 
 async def history_warnings(started: Sequence[Query], catalog: Catalog, admin: Admin) -> list[str]:
     """Return the warnings about the queries that a statement has just created."""
+    warnings = [MISSING_VERSIONS] if any(lacks_versions(query.plan, catalog) for query in started) else []
     replaying = [query for query in started if query.settings.get(OFFSET_RESET) != "latest"]
     lineage = Lineage(catalog.queries.values())
-    warnings = [warning for query in started for warning in delay_warnings(query.plan, lineage)]
-    ordered = [step for query in replaying for step in _ordered_inputs(query.plan)]
-    past_outputs = catalog.past_outputs() & {topic for step in ordered for topic in lineage.topics_before(step)}
-    if past_outputs and await _count_records(past_outputs, admin):
-        warnings.append(UNKNOWN_ORDER)
-    if await _misses_merged_updates(replaying, started, lineage, admin):
-        warnings.append(MERGED_UPDATES)
-    return list(dict.fromkeys(warnings))
-
-
-def delay_warnings(plan: steps.Plan, lineage: Lineage) -> list[str]:
-    """Return a warning for each kind of operator that needs rows in order, and does not wait for delayed ones."""
-    warnings = []
-    if any(_delays_rows(step) for join in table_lookups(plan) for step in lineage.steps_before(join.right)):
-        warnings.append(DELAYED_TABLE)
-    if any(_delays_unmatched(step) for rows in _read_in_arrival_order(plan) for step in lineage.steps_before(rows)):
-        warnings.append(UNMATCHED_ORDER)
-    return warnings
-
-
-def _ordered_inputs(plan: steps.Plan) -> list[steps.Step]:
-    return [*_read_in_arrival_order(plan), *(join.right for join in table_lookups(plan) if not join.current)]
-
-
-def _read_in_arrival_order(plan: steps.Plan) -> list[steps.Step]:
-    return [
-        step.input
-        for step in steps.walk(plan.root)
-        if isinstance(step, steps.Analytic) or (isinstance(step, steps.Aggregate) and depends_on_order(step))
-    ]
-
-
-def _delays_rows(step: steps.Step) -> bool:
-    if isinstance(step, steps.Join):
-        return step.foreign_key is not None or _delays_unmatched(step)
-    return isinstance(step, steps.FinalRows) or (isinstance(step, steps.Over) and step.event_time is not None)
-
-
-def _delays_unmatched(step: steps.Step) -> bool:
-    return isinstance(step, steps.Join) and step.kind != "INNER" and step.within is not None and not step.within.eager
-
-
-async def _misses_merged_updates(
-    replaying: Sequence[Query], started: Sequence[Query], lineage: Lineage, admin: Admin
-) -> bool:
+    tables = [join.right for query in replaying for join in table_lookups(query.plan) if not join.current]
+    topics = {topic for table in tables for topic in lineage.topics_before(table)}
+    incomplete = {topic for topic in topics if not catalog.past_results.get(topic, True)}
+    if incomplete and await _count_records(incomplete, admin):
+        warnings.append(TERMINATED_TABLE)
     for writer in lineage.looked_up_by(*replaying).values():
         if writer in started:  # It is recomputed together with the join, and keeps every update from the beginning.
             continue
-        chain = (writer, *lineage.upstream_of(writer.plan))
-        topics = {source.topic for before in chain for source in before.plan.sources}
-        if await _count_records(topics, admin) > UNCOALESCED_RECORDS:
-            return True
-    return False
+        count = await _count_records(lineage.topics_before(writer.plan.root), admin)
+        if writer.plan.sorts_on_demand and count:
+            warnings.append(MISSING_VERSIONS)
+        elif count > UNCOALESCED_RECORDS:
+            warnings.append(MERGED_UPDATES)
+    return list(dict.fromkeys(warnings))
+
+
+def lacks_versions(plan: steps.Plan, catalog: Catalog) -> bool:
+    """Return True if the running queries do not compute all versions that the stream-table joins of a plan need."""
+    delays = catalog.delays()
+    return any(delays.lacks_versions(join.right) for join in table_lookups(plan) if not join.current)
 
 
 async def _count_records(topics: set[str], admin: Admin) -> float:

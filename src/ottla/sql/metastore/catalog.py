@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from ottla.formats.types.model import DataType
 from ottla.sql.errors import SqlError, quoting
+from ottla.sql.metastore.delays import Delays
 from ottla.sql.plan.commands import Change, Definition, Query, Recomputation
 from ottla.sql.plan.relation import Relation
 from ottla.sql.plan.selection import Selection
@@ -32,6 +33,8 @@ class Catalog:
         """The ``application`` of each query that was terminated, oldest first. No later query has the same."""
         self.past_flows: set[tuple[str, str]] = set()
         """Each topic that a terminated query has read, with the topic that it has written."""
+        self.past_results: dict[str, bool] = {}
+        """The topics that may still have such results, each with whether it has all versions of their rows."""
         self.paused: set[str] = set()
         """The ids of the queries that are paused."""
         self.authors: dict[str, str] = {}
@@ -99,6 +102,10 @@ class Catalog:
     def past_outputs(self) -> set[str]:
         """Return the topics that terminated queries have written."""
         return {written for _, written in self.past_flows}
+
+    def delays(self) -> Delays:
+        """Return what delays the rows of each topic, also in hidden queries."""
+        return Delays((*self.queries.values(), *self.hidden.queries.values()), self.past_results)
 
     def final_tables(self) -> set[str]:
         """Return the names of the tables that a query with EMIT FINAL writes."""
@@ -194,6 +201,9 @@ class Catalog:
         if (query := self.queries.pop(query_id, None)) is not None:
             self.terminated.append(query.application)
             self.past_flows |= query.flows
+            if query.sink is not None:
+                is_complete = self.past_results.get(query.sink.topic, True)
+                self.past_results[query.sink.topic] = is_complete and self.delays().has_all_versions(query.plan)
         if (cancelled := self.recomputation_of(query_id)) is not None:
             del self.recomputations[cancelled.id]
         self.properties.pop(query_id, None)
@@ -209,6 +219,8 @@ class Catalog:
             else:
                 self.apply(start, user, restricted=restricted)
             self.properties[replacement.query.id] = replacement.properties
+            if replacement.query.sink is not None:
+                self.past_results.pop(replacement.query.sink.topic, None)  # A recomputation takes only empty topics.
 
     def _switch(self, recomputation: Recomputation) -> None:
         for replacement in recomputation.replacements:

@@ -1,7 +1,7 @@
 """How the persistent queries of a catalog depend on each other through their topics."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from ottla.sql.plan import steps
 from ottla.sql.plan.commands import Query
@@ -16,6 +16,9 @@ class Lineage:
             if query.sink is not None:
                 self._writers[query.sink.topic].append(query)
 
+    def writers_of(self, topic: str) -> Sequence[Query]:
+        return self._writers.get(topic, ())
+
     def upstream_of(self, plan: steps.Plan) -> list[Query]:
         """Return the queries that write to the sources of a plan, directly or through other queries."""
         found = self._reaching(source.topic for source in plan.sources)
@@ -23,9 +26,15 @@ class Lineage:
         return [query for query in found.values() if query.plan is not plan]
 
     def looked_up_by(self, *queries: Query) -> dict[str, Query]:
-        """Return by id the queries that merge updates of a table which a stream-table join of these depends on."""
-        found = self._reaching(topic for query in queries for topic in looked_up_topics(query.plan))
-        return {query_id: query for query_id, query in found.items() if query.plan.merges_updates}
+        """Return by id the queries that must be told to write every version for the stream-table joins of these."""
+        found = self._reaching(topic for query in queries for topic in looked_up_topics(query.plan)).values()
+        return {query.id: query for query in found if query.plan.merges_updates or query.plan.sorts_on_demand}
+
+    def is_looked_up(self, name: str) -> bool:
+        """Return True if a stream-table join depends on the versions of the result with this name."""
+        queries = (query for writers in self._writers.values() for query in writers)
+        found = self._reaching(topic for query in queries for topic in looked_up_topics(query.plan)).values()
+        return any(query.sink is not None and query.sink.name == name for query in found)
 
     def steps_before(self, step: steps.Step) -> list[steps.Step]:
         """Return a step and all whose rows reach it, in its own query and in others."""
@@ -40,7 +49,7 @@ class Lineage:
         found: dict[str, Query] = {}
         pending = list(topics)
         while pending:
-            for writer in self._writers.get(pending.pop(), ()):
+            for writer in self.writers_of(pending.pop()):
                 if writer.id not in found:
                     found[writer.id] = writer
                     pending += [source.topic for source in writer.plan.sources]
@@ -50,22 +59,9 @@ class Lineage:
 def looked_up_topics(plan: steps.Plan) -> list[str]:
     """Return the topics from which a plan computes the tables of its stream-table joins."""
     tables = [join.right for join in table_lookups(plan) if not join.current]
-    return [step.relation.topic for table in tables for step in steps.walk(table) if isinstance(step, steps.Scan)]
+    return [relation.topic for table in tables for relation in steps.relations_of(table)]
 
 
 def table_lookups(plan: steps.Plan) -> list[steps.Join]:
     """Return the stream-table joins of a plan."""
-    joins = [step for step in steps.walk(plan.root) if isinstance(step, steps.Join)]
-    return [join for join in joins if join.within is None and not _is_table(join.left)]
-
-
-def _is_table(step: steps.Step) -> bool:
-    match step:
-        case steps.Materialize() | steps.Aggregate() | steps.Rank():
-            return True
-        case steps.Scan() | steps.Changes() | steps.FinalRows() | steps.Union():
-            return False
-        case steps.Join():
-            return _is_table(step.left)
-        case _:
-            return _is_table(step.input)
+    return [step for step in steps.walk(plan.root) if isinstance(step, steps.Join) and steps.is_table_lookup(step)]

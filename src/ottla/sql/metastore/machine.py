@@ -82,6 +82,9 @@ class Metastore:
             self._check_writable()
         for query in change.started:
             topology_of(query, "check")
+        deleted_topic = None
+        if isinstance(statement, nodes.Drop) and statement.delete_topic:
+            deleted_topic = self.catalog.find(statement.name).topic
         value = encode_command(
             request.parsed.text,
             change,
@@ -90,6 +93,7 @@ class Metastore:
             request.user,
             restricted=request.restricted,
             properties=None if change.query is None else planning_properties(request.properties),
+            deleted_topic=deleted_topic,
         )
         record = TopicRecord(msgspec.json.encode(command_id(statement)), value)
         return Decision(records=(record,), response=Accepted(command_id(statement), change, self._warnings(change)))
@@ -131,6 +135,8 @@ class Metastore:
                 change = command.resolved()
                 key = msgspec.json.decode(record.key, type=str)
                 self.catalog.apply(change, command.user, restricted=command.restricted, properties=command.properties)
+                if command.deleted_topic is not None:
+                    self.catalog.past_results.pop(command.deleted_topic, None)
                 self._record(key, change, command.user)
         except Exception as error:
             reason = f"command {offset} ({command.statement[:200]}) cannot be replayed: {error}"

@@ -185,6 +185,7 @@ def _planned(writers: Mapping[str, list[_Writer]], request: Request, catalog: Ca
                 ) from None
             replacement = _replacement(change, writer, len(replacements), request, catalog)
             future.apply(Change(message="", definition=replacement.definition, query=replacement.query))
+            future.past_results.pop(future.find(name).topic, None)
             replacements.append(replacement)
     created = tuple(sorted(set(topics.chosen.values()) - request.existing_topics))
     return Recomputation(replacements=tuple(replacements), created_topics=created)
@@ -194,6 +195,7 @@ def _without(names: Collection[str], catalog: Catalog) -> Catalog:
     future = Catalog()
     future.definitions = {name: known for name, known in catalog.definitions.items() if name not in names}
     future.queries = dict(catalog.queries)
+    future.past_results = dict(catalog.past_results)
     future.hidden = catalog.hidden
     return future
 

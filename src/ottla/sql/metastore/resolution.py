@@ -12,6 +12,7 @@ from ottla.sql.errors import SqlError, suggestion
 from ottla.sql.formats.serdes import check_writer_schemas
 from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.compatibility import RECOMPUTE_INSTEAD, check_replaced_plan, check_replaced_relation, plan_into
+from ottla.sql.metastore.delays import planned_like
 from ottla.sql.metastore.options import (
     Inferred,
     check_relation,
@@ -159,6 +160,7 @@ def _create_as(statement: nodes.CreateAs, request: Request, catalog: Catalog, nu
     _check_late_topic(plan, sink)
     if request.dialect is Dialect.KSQL:
         check_writer_schemas(sink)
+        plan = catalog.delays().planned(plan, sink.name)
     query = _new_query("CSAS" if sink.kind == "STREAM" else "CTAS", sink.name, number, request, plan)
     query = replace(query, sink=sink, replicas=topic_options(statement.options).replicas)
     if replaced is not None:
@@ -181,7 +183,8 @@ def _resuming_plan(
     """
     request = replace(request, properties={JOIN_GRACE: str(running.join_grace_ms), **request.properties})
     plan = partial(_plan, statement, request, catalog)
-    for candidate in (plan(stores_all_columns=request.dialect is Dialect.KSQL, ttl_ms=ttl_ms), plan()):
+    for fresh in (plan(stores_all_columns=request.dialect is Dialect.KSQL, ttl_ms=ttl_ms), plan()):
+        candidate = planned_like(fresh, running)
         try:
             check_replaced_plan(running, candidate)
         except SqlError as error:
@@ -197,6 +200,8 @@ def _insert_select(statement: nodes.InsertSelect, request: Request, catalog: Cat
     check_writable(sink)
     plan = plan_into(sink, _plan(statement, request, catalog))
     _check_late_topic(plan, sink)
+    if request.dialect is Dialect.KSQL:
+        plan = catalog.delays().planned(plan, sink.name)
     query = replace(_new_query("INSERTQUERY", None, number, request, plan), sink=sink)
     if (chosen := text_option(statement.options, "QUERY_ID")) is not None:
         query_id = chosen.upper()

@@ -12,7 +12,7 @@ from ottla.sql.operators import group_values
 from ottla.sql.operators.chains import unpack
 from ottla.sql.operators.environment import Environment
 from ottla.sql.plan import ir, steps
-from ottla.sql.types import NULL
+from ottla.sql.types import BIGINT, NULL
 from ottla.streams.batch import Batch
 from ottla.streams.operators.context import Context
 from ottla.streams.windows.calendar import Calendar
@@ -27,11 +27,17 @@ def depends_on_order(step: steps.Aggregate) -> bool:
     return any(accumulator_of(call, None).depends_on_order for call in step.calls)
 
 
+def append_timestamps(_: Context, batch: Batch) -> Batch:
+    """Give each row the column that an aggregation with ``by_time`` needs."""
+    rows = zip(batch.values, batch.timestamps, strict=True)
+    return batch.with_values([None if row is None else (*row, timestamp) for row, timestamp in rows])
+
+
 class States:
     """The functions over the state of one group: a list with the state of each call."""
 
     def __init__(self, step: steps.Aggregate, width: int, environment: Environment) -> None:
-        """``width`` is that of the input's rows, without the columns of ``group_values``."""
+        """``width`` is that of the input's rows, without their timestamps and the columns of ``group_values``."""
         self._step = step
         self.width = width
         self._environment = environment
@@ -39,6 +45,12 @@ class States:
         """The index of the first call's state."""
         self._accumulators = [accumulator_of(call, partial(self._report, call)) for call in step.calls]
         self._arguments = [call.arguments for call in step.calls]
+        if step.by_time:
+            for index, accumulator in enumerate(self._accumulators):
+                if accumulator.by_time is not None:
+                    self._accumulators[index] = accumulator.by_time
+                    self._arguments[index] = (ir.Column(BIGINT, self.width), *self._arguments[index])
+            self.width += 1
         for index, call in group_values.stored_calls(step).items():
             self._accumulators[index] = group_values.over_column(self._accumulators[index], call)
             self._arguments[index] = (ir.Column(NULL, self.width),)  # It has no SQL type.

@@ -11,14 +11,16 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from ottla.formats.serdes import Serde
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.formats.internal import INTERNAL
 from ottla.sql.operators.chains import OnError, RowOf
 from ottla.sql.operators.sort_keys import key_encoder
 from ottla.sql.plan import steps
 from ottla.streams.batch import Batch
-from ottla.streams.dsl import Stream, Table
+from ottla.streams.dsl import GroupedTable, Stream, Table
 from ottla.streams.dsl.flow import Flow, key_value_store
+from ottla.streams.event_time.sorting import Sort
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.stateless import flattened, transform
 from ottla.streams.topology import Build
@@ -36,18 +38,22 @@ class _Ranked(Struct, frozen=True, gc=False):
     row: Row
 
 
-def append_analytic_columns(rows: Stream[Any, Any], step: steps.Analytic, on_error: OnError) -> Stream[Any, Any]:
+def append_analytic_columns(
+    rows: Stream[Any, Any], step: steps.Analytic, on_error: OnError, sort: Sort
+) -> Stream[Any, Any]:
     """Return each row with its number and its lags."""
-    return _add_operator(key_by_partition(rows, step, on_error), step, partial(Analytic, step, on_error))
+    return _add_operator(key_by_partition(rows, step, on_error, sort), step, partial(Analytic, step, on_error))
 
 
-def rank_stream(rows: Stream[Any, Any], step: steps.Rank, on_error: OnError) -> Stream[Any, Any]:
+def rank_stream(rows: Stream[Any, Any], step: steps.Rank, on_error: OnError, sort: Sort) -> Stream[Any, Any]:
     """Return the changes of the first rows of each partition of a stream."""
-    changes = key_by_partition(rows, step, on_error).map(lambda row: (row, None))
+    changes = key_by_partition(rows, step, on_error, sort).map(lambda row: (row, None))
     return _add_operator(changes, step, partial(Rank, step, on_error, of_table=False))
 
 
-def rank_table(table: Table[Any, Any], row_of: RowOf, step: steps.Rank, on_error: OnError) -> Stream[Any, Any]:
+def rank_table(
+    table: Table[Any, Any], row_of: RowOf, step: steps.Rank, on_error: OnError, sort: Sort
+) -> Stream[Any, Any]:
     """Return the changes of the first rows of each partition of a table."""
     assert step.repartition is not None
     partition_of = row_function(step.partition, on_error)
@@ -58,12 +64,12 @@ def rank_table(table: Table[Any, Any], row_of: RowOf, step: steps.Rank, on_error
             return None, None
         return partition_of(row), row
 
-    changes = table.group_by_pairs(select, key=INTERNAL, name=step.repartition.name, value=INTERNAL)
+    changes = regrouped(table, select, INTERNAL, step.repartition.name, sort)
     return _add_operator(changes, step, partial(Rank, step, on_error, of_table=True))
 
 
 def key_by_partition(
-    rows: Stream[Any, Any], step: steps.Analytic | steps.Over | steps.Rank, on_error: OnError
+    rows: Stream[Any, Any], step: steps.Analytic | steps.Over | steps.Rank, on_error: OnError, sort: Sort
 ) -> Stream[Any, Any]:
     """Return the rows in the tasks of their partitions, with the values of these as keys."""
     partition_of = row_function(step.partition, on_error)
@@ -73,7 +79,17 @@ def key_by_partition(
         return batch.with_keys(list(map(partition_of, batch.values)))
 
     keyed: Stream[Any, Any] = Stream(rows.topology, rows.node.then("partition", transform(rekey)), INTERNAL, INTERNAL)
-    return keyed if step.repartition is None else keyed.repartition(name=step.repartition.name)
+    if step.repartition is not None:
+        keyed = keyed.repartition(name=step.repartition.name)
+    return Stream(rows.topology, sort(keyed.node, INTERNAL, INTERNAL, "events"), INTERNAL, INTERNAL)
+
+
+def regrouped(
+    table: Table[Any, Any], select: Callable[[Any, Any], tuple[Any, Any]], key: Serde, name: str, sort: Sort
+) -> GroupedTable[Any, Any]:
+    """Return the changes of a table in the tasks of the groups that ``select`` returns with their rows."""
+    changes: GroupedTable[Any, Any] = table.group_by_pairs(select, key=key, name=name, value=INTERNAL)
+    return GroupedTable(table.topology, sort(changes.node, key, INTERNAL, "changes"), key, INTERNAL)
 
 
 def _add_operator(records: Flow[Any, Any], step: steps.Analytic | steps.Rank, build: Build) -> Stream[Any, Any]:

@@ -11,6 +11,9 @@ result, so the matches stay the same while the results of one change take severa
 A pair of two tables' rows moves to another task when both change their value. Its deletion in one task can then arrive
 after its insertion in the other. So the results are repartitioned by their key, and a pair has a version for each value
 until that version is deleted.
+
+A foreign-key join runs in this way too if a stream needs all versions of its result (``steps.Join.versioned``). The
+value of a right row is then its primary key, and the key of a pair is that of its left row.
 """
 
 from collections import deque
@@ -20,6 +23,7 @@ from itertools import islice, repeat
 from typing import Any, Final, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from ottla.formats.serdes import BYTES, Serde
 from ottla.sql.codegen.expressions import row_function
@@ -30,6 +34,7 @@ from ottla.sql.plan import ir, steps
 from ottla.streams.batch import Batch, Headers
 from ottla.streams.dsl import Stream, Table
 from ottla.streams.dsl.flow import Flow, add_history, key_value_store, repartitioned
+from ottla.streams.event_time.sorting import Sort, SortBuffer, unsorted
 from ottla.streams.joins.kind import LEFT, RIGHT, other_side
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.regroup import change_serde, regroup
@@ -84,6 +89,8 @@ def join_stream(
     table: Table[Any, Any],
     on_error: OnError,
     warnings: JoinWarnings | None,
+    *,
+    buffer: SortBuffer | None,
 ) -> Stream[Any, Any]:
     """Return a row for each match of each record. The stream must be partitioned by the value that is compared."""
     topology = stream.topology
@@ -94,21 +101,38 @@ def join_stream(
         # A row that changes its value is deleted from its group, even by a change that is out of order.
         history = add_history(indexing, store, topology, grace_ms=step.grace_ms, undated=True, by_offset=step.by_offset)
         indexing.build = partial(UpdateIndex, store, history)
-    node = stream.node.then("join", partial(StreamJoin, step, history, warnings), writes=[store], reads=indexing.writes)
+    events = stream.node
+    if buffer is not None:
+        events = buffer.add(events, stream.key_serde, INTERNAL, "events", reads=indexing.writes)
+    node = events.then("join", partial(StreamJoin, step, history, warnings), writes=[store], reads=indexing.writes)
     node.is_table_lookup = True
     return Stream(topology, node, stream.key_serde, INTERNAL)
 
 
-def join_tables(step: steps.Join, left: Table[Any, Any], right: Table[Any, Any], on_error: OnError) -> Table[Any, Any]:
+def join_tables(
+    step: steps.Join,
+    left: Table[Any, Any],
+    right: Table[Any, Any],
+    on_error: OnError,
+    *,
+    sort: Sort,
+    sort_results: Sort,
+) -> Table[Any, Any]:
     """Return the table of matching pairs. Its key is the left primary key, followed by the right one."""
+    key = INTERNAL
+    if step.foreign_key is not None:
+        key = left.key_serde  # A later join relies on its partitions.
+        index = steps.JoinIndex(left=step.foreign_key, right=step.foreign_key, right_key_width=0, repartitions=True)
+        step = replace(step, index=index, key=replace(step.key, format=None))
     assert step.index is not None
     topology = left.topology
     store = key_value_store(topology, _index_name(step), BYTES, BYTES)
-    changes = merged([_changes(step, LEFT, left, on_error), _changes(step, RIGHT, right, on_error)])
+    changes = merged([_changes(step, LEFT, left, on_error, sort), _changes(step, RIGHT, right, on_error, sort)])
     node = changes.then("join", partial(TableJoin, step), writes=[store])
-    versions: Stream[Any, Any] = Stream(topology, node, INTERNAL, INTERNAL)
+    versions: Stream[Any, Any] = Stream(topology, node, key, INTERNAL)
     if step.index.repartitions:
         versions = versions.repartition(name=f"{step.name}-pairs")
+    versions = Stream(topology, sort_results(versions.node, key, INTERNAL, "changes"), key, INTERNAL)
     pairs: Table[Any, Any] = versions.group_by_key().aggregate(
         list, _with_version, name=f"{step.name}-pairs", value=INTERNAL
     )
@@ -119,7 +143,7 @@ def _index_name(step: steps.Join) -> str:
     return f"{step.name}-index"
 
 
-def _changes(step: steps.Join, side: int, table: Table[Any, Any], on_error: OnError) -> Node:
+def _changes(step: steps.Join, side: int, table: Table[Any, Any], on_error: OnError, sort: Sort = unsorted) -> Node:
     """Regroup a table by the value that is compared. Return the node whose values are ``_Change`` objects."""
     assert step.index is not None
     expression = step.index.left if side == LEFT else step.index.right
@@ -127,14 +151,20 @@ def _changes(step: steps.Join, side: int, table: Table[Any, Any], on_error: OnEr
     keeps_nulls = side == LEFT and step.kind == "LEFT"
     key = internal_key(step.key)
     table.view.require_old_values()
-    select = _selector(expression, on_error, keeps_nulls=keeps_nulls)
+    select: Callable[[Row, Row], Any] = _by_primary_key
+    if side == LEFT or step.foreign_key is None:
+        select = _selector(expression, on_error, keeps_nulls=keeps_nulls)
     node = table.node.then("group_by", transform(regroup, select, key, INTERNAL))
     if step.index.repartitions:
         if step.current:
             node = node.then("backdate", transform(backdate))
         name = f"{step.name}-{'left' if side == LEFT else 'right'}-rows"
         node = repartitioned(Flow(table.topology, node, key, change_serde(BYTES)), name)
-    return node.then("select", transform(_as_changes, side, key))
+    return sort(node, key, INTERNAL, "changes").then("select", transform(_as_changes, side, key))
+
+
+def _by_primary_key(primary_key: Row, row: Row) -> tuple[Any, Any]:
+    return primary_key, ((), row)  # The key is no part of the result's.
 
 
 def _selector(expression: ir.Expression, on_error: OnError, *, keeps_nulls: bool) -> Callable[[Row, Row], Any]:
@@ -406,6 +436,7 @@ class TableJoin(Operator):
 
     def __init__(self, step: steps.Join, context: Context, forward: Forward) -> None:
         self._keeps_unmatched = step.kind == "LEFT"
+        self._has_one_match = step.foreign_key is not None
         self._fanout = _Fanout(step, context, forward, results_of=self._results_of, finish=self._apply)
 
     def process(self, batch: Batch) -> None:
@@ -422,6 +453,9 @@ class TableJoin(Operator):
         exists = not change.is_deletion
         if change.side == LEFT:
             return [_version(change, changed, match, exists=exists) for match in matches]
+        if self._has_one_match and self._keeps_unmatched:
+            right = changed if exists else self._fanout.no_match
+            return [_version(change, match, right, exists=True) for match in matches]
         results = [_version(change, match, changed, exists=exists) for match in matches]
         if matches and self._keeps_unmatched and self._is_first_or_last(change):
             results += [_version(change, match, self._fanout.no_match, exists=not exists) for match in matches]

@@ -32,6 +32,7 @@ from ottla.sql.plan import steps
 from ottla.streams.batch import Batch
 from ottla.streams.dsl import Stream
 from ottla.streams.dsl.flow import key_value_store
+from ottla.streams.event_time.sorting import Sort
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.result_budget import DueResults
 from ottla.streams.stores import Store, StoreSpec
@@ -48,10 +49,10 @@ _TIME_MAX: Final = (1 << 63) - 1
 
 
 def append_columns(
-    rows: Stream[Any, Any], step: steps.Over, environment: Environment, endings: list[bounded.Ending]
+    rows: Stream[Any, Any], step: steps.Over, environment: Environment, endings: list[bounded.Ending], sort: Sort
 ) -> Stream[Any, Any]:
     """Return the rows in their order, with the appended columns."""
-    keyed = key_by_partition(rows, step, environment.on_error)
+    keyed = key_by_partition(rows, step, environment.on_error, sort)
     store = key_value_store(rows.topology, step.store.name, BYTES, INTERNAL)
     if step.bounded:
         endings.append(bounded.Ending(partial(BoundedOver, step, environment, store)))

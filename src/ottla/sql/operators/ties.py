@@ -17,13 +17,14 @@ from typing import Any, Final
 from ottla.formats.serdes import BYTES
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.formats.internal import INTERNAL
-from ottla.sql.operators.analytics import key_by_partition
+from ottla.sql.operators.analytics import key_by_partition, regrouped
 from ottla.sql.operators.chains import OnError, RowOf
 from ottla.sql.operators.sort_keys import key_encoder
 from ottla.sql.plan import steps
 from ottla.streams.batch import Batch
 from ottla.streams.dsl import Stream, Table
 from ottla.streams.dsl.flow import Flow, key_value_store
+from ottla.streams.event_time.sorting import Sort
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.stateless import flattened
 from ottla.streams.stores.ordered import prefix_end
@@ -36,13 +37,15 @@ _GROUPS: Final = b"g"
 _ROWS: Final = b"r"
 
 
-def rank_stream(rows: Stream[Any, Any], step: steps.Rank, on_error: OnError) -> Stream[Any, Any]:
+def rank_stream(rows: Stream[Any, Any], step: steps.Rank, on_error: OnError, sort: Sort) -> Stream[Any, Any]:
     """Return the changes of the ranked rows of a stream."""
-    changes = key_by_partition(rows, step, on_error).map(lambda row: (row, None))
+    changes = key_by_partition(rows, step, on_error, sort).map(lambda row: (row, None))
     return _add_operator(changes, step, on_error, of_table=False)
 
 
-def rank_table(table: Table[Any, Any], row_of: RowOf, step: steps.Rank, on_error: OnError) -> Stream[Any, Any]:
+def rank_table(
+    table: Table[Any, Any], row_of: RowOf, step: steps.Rank, on_error: OnError, sort: Sort
+) -> Stream[Any, Any]:
     """Return the changes of the ranked rows of a table."""
     assert step.repartition is not None
     partition_of = row_function(step.partition, on_error)
@@ -53,7 +56,7 @@ def rank_table(table: Table[Any, Any], row_of: RowOf, step: steps.Rank, on_error
             return None, None
         return partition_of(row), (*row, (key.start, key.end) if isinstance(key, Windowed) else None)
 
-    changes = table.group_by_pairs(select, key=INTERNAL, name=step.repartition.name, value=INTERNAL)
+    changes = regrouped(table, select, INTERNAL, step.repartition.name, sort)
     return _add_operator(changes, step, on_error, of_table=True)
 
 

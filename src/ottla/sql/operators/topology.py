@@ -16,7 +16,7 @@ from ottla.sql.codegen.expressions import row_function
 from ottla.sql.codegen.overflow import FailOnOverflow, WarnOnOverflow
 from ottla.sql.formats.internal import INTERNAL, row_serde
 from ottla.sql.operators import analytics, bounded, group_values, index_join, late_rows, over, ties, toast, topics
-from ottla.sql.operators.aggregates import States, depends_on_order, windows_of
+from ottla.sql.operators.aggregates import States, append_timestamps, depends_on_order, windows_of
 from ottla.sql.operators.bounded import Ending
 from ottla.sql.operators.chains import Chain, Link, OnError, RowOf, batch_function, row_of, unpacking
 from ottla.sql.operators.environment import Environment, ignore
@@ -26,12 +26,12 @@ from ottla.sql.operators.partials import UNCOALESCED_RECORDS, PartialAggregate, 
 from ottla.sql.operators.rewrite import Revisions, RewriteRows
 from ottla.sql.plan import ir, steps
 from ottla.sql.plan.commands import Query
-from ottla.sql.plan.relation import Relation
 from ottla.sql.plan.selection import core_of
 from ottla.streams.batch import Batch
-from ottla.streams.dsl import GroupedTable, Stream, Table
+from ottla.streams.dsl import Stream, Table
 from ottla.streams.dsl.flow import add_history
 from ottla.streams.dsl.stream_joins import JoinWindow, add_stream_join, add_table_lookup
+from ottla.streams.event_time.sorting import Kind, Sort, SortBuffer, unsorted
 from ottla.streams.joins.kind import JoinKind
 from ottla.streams.operators.coalesce import Coalesce
 from ottla.streams.operators.context import Context
@@ -76,9 +76,10 @@ class _Flow(Struct, frozen=True):
 
 def build_query(query: Query, topology: Topology, environment: Environment) -> Built:
     """Add a persistent query to a topology, from its sources to its sink. Raises ``SqlError``."""
+    is_joined = environment.keeps_versions
     if query.plan.coalesce and not query.plan.merges_updates:
         environment = replace(environment, keeps_versions=True)
-    built = build(query.plan, topology, environment)
+    built = build(query.plan, topology, environment, is_joined=is_joined)
     if int(query.settings.get(TASK_IDLE.name, 0)) > 0:
         # An active table never counts as caught up then, so events would wait until it is a grace period ahead.
         for node in walk(topology.sources):
@@ -95,13 +96,16 @@ def topology_of(query: Query, application_id: str) -> Topology:
     return topology
 
 
-def build(plan: steps.Plan, topology: Topology, environment: Environment) -> Built:
-    """Add the nodes of a plan to a topology. Raises ``SqlError`` for columns that their format cannot hold."""
+def build(plan: steps.Plan, topology: Topology, environment: Environment, *, is_joined: bool = False) -> Built:
+    """Add the nodes of a plan to a topology. Raises ``SqlError`` for columns that their format cannot hold.
+
+    ``is_joined``: another query joins a stream with its table.
+    """
     if plan.fails_on_overflow:
         environment = replace(environment, on_error=FailOnOverflow(partial(_report_with_warning, environment)))
     else:
         environment = replace(environment, on_error=WarnOnOverflow(environment.on_error, environment.on_warning))
-    builder = _Builder(topology, environment)
+    builder = _Builder(topology, environment, is_joined=is_joined)
     flow = builder.flow(plan.root)
     if isinstance(flow.records, Stream):
         return Built(builder.stream(flow), endings=builder.endings)
@@ -128,8 +132,10 @@ def _report_with_warning(environment: Environment, reason: str) -> None:
 
 
 class _Builder:
-    def __init__(self, topology: Topology, environment: Environment) -> None:
+    def __init__(self, topology: Topology, environment: Environment, *, is_joined: bool) -> None:
         self._topology = topology
+        self._is_joined = is_joined
+        self._buffers: dict[str, SortBuffer] = {}
         self._environment = environment
         self._on_error = environment.on_error
         self.endings: list[Ending] = []
@@ -153,7 +159,7 @@ class _Builder:
             case steps.Materialize():
                 flow = self.flow(step.input)
                 stream = self.stream(flow, internal_key(step.key), row_serde(step.store.row_names))
-                stream = toast.restore_toast_values(stream, step)
+                stream = toast.restore_toast_values(self._sorted(stream, step.buffer, "rows"), step)
                 return _rows(stream.to_table(name=step.store.name, ttl=step.ttl_ms), flow.width, step.key)
             case steps.Aggregate():
                 return self._aggregate(step)
@@ -194,6 +200,18 @@ class _Builder:
         if not flow.is_plain:
             node = node.then("select", transform(batch_function(flow.chain, self._on_error)))
         return Stream(self._topology, node, key or flow.records.key_serde, value)
+
+    def _sort(self, buffer: steps.Buffer | None) -> Sort:
+        if buffer is None:
+            return unsorted
+        if buffer.name not in self._buffers:
+            sorts = self._is_joined or not buffer.on_demand
+            self._buffers[buffer.name] = SortBuffer(buffer.name, self._topology, sorts=sorts)
+        return self._buffers[buffer.name].add
+
+    def _sorted(self, stream: Stream[Any, Any], buffer: steps.Buffer | None, kind: Kind) -> Stream[Any, Any]:
+        node = self._sort(buffer)(stream.node, stream.key_serde, stream.value_serde, kind)
+        return Stream(self._topology, node, stream.key_serde, stream.value_serde)
 
     def _stateless(self, step: Link) -> _Flow:
         flow = self.flow(step.input)
@@ -236,9 +254,10 @@ class _Builder:
         topic = step.repartition
         name = step.store.name
         windows = None if step.window is None else windows_of(step.window)
-        keeps_versions = self._environment.keeps_versions
+        keeps_versions = self._environment.keeps_versions or (step.buffer is not None and not step.buffer.on_demand)
         # After a partial aggregation, the records have states in place of rows.
-        is_partial = step.partial and (topic is not None or not keeps_versions)
+        is_stored = topic is not None or step.buffer is not None
+        is_partial = step.partial and (is_stored or not keeps_versions)
         add = states.merge if is_partial else states.add
         is_commutative = step.partial and not depends_on_order(step) and not keeps_versions
         if not is_partial:
@@ -257,6 +276,9 @@ class _Builder:
             stream = Stream(self._topology, node, key, INTERNAL)
         if topic is not None:
             stream = stream.repartition(name=topic.name)
+        stream = self._sorted(stream, step.buffer, "events")
+        if step.by_time:
+            stream = Stream(self._topology, stream.node.then("timestamps", transform(append_timestamps)), key, INTERNAL)
         if step.values is not None:
             assert not isinstance(windows, Session)
             stream = group_values.of_stream(stream, step, windows, self._on_error)
@@ -280,11 +302,12 @@ class _Builder:
         assert isinstance(flow.records, Table)
         assert step.repartition is not None
         select: Any = row_of(flow.chain, self._on_error)
-        grouped: GroupedTable[Any, Any] = flow.records.group_by_pairs(
+        grouped = analytics.regrouped(
+            flow.records,
             lambda key, row: select(key, row) or (None, None),
-            key=internal_key(step.key),
-            name=step.repartition.name,
-            value=INTERNAL,
+            internal_key(step.key),
+            step.repartition.name,
+            self._sort(step.buffer),
         )
         if step.values is not None:
             grouped = group_values.of_table(grouped, step, self._on_error)
@@ -311,8 +334,11 @@ class _Builder:
 
     def _look_up(self, step: steps.Join, stream: Stream[Any, Any], table: Table[Any, Any]) -> Stream[Any, Any]:
         warnings = None if step.current else _join_warnings(step, self._environment)
+        buffer = None
+        if step.buffer is not None:
+            buffer = SortBuffer(step.buffer.name, self._topology, awaits_holds=not step.current)
         if step.index is not None:
-            return index_join.join_stream(step, stream, table, self._on_error, warnings)
+            return index_join.join_stream(step, stream, table, self._on_error, warnings, buffer=buffer)
         if step.grace_ms:
             assert table.store is not None
             undated = _has_undated_deletions(step.right)
@@ -326,6 +352,9 @@ class _Builder:
             )
             table.view.history = history
             table.view.stores += (history.versions,)
+        if buffer is not None:
+            events = buffer.add(stream.node, stream.key_serde, INTERNAL, "events", reads=table.view.stores)
+            stream = Stream(self._topology, events, stream.key_serde, INTERNAL)
         node = add_table_lookup(_JOIN_KINDS[step.kind], stream, table, _joiner(step), JoinWindow(), warnings=warnings)
         return Stream(self._topology, node, stream.key_serde, INTERNAL)
 
@@ -346,8 +375,10 @@ class _Builder:
         return Stream(self._topology, node, key, INTERNAL)
 
     def _join_tables(self, step: steps.Join, first: Table[Any, Any], second: Table[Any, Any]) -> Table[Any, Any]:
-        if step.index is not None:
-            return index_join.join_tables(step, first, second, self._on_error)
+        if step.index is not None or step.versioned:
+            sort = self._sort(step.buffer)
+            sort_results = self._sort(step.result_buffer)
+            return index_join.join_tables(step, first, second, self._on_error, sort=sort, sort_results=sort_results)
         name = None if step.store is None else step.store.name
         if step.kind == "FULL":
             return first.outer_join(second, _joiner(step), name=name, value=INTERNAL)
@@ -382,23 +413,29 @@ class _Builder:
             case steps.Sort():
                 return _rows(bounded.sort_rows(self.stream(flow), step, on_error, self.endings), flow.width)
             case steps.Analytic():
-                rows = analytics.append_analytic_columns(self.stream(flow), step, on_error)
+                rows = analytics.append_analytic_columns(self.stream(flow), step, on_error, self._sort(step.buffer))
                 return _rows(rows, flow.width + 1 + len(step.lags))  # With the row's number and its lags.
             case steps.Over():
-                rows = over.append_columns(self.stream(flow), step, self._environment, self.endings)
+                rows = over.append_columns(
+                    self.stream(flow), step, self._environment, self.endings, self._sort(step.buffer)
+                )
                 return _rows(rows, flow.width + step.added_width)
             case steps.Rank(ties=steps.Ties() as kept):
                 if isinstance(flow.records, Table):
-                    rows = ties.rank_table(flow.records, row_of(flow.chain, on_error), step, on_error)
+                    rows = ties.rank_table(
+                        flow.records, row_of(flow.chain, on_error), step, on_error, self._sort(step.buffer)
+                    )
                 else:
-                    rows = ties.rank_stream(self.stream(flow), step, on_error)
+                    rows = ties.rank_stream(self.stream(flow), step, on_error, self._sort(step.buffer))
                 width = flow.width + 1 + len(kept.rankings)  # With the row's number and its ranks.
                 return _Flow(rows, Chain(head=unpacking(width), windowed=kept.windowed), width, is_plain=True)
             case steps.Rank():
                 if isinstance(flow.records, Table):
-                    rows = analytics.rank_table(flow.records, row_of(flow.chain, on_error), step, on_error)
+                    rows = analytics.rank_table(
+                        flow.records, row_of(flow.chain, on_error), step, on_error, self._sort(step.buffer)
+                    )
                 else:
-                    rows = analytics.rank_stream(self.stream(flow), step, on_error)
+                    rows = analytics.rank_stream(self.stream(flow), step, on_error, self._sort(step.buffer))
                 return _rows(rows, flow.width + 1)  # With the rank.
 
 
@@ -409,7 +446,7 @@ def _rows(records: Stream[Any, Any] | Table[Any, Any], width: int, key: steps.Ke
 
 
 def _join_warnings(step: steps.Join, environment: Environment) -> JoinWarnings:
-    names = ", ".join(dict.fromkeys(relation.name for relation in _relations_of(step.right)))
+    names = ", ".join(dict.fromkeys(relation.name for relation in steps.relations_of(step.right)))
     missed_row = (
         f"events have found no row in the join with {names}, because its rows are newer than they are. "
         f"To join the current rows, write {steps.CURRENT_CLAUSE} after the table"
@@ -426,11 +463,7 @@ def _join_warnings(step: steps.Join, environment: Environment) -> JoinWarnings:
 
 def _has_undated_deletions(table: steps.Step) -> bool:
     """A tombstone has no TIMESTAMP column, and an expiry is overtaken by an update that was out of order."""
-    return any(relation.timestamp_column is not None or relation.ttl_ms for relation in _relations_of(table))
-
-
-def _relations_of(step: steps.Step) -> list[Relation]:
-    return [part.relation for part in steps.walk(step) if isinstance(part, steps.Scan)]
+    return any(relation.timestamp_column is not None or relation.ttl_ms for relation in steps.relations_of(table))
 
 
 def _without_windows(has_sessions: bool, context: Context, batch: Batch) -> Batch:

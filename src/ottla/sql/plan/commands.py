@@ -151,6 +151,8 @@ class Command(Struct, frozen=True, kw_only=True):
     """True if that user is not an administrator, so that its query may use only the schemas that it may read."""
     properties: dict[str, str] | None = None
     """Those with which its query was planned, besides the query's ``settings``. Earlier releases have stored none."""
+    deleted_topic: str | None = None
+    """That of DROP ... DELETE TOPIC."""
 
     def resolved(self) -> Change:
         """Return the change. Raises ``ValueError`` if this release cannot read it."""
@@ -172,6 +174,7 @@ def encode_command(
     *,
     restricted: bool = False,
     properties: dict[str, str] | None = None,
+    deleted_topic: str | None = None,
 ) -> bytes:
     resolved = Raw(msgspec.json.encode(change))
     return msgspec.json.encode(
@@ -184,5 +187,6 @@ def encode_command(
             user=user,
             restricted=restricted,
             properties=properties,
+            deleted_topic=deleted_topic,
         )
     )

@@ -46,6 +46,14 @@ class Internal(_Stored, frozen=True, kw_only=True):
     """Of a query that was created before plans were stored: its rows are maps with these keys."""
 
 
+class Buffer(_Stored, frozen=True, kw_only=True):
+    """The store in which the input of a step waits for delayed rows, and is sorted (``metastore/delays``)."""
+
+    name: str
+    on_demand: bool = False
+    """Rows wait only while a stream is joined with the query's table, or with one that is computed from it."""
+
+
 class _Step(_Stored, frozen=True, kw_only=True, tag=True, tag_field="step"):
     pass
 
@@ -99,6 +107,7 @@ class Materialize(_Step, frozen=True, kw_only=True):
     ttl_ms: int | None = None
     toastable: tuple[int, ...] = ()
     """The columns in which Debezium's placeholder stands for the stored value."""
+    buffer: Buffer | None = None
 
 
 class LateRows(_Stored, frozen=True, kw_only=True):
@@ -155,6 +164,9 @@ class Aggregate(_Step, frozen=True, kw_only=True):
     ``group`` it yields one row, also for no input."""
     late: LateRows | None = None
     values: GroupValues | None = None
+    by_time: bool = False
+    """Calls that depend on the order of rows keep their timestamps in the state (``Accumulator.by_time``)."""
+    buffer: Buffer | None = None
 
 
 class Within(_Stored, frozen=True, kw_only=True):
@@ -207,6 +219,12 @@ class Join(_Step, frozen=True, kw_only=True):
     """Of a stream and a table: how far each may be out of order. With 0, the table keeps no earlier versions."""
     by_offset: bool = False
     """With a grace period: a change of the table replaces its row even if it is older (``combines_rows``)."""
+    versioned: bool = False
+    """With ``foreign_key``: it regroups both tables as one with ``index`` does, and so yields every version."""
+    buffer: Buffer | None = None
+    """For the events of a stream-table join, or for the regrouped changes of two tables."""
+    result_buffer: Buffer | None = None
+    """For the results of two regrouped tables."""
 
 
 class Changes(_Step, frozen=True, kw_only=True):
@@ -257,6 +275,7 @@ class Analytic(_Step, frozen=True, kw_only=True):
     lags: tuple[Lag, ...]
     store: Internal
     repartition: Internal | None = None
+    buffer: Buffer | None = None
 
 
 class Frame(_Stored, frozen=True, kw_only=True):
@@ -299,6 +318,7 @@ class Over(_Step, frozen=True, kw_only=True):
     event_time: EventTime | None = None
     store: Internal
     repartition: Internal | None = None
+    buffer: Buffer | None = None
 
     @property
     def added_width(self) -> int:
@@ -344,6 +364,7 @@ class Rank(_Step, frozen=True, kw_only=True):
     store: Internal
     repartition: Internal | None = None
     ties: Ties | None = None
+    buffer: Buffer | None = None
 
 
 class Snapshot(_Step, frozen=True, kw_only=True):
@@ -410,6 +431,12 @@ class Plan(_Stored, frozen=True, kw_only=True):
         return self.coalesce and has_aggregates and not self.keeps_versions
 
     @property
+    def sorts_on_demand(self) -> bool:
+        """True if it takes delayed rows as they arrive, unless a stream is joined with its table."""
+        buffers = (step.buffer for step in walk(self.root) if isinstance(step, Aggregate | Rank))
+        return any(buffer is not None and buffer.on_demand for buffer in buffers)
+
+    @property
     def is_final(self) -> bool:
         """True if it yields each row of a windowed table once, when the window has closed."""
         return self.is_table and any(window.emit_final for window in open_windows(self.root))
@@ -417,7 +444,7 @@ class Plan(_Stored, frozen=True, kw_only=True):
     @property
     def sources(self) -> list[Relation]:
         """The relations that it reads, from left to right."""
-        return [step.relation for step in walk(self.root) if isinstance(step, Scan)]
+        return relations_of(self.root)
 
     @property
     def late_topic(self) -> str | None:
@@ -443,14 +470,43 @@ def combines_rows(step: Step) -> bool:
     return any(isinstance(part, Join | Rank) for part in walk(step))
 
 
+def relations_of(step: Step) -> list[Relation]:
+    """Return the relations that a step reads, from left to right."""
+    return [part.relation for part in walk(step) if isinstance(part, Scan)]
+
+
+def is_table(step: Step) -> bool:
+    """Return True if the records of a step are the changes of a table."""
+    match step:
+        case Materialize() | Aggregate() | Rank():
+            return True
+        case Scan() | Changes() | FinalRows() | Union():
+            return False
+        case Join():
+            return is_table(step.left)
+        case _:
+            return is_table(step.input)
+
+
+def is_table_lookup(step: Step) -> bool:
+    """Return True for a stream-table join."""
+    return isinstance(step, Join) and step.within is None and not is_table(step.left)
+
+
+def inputs_of(step: Step) -> tuple[Step, ...]:
+    match step:
+        case Scan():
+            return ()
+        case Join():
+            return step.left, step.right
+        case Union():
+            return step.inputs
+        case _:
+            return (step.input,)
+
+
 def walk(step: Step) -> Iterator[Step]:
     """Yield a step after all its inputs."""
-    if isinstance(step, Join):
-        yield from walk(step.left)
-        yield from walk(step.right)
-    elif isinstance(step, Union):
-        for branch in step.inputs:
-            yield from walk(branch)
-    elif not isinstance(step, Scan):
-        yield from walk(step.input)
+    for source in inputs_of(step):
+        yield from walk(source)
     yield step

@@ -84,7 +84,7 @@ def _explained(step: steps.Step, *, qualify: bool) -> tuple[list[str], Names]:
         return [line.removesuffix(": ")], [f"{relation.name}.{name}" if qualify else name for name in step.columns]
     if isinstance(step, steps.Join):
         (left, names), (right, others) = (_explained(side, qualify=qualify) for side in (step.left, step.right))
-        return [_join_line(step, names, others), *_indented(left + right)], [*names, *others]
+        return [_join_line(step, names, others) + _waiting(step), *_indented(left + right)], [*names, *others]
     if isinstance(step, steps.Union):
         branches = [_explained(branch, qualify=qualify) for branch in step.inputs]
         return ["Union all", *_indented(line for lines, _ in branches for line in lines)], branches[0][1]
@@ -110,7 +110,15 @@ def _explained(step: steps.Step, *, qualify: bool) -> tuple[list[str], Names]:
         case _:
             line, added = _extension_line(step, names)
             names = [*names, *added]
-    return [line, *_indented(lines)], names
+    return [line + _waiting(step), *_indented(lines)], names
+
+
+def _waiting(step: steps.Step) -> str:
+    buffer: steps.Buffer | None = getattr(step, "buffer", None)
+    if buffer is None:
+        return ""
+    condition = " while a stream is joined with the result" if buffer.on_demand else ""
+    return f", waiting for delayed rows in store {buffer.name}{condition}"
 
 
 def _extension_line(
@@ -190,6 +198,8 @@ def _aggregate_line(step: steps.Aggregate, names: Names) -> str:
         details += ["final results only"] if window.emit_final else []
     if step.repartition is not None:
         details.append(f"{'partial aggregates' if step.partial else 'rows'} repartitioned in {step.repartition.name}")
+    if step.by_time:
+        details.append("rows ordered by timestamp")
     if step.values is not None:
         details.append(f"values in store {step.values.store.name}")
     return f"{line} ({', '.join([*details, f'store {step.store.name}'])})"

@@ -22,6 +22,7 @@ A repartition topic that is read in this way is called *ordered*. The modules ar
     reorder       the buffer of one partition, and how its progress is committed
     watermark     the buffers of one task, and the time up to which it may process
     holds         how an operator that delays rows holds back the event time of the operators behind it
+    sorting       a store in which records wait for those holds, for operators that need them in order
     replay_guard  keeps brokers from deleting the changelog records of old windows
 
 ``runtime/watermarks`` finds out how far the upstream tasks are.

@@ -15,6 +15,8 @@ The holds of other tasks come from their processor metadata (``runtime/watermark
     STORE:held-from        its hold
     STORE:event-time       how far a held operator has been advanced; the retention of its store ends there
     STORE:awaits-upstream  present once it has been held by other tasks, whose records may outlast them
+    upstream:awaited       the newest time of the operators that wait for other tasks
+    upstream:reached       how far those tasks have let them advance
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -30,6 +32,8 @@ from ottla.streams.topology import Node, SubTopology, walk
 _HOLDS: Final = ":holds"
 _HELD_FROM: Final = ":held-from"
 _AWAITS_UPSTREAM: Final = ":awaits-upstream"
+_AWAITED: Final = "upstream:awaited"
+_REACHED: Final = "upstream:reached"
 
 
 class _Timed(Struct, kw_only=True):
@@ -55,6 +59,8 @@ class Holds:
     ) -> None:
         self.upstream_time: float = -1
         """The event time up to which other tasks have delivered all records that they delayed."""
+        self.delivered_time: float = -1
+        """Like ``upstream_time``, but without the records that they still hold."""
         self.is_advance_due = False
         """Held operators advance after each commit too, so that they do not wait for the end of a backlog."""
         self.is_blocked = False
@@ -91,7 +97,15 @@ class Holds:
         return min([self.newest_time(), *(time for time in due_times if time > self.upstream_time)])
 
     def awaits_upstream(self) -> bool:
-        return self.holds_any() and self.newest_time() > self.upstream_time
+        return self.holds_any() and self._reached_time() < inf
+
+    def has_waiting_input(self) -> bool:
+        return any(timed.operator.has_waiting_input() for timed in self._held.values())
+
+    def release(self, time: int, hold: float) -> None:
+        """Take the result of a probe: all records up to ``time`` are processed, except those from the lowest hold."""
+        self.delivered_time = max(self.delivered_time, time)
+        self.upstream_time = max(self.upstream_time, min(time, hold))
 
     def event_times(self) -> list[int]:
         return [self._processor_metadata[event_time_key(store)] for store in self._held]
@@ -114,6 +128,8 @@ class Holds:
             if not self.is_blocked and timed.operator.due_time() <= newest:
                 self.is_blocked = True
                 self.blocked_by = holder
+        if (newest := self.newest_time()) >= 0:
+            self._raise(_REACHED, int(min(newest, self._reached_time())))
         return False
 
     def lowest(self) -> float:
@@ -124,12 +140,24 @@ class Holds:
         """Record the holds for a commit."""
         for store, holder in self._holders.items():
             self._set_hold(store, holder.held_from())
+        if (newest := self.newest_time()) >= 0:
+            self._raise(_AWAITED, newest)
+
+    def _reached_time(self) -> float:
+        """Return the lowest time at which other tasks stop an operator that has newer records."""
+        limits = ((self._upstream_limit(timed), timed.operator) for timed in self._held.values())
+        return min((limit for limit, operator in limits if limit < operator.newest_time()), default=inf)
+
+    def _upstream_limit(self, timed: _Timed) -> float:
+        if not self._awaits_upstream(timed):
+            return inf
+        return self.upstream_time if timed.operator.awaits_holds else max(self.upstream_time, self.delivered_time)
 
     def _limit(self, timed: _Timed) -> tuple[float, str | None]:
-        limit = self.upstream_time if self._awaits_upstream(timed) else inf
+        limit = self._upstream_limit(timed)
         cause = None
         for store, holder in timed.holders.items():
-            if (hold := holder.held_from()) < limit:
+            if timed.operator.awaits_holds and (hold := holder.held_from()) < limit:
                 limit = hold
                 cause = store
         return limit, cause
@@ -148,7 +176,10 @@ class Holds:
         if (time < inf) != (changes % 2 == 1):
             processor_metadata[store + _HOLDS] = changes + 1
         if time < inf:
-            processor_metadata[store + _HELD_FROM] = max(int(time), processor_metadata.get(store + _HELD_FROM, -1))
+            self._raise(store + _HELD_FROM, int(time))
+
+    def _raise(self, name: str, value: int) -> None:
+        self._processor_metadata[name] = max(value, self._processor_metadata.get(name, -1))
 
     def _forget_removed_operators(self, topology: SubTopology) -> None:
         """Nothing would release the hold of an operator that only earlier code had, or advance its event time."""
@@ -158,11 +189,24 @@ class Holds:
         for spec in topology.stores:
             if spec.name not in timed:
                 self._processor_metadata.pop(event_time_key(spec.name), None)
+                self._processor_metadata.pop(spec.name + _AWAITS_UPSTREAM, None)
+        if not any(store + _AWAITS_UPSTREAM in self._processor_metadata for store in timed):
+            self._processor_metadata.pop(_AWAITED, None)
 
 
 def lowest_hold(processor_metadata: Mapping[str, int]) -> float:
     """Return the lowest timestamp that the operators of a task may still emit for its committed input."""
     return min((processor_metadata[store + _HELD_FROM] for store in _holding_stores(processor_metadata)), default=inf)
+
+
+def awaited_time(processor_metadata: Mapping[str, int]) -> int:
+    """Return the event time up to which the operators of a task will advance when no other task holds them."""
+    return processor_metadata.get(_AWAITED, -1)
+
+
+def reached_time(processor_metadata: Mapping[str, int]) -> int:
+    """Return how much of the ``awaited_time`` they have been granted."""
+    return processor_metadata.get(_REACHED, -1)
 
 
 def has_delayed_records(processor_metadata: Mapping[str, int]) -> bool:

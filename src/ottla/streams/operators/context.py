@@ -49,6 +49,8 @@ class Operator(Protocol):
     timed_stores: tuple[str, ...] = ()
     """The stores in which event time closes windows or ends a history. Such an operator can be held
     (``event_time/holds``): while the processor metadata has their ``event_time_key``, records do not advance it."""
+    awaits_holds: bool = True
+    """False if, when it is held, it waits only for the records that are on their way to it."""
     is_batch_sink: bool = False
     held_bytes: int = 0
     """The memory of a sink's batch."""
@@ -70,6 +72,10 @@ class Operator(Protocol):
     def due_times(self, until: int) -> Iterable[int]:
         """Yield the time at which each result becomes due, in ascending order, up to the stream time ``until``."""
         return ()
+
+    def has_waiting_input(self) -> bool:
+        """Return True if it has records that the operators behind it have yet to see, as if they were still queued."""
+        return False
 
     def held_from(self) -> float:
         """Return the lowest timestamp of the records that it delays, or a lower bound; ``inf`` if there are none."""

@@ -63,8 +63,8 @@ class Intake:
         self._progress: deque[Progress] = deque(maxlen=PROGRESS_REPORTS_MAX)
         self._fetch_until: Mapping[TopicPartition, int] = {}
         """The end offsets that belong to the task's watermark bounds."""
-        self._release: tuple[float, Mapping[TopicPartition, int]] | None = None
-        """The next event time for the held operators, and the offsets that the task must reach first."""
+        self._release: tuple[int, ProbeResult] | None = None
+        """The next event time for the held operators, and the probe whose offsets the task must reach first."""
         self._has_upstream = bool(task.ordering.inputs)
         self.upstream_idle_until = -inf
         """Until when the upstream tasks are known to have no backlog."""
@@ -124,16 +124,16 @@ class Intake:
         """Take the result of a probe that began when the task had seen this time."""
         # The earlier result stays, or a task that always lags would never reach one.
         if self._release is None:
-            self._release = min(newest_time, result.hold), result.ends
+            self._release = newest_time, result
 
     def advance_holds(self) -> None:
         """Let the held operators advance if the task has processed the records that other tasks have released."""
         if self._release is None:
             return
-        time, ends = self._release
+        time, result = self._release
         positions = self.positions()
-        if all(positions.get(place, 0) >= ends.get(place, 0) for place in self.inputs):
-            self.task.holds.upstream_time = max(self.task.holds.upstream_time, time)
+        if all(positions.get(place, 0) >= result.ends.get(place, 0) for place in self.inputs):
+            self.task.holds.release(time, result.hold)
             self._release = None
 
     def advance_watermark(self) -> None:

@@ -7,6 +7,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ottla.formats.types.model import DataType
+from ottla.sql.functions.aggregates.by_time import values_by_time
 from ottla.sql.functions.aggregates.overloads import aggregate
 from ottla.sql.functions.definitions import Accumulator, AggregateFunction, ArrayOf, T
 from ottla.sql.types import BOOLEAN, INTEGER
@@ -22,10 +23,15 @@ def _latest(state: Any, value: Any) -> Any:
 
 def _single(types: Sequence[DataType], ignore_nulls: bool = True, *, latest: bool) -> Accumulator:
     """The state is the value or None; if NULL counts as a value, a list of at most one."""
+    by_time = replace(
+        values_by_time(1, latest=latest, skips_nulls=ignore_nulls),
+        result=lambda entries: entries[0][1] if entries else None,
+    )
     if ignore_nulls:
         add = _latest if latest else _earliest
-        return Accumulator(initial=lambda: None, add=add, merge=add, depends_on_order=True)
-    return replace(_several(types, 1, False, latest=latest), result=lambda values: values[0] if values else None)
+        return Accumulator(initial=lambda: None, add=add, merge=add, depends_on_order=True, by_time=by_time)
+    several = _several(types, 1, False, latest=latest)
+    return replace(several, result=lambda values: values[0] if values else None, by_time=by_time)
 
 
 def _several(_types: Sequence[DataType], n: int, ignore_nulls: bool = True, *, latest: bool) -> Accumulator:
@@ -43,6 +49,7 @@ def _several(_types: Sequence[DataType], n: int, ignore_nulls: bool = True, *, l
         merge=extend,
         result=list,
         depends_on_order=True,
+        by_time=values_by_time(n, latest=latest, skips_nulls=ignore_nulls),
     )
 
 

@@ -5,6 +5,7 @@ from functools import partial
 from typing import Any, Final
 
 from ottla.formats.types.model import DataType
+from ottla.sql.functions.aggregates.by_time import values_by_time
 from ottla.sql.functions.aggregates.overloads import aggregate
 from ottla.sql.functions.definitions import Accumulator, ArrayOf, Limit, MapOf, T
 from ottla.sql.functions.equality import identity
@@ -41,6 +42,7 @@ def _list(types: Sequence[DataType], limit: int = VALUES_MAX) -> Accumulator:
             del values[-1 - from_end]
         return values
 
+    at_most = _at_most(limit, "Pass a higher limit as its second argument")
     return Accumulator(
         initial=list,
         add=add,
@@ -48,7 +50,8 @@ def _list(types: Sequence[DataType], limit: int = VALUES_MAX) -> Accumulator:
         subtract=subtract,
         result=list,
         depends_on_order=True,
-        limit=_at_most(limit, "Pass a higher limit as its second argument"),
+        by_time=values_by_time(limit, limit=at_most),
+        limit=at_most,
     )
 
 
@@ -62,7 +65,10 @@ def _set(types: Sequence[DataType], limit: int = VALUES_MAX) -> Accumulator:
         return list({identity(value): value for value in earlier + later}.values())[:limit]
 
     at_most = _at_most(limit, "Pass a higher limit as its second argument")
-    return Accumulator(initial=list, add=add, merge=merge, result=list, depends_on_order=True, limit=at_most)
+    by_time = values_by_time(limit, distinct=True, limit=at_most)
+    return Accumulator(
+        initial=list, add=add, merge=merge, result=list, depends_on_order=True, by_time=by_time, limit=at_most
+    )
 
 
 def _count_strings(counts: dict[str, int], changes: Iterable[tuple[str | None, int]]) -> dict[str, int]:

@@ -21,6 +21,7 @@ from ottla.streams.runtime.watermarks.probe import Probe
 from ottla.streams.runtime.watermarks.stages import stages_of
 from ottla.streams.runtime.watermarks.upstream import Lookup, Progress, Upstream
 from ottla.streams.task import wall_clock_ms
+from ottla.streams.topology import walk
 
 log = get_logger(__name__)
 
@@ -190,7 +191,11 @@ class Observer:
     def _follow_upstreams(self) -> None:
         ordering = self._tasks.ordering
         self._upstreams = {stage.number: Upstream(stage, self._graph, ordering, self._counts) for stage in self._stages}
-        self._probes = {stage.number: Probe(stage, self._graph, self._counts) for stage in self._stages}
+        awaiting = {part.number for part in self._parts if any(node.awaits_advances for node in walk(part.sources))}
+        self._probes = {
+            stage.number: Probe(stage, self._graph, self._counts, awaits_advances=stage.number in awaiting)
+            for stage in self._stages
+        }
 
     def _follows_other_applications(self) -> bool:
         return any(stage.group != self._app.name for stage in self._graph.ancestors(*self._stages))

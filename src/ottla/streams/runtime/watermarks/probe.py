@@ -8,6 +8,9 @@ timestamp, or to the lowest of these holds.
 
 The stages of a cycle are visited again for each edge that closes it. A foreign-key join, for example, needs the task of
 the left table, then that of the right table, and then the first one again.
+
+A reader that does not wait for holds, such as a join with a table's current rows, would miss the records that a held
+operator is about to release. Its probe passes a task only when that has advanced as far as the holds before it allow.
 """
 
 from collections import deque
@@ -17,7 +20,7 @@ from math import inf
 from msgspec import Struct
 
 from ottla.client import TopicPartition
-from ottla.streams.event_time.holds import lowest_hold
+from ottla.streams.event_time.holds import awaited_time, lowest_hold, reached_time
 from ottla.streams.runtime.watermarks.stages import Graph, Stage
 from ottla.streams.runtime.watermarks.upstream import Lookup, UpstreamTask
 from ottla.streams.windows.closing import has_unfinished_emission
@@ -33,7 +36,7 @@ class ProbeResult(Struct, frozen=True, kw_only=True):
 class Probe:
     """The probes for one stage, one after another. ``counts`` has the number of partitions of each topic."""
 
-    def __init__(self, reader: Stage, graph: Graph, counts: Mapping[str, int]) -> None:
+    def __init__(self, reader: Stage, graph: Graph, counts: Mapping[str, int], *, awaits_advances: bool) -> None:
         self.delayed_inputs = [topic for topic in reader.inputs if graph.is_delayed(topic)]
         self.holder: UpstreamTask | None = None
         """The task with the lowest hold in the last probe."""
@@ -43,6 +46,13 @@ class Probe:
         self._counts = counts
         self._route = _route(reader, graph) if self.delayed_inputs else []
         self._holding = graph.holding(reader)
+        self._advancing = {
+            stage: graph.holding(stage)
+            for stage in self._route
+            if awaits_advances and reader not in graph.ancestors(stage)
+        }
+        """The stages that must advance, each with those that may hold it."""
+        self._awaited: dict[UpstreamTask, int] = {}
         self._stages: deque[Stage] = deque()
         self._targets: dict[int, dict[TopicPartition, int]] = {}
         """For each task of the first stage that has not passed, the offsets that it must commit."""
@@ -69,6 +79,7 @@ class Probe:
         if not self._stages:
             self._stages.extend(self._route)
             self._holds.clear()
+            self._awaited.clear()
         while self._stages:
             if not self._has_passed(self._stages[0], lookup):
                 return None
@@ -94,13 +105,28 @@ class Probe:
             task = UpstreamTask(stage, number)
             processor_metadata = lookup.processor_metadata(task)
             has_backlog = any(lookup.committed_offset(stage.group, place) < end for place, end in targets.items())
-            if has_backlog or has_unfinished_emission(processor_metadata):
+            if has_backlog or has_unfinished_emission(processor_metadata) or self._can_advance(task, lookup):
                 self.behind = task
                 continue
             del self._targets[number]
             if stage in self._holding and (hold := lowest_hold(processor_metadata)) < inf:
                 self._holds.setdefault(task, hold)
         return not self._targets
+
+    def _can_advance(self, task: UpstreamTask, lookup: Lookup) -> bool:
+        if task.stage not in self._advancing:
+            return False
+        processor_metadata = lookup.processor_metadata(task)
+        reached = reached_time(processor_metadata)
+        # The first time counts, or a task with steady traffic would never pass.
+        if reached >= self._awaited.setdefault(task, awaited_time(processor_metadata)):
+            return False
+        holders = {
+            UpstreamTask(stage, place.partition)
+            for stage in self._advancing[task.stage]
+            for place in self._inputs_of(stage)
+        }
+        return all(reached < lowest_hold(lookup.processor_metadata(holder)) for holder in holders)
 
     def _inputs_of(self, stage: Stage) -> list[TopicPartition]:
         return [TopicPartition(topic, number) for topic in stage.inputs for number in range(self._counts.get(topic, 1))]
