@@ -135,9 +135,10 @@ class SubTopology(Struct, frozen=True, kw_only=True):
             return {}
         leads: dict[str, int] = {}
         for source, nodes in reached.items():
-            ends = [node for node in nodes if not node.children]
+            # A repartition topic has an order time of its own, so its records may be written at any time.
+            ends = [node for node in nodes if not node.children and not (isinstance(node, Sink) and node.repartition)]
             is_shared = any(not nodes.isdisjoint(others) for others in reached.values() if others is not nodes)
-            if not is_shared and (lead_ms := min(node.lead_ms for node in ends)):
+            if not is_shared and (lead_ms := min((node.lead_ms for node in ends), default=0)):
                 leads |= dict.fromkeys(source.topics, lead_ms)
         return leads
 

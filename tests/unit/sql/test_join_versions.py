@@ -11,12 +11,14 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
+from itertools import product
 from random import Random
 from typing import Any
 
 import pytest
 from msgspec import structs
 
+from harness import seeds
 from harness.event_time.inputs import START_MS, Event, partition_of
 from harness.event_time.simulation import Simulation
 from harness.sql_log import CommandLog
@@ -44,6 +46,7 @@ SOURCES = """
     CREATE STREAM s (k STRING KEY, id BIGINT, zone STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
     CREATE TABLE t (k STRING PRIMARY KEY, id BIGINT, zone STRING) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');
 """
+ROWS = "CREATE STREAM r (k STRING KEY, id BIGINT) WITH (KAFKA_TOPIC='r', VALUE_FORMAT='JSON');"
 BY_KEY = "SELECT s.k, s.id AS a, x.id AS b FROM s LEFT JOIN t x ON s.k = x.k"
 JOINS = {
     "by key": ("", BY_KEY),
@@ -52,10 +55,11 @@ JOINS = {
     "computed table": ("CREATE TABLE c AS SELECT k, id FROM t;", BY_KEY.replace("JOIN t", "JOIN c")),
     "computed stream": ("CREATE STREAM c AS SELECT * FROM s;", BY_KEY.replace("FROM s", "FROM c s")),
     "other column": ("", "SELECT s.k, s.id AS a, x.id AS b FROM s LEFT JOIN t x ON s.k = x.zone"),
+    "twice": ("", f"{BY_KEY.replace('s.k,', 's.zone,')} LEFT JOIN t y ON s.zone = y.k"),
 }
 
 
-def disordered_events(random: Random, join: str) -> list[Event]:
+def disordered_events(random: Random) -> list[Event]:
     """Return the table's changes, and then the events. Zones are also keys. Each topic is out of order."""
     events = []
     for topic in "ts":
@@ -73,9 +77,6 @@ def disordered_events(random: Random, join: str) -> list[Event]:
                 is_tombstone=topic == "t" and random.random() < 0.2,
             )
             drawn.append(event)
-        if join == "other column" and topic == "t":  # The changes of one row are in order.
-            delays = {f"k{number}": random.randint(0, DISORDER_MS) for number in range(5)}
-            drawn = [replace(event, written_at=event.time + delays[event.owner]) for event in drawn]
         events += sorted(drawn, key=lambda event: event.written_at)
     # Every row has a first version that precedes the events.
     first = {event.owner: replace(event, topic="t", id=-1, time=START_MS - 1, is_tombstone=False) for event in events}
@@ -102,7 +103,7 @@ def build_app(query: Query, app: App) -> None:
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_an_event_meets_the_rows_of_its_time_under_any_schedule(seed: int, join: str) -> None:
     random = Random(f"{seed} {join}")
-    events = disordered_events(random, join)
+    events = disordered_events(random)
     before, select = JOINS[join]
     queries = CommandLog(f"{SOURCES} {before} CREATE STREAM o AS {select};").catalog.queries.values()
     builds = {query.application: partial(build_app, query) for query in queries}
@@ -113,7 +114,7 @@ async def test_an_event_meets_the_rows_of_its_time_under_any_schedule(seed: int,
 
 @pytest.mark.parametrize("join", ["by key", "repartitioned", "subquery", "other column"])
 def test_an_event_of_a_push_query_meets_the_rows_of_its_time(join: str) -> None:
-    events = disordered_events(Random(join), join)
+    events = disordered_events(Random(join))
     (parsed,) = parse(f"{JOINS[join][1]} EMIT CHANGES;")
     assert isinstance(parsed.statement, Select)
     plan = plan_query(parsed.statement, CommandLog(SOURCES).catalog.find, Options(persistent=False))
@@ -203,7 +204,7 @@ def test_an_expired_row_is_still_found_at_its_time() -> None:
     assert [join.row_at(2000), join.row_at(1099), join.row_at(1100)] == [None, 1, None]
 
 
-@pytest.mark.parametrize("table", ["j", "filtered", "(SELECT k, id FROM filtered)"])
+@pytest.mark.parametrize("table", ["j", "filtered", "(SELECT k, id FROM filtered)", "declared"])
 def test_the_last_change_of_a_table_that_a_join_computes_is_current_whatever_its_timestamp(table: str) -> None:
     session = Session()
     for statement in (
@@ -211,6 +212,7 @@ def test_the_last_change_of_a_table_that_a_join_computes_is_current_whatever_its
         "CREATE TABLE zones (k STRING PRIMARY KEY, id BIGINT) WITH (KAFKA_TOPIC='zones', VALUE_FORMAT='JSON');",
         "CREATE TABLE j AS SELECT t.k AS k, z.id AS id FROM t JOIN zones z ON t.zone = z.k;",
         "CREATE TABLE filtered AS SELECT * FROM j WHERE id > 0;",
+        "CREATE TABLE declared (k STRING PRIMARY KEY, id BIGINT) WITH (KAFKA_TOPIC='J', VALUE_FORMAT='JSON');",
         f"CREATE STREAM o AS SELECT s.k, x.id FROM s JOIN {table} x ON s.k = x.k;",
     ):
         session.execute(statement)
@@ -226,6 +228,74 @@ def test_the_last_change_of_a_table_that_a_join_computes_is_current_whatever_its
     ):
         session.send(name, Record(timestamp, [key], None, value, None))
     assert [session.decoded(output).value for output in session.outputs] == [[1], [2]]
+
+
+def test_a_table_that_a_join_has_computed_is_ordered_by_offset_until_it_is_dropped() -> None:
+    log = CommandLog(f"{SOURCES} CREATE TABLE j AS SELECT a.k AS k, b.id AS id FROM t a JOIN t b ON a.k = b.k;")
+    log.run("TERMINATE ALL;")
+    assert log.catalog.combines_rows("J")
+    log.run("DROP TABLE j DELETE TOPIC; CREATE TABLE j (k STRING PRIMARY KEY, id BIGINT) WITH (FORMAT='JSON');")
+    assert not log.catalog.combines_rows("J")
+
+
+@pytest.mark.parametrize(("options", "grace_ms"), [("", 1000), ("TIMESTAMP='id',", 1000), ("", 3)])
+def test_a_row_has_one_value_at_each_time_in_a_join_on_another_column(options: str, grace_ms: int) -> None:
+    """Also with equal timestamps, deletions without an event time, and changes that are older than the versions."""
+    log = CommandLog(SOURCES.replace("'t',", f"'t', {options}"))
+    select = "SELECT s.k, s.id AS a, x.id AS b, AS_VALUE(s.k) AS zone FROM s JOIN t x ON s.k = x.zone"
+    log.run(f"CREATE STREAM o AS {select};", {JOIN_GRACE: str(grace_ms)})
+    log.run(
+        f"CREATE STREAM p AS {BY_KEY.replace(' FROM s LEFT', ', x.zone AS zone FROM s')};", {JOIN_GRACE: str(grace_ms)}
+    )
+    random = Random(seeds.seed())
+    for _ in range(10):
+        outputs: list[list[Output]] = [[], []]
+        runs = [
+            LocalRun(topology_of(query, "join"), 1, written.append)
+            for query, written in zip(log.catalog.queries.values(), outputs, strict=True)
+        ]
+        # The first change precedes all events, and the last one fixes the time from which versions are kept.
+        for time in (0, *random.choices(range(1, 12), k=10), 12):
+            row = json.dumps({"id": time, "zone": random.choice("abc")}).encode()
+            value = None if 0 < time < 12 and random.random() < 0.2 else row
+            for run in runs:
+                run.send("t", b"k", value, time)
+        for run, time, key in product(runs, range(max(0, 12 - 2 * grace_ms), 14), (b"a", b"b", b"c", b"k")):
+            run.send("s", key, b'{"id": %d}' % time, time)
+        by_zone, by_key = ([value for output in written for value in output.values] for written in outputs)
+        assert by_zone == by_key
+
+
+@pytest.mark.parametrize("is_subquery", [True, False])
+def test_a_joined_aggregation_warns_of_a_row_that_is_older_than_its_group(is_subquery: bool) -> None:
+    total = "SELECT k, SUM(id) AS id FROM r GROUP BY k"
+    statement = f"STREAM o AS {BY_KEY.replace('JOIN t', f'JOIN ({total})')}" if is_subquery else f"TABLE o AS {total}"
+    (query,) = CommandLog(f"{SOURCES} {ROWS} CREATE {statement};").catalog.queries.values()
+    warnings: list[str] = []
+    topology = Topology("join")
+    environment = Environment(on_warning=lambda _, message: warnings.append(message), keeps_versions=not is_subquery)
+    build_query(query, topology, environment)
+    run = LocalRun(topology, 1, lambda _: None)
+    for key, timestamp in ((b"a", 20), (b"b", 10), (b"a", 20)):
+        run.send("r", key, b'{"id": 1}', timestamp)
+    assert not warnings
+    run.send("r", b"a", b'{"id": 1}', 19)
+    assert "use OVER with a GRACE PERIOD" in warnings[0]
+
+
+def test_over_gives_an_event_the_total_of_rows_that_are_out_of_order() -> None:
+    total = "SUM(amount) OVER (PARTITION BY k ORDER BY ROWTIME GRACE PERIOD 1 SECOND)"
+    session = Session()
+    for statement in (
+        *SOURCES.strip().splitlines(),
+        ROWS,
+        "CREATE STREAM merged AS SELECT k, 0 AS amount FROM s UNION ALL SELECT k, id FROM r;",
+        f"CREATE STREAM o AS SELECT k, {total} FROM merged;",
+    ):
+        session.execute(statement)
+    for name, timestamp, value in (("R", 20, [1]), ("S", 15, [0, ""]), ("R", 10, [2]), ("R", 2000, [4])):
+        session.send(name, Record(timestamp, ["k"], None, value, None))
+    assert {output.timestamp: session.decoded(output).value for output in session.outputs}[15] == [2]
 
 
 def test_a_replacement_keeps_the_grace_period() -> None:

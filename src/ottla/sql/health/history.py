@@ -5,6 +5,7 @@ from math import inf
 from typing import Final
 
 from ottla.client import Admin, KafkaError
+from ottla.sql.health.timing import timing_warnings
 from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.lineage import Lineage, table_lookups
 from ottla.sql.operators.partials import UNCOALESCED_RECORDS
@@ -33,6 +34,7 @@ async def history_warnings(started: Sequence[Query], catalog: Catalog, admin: Ad
     warnings = [MISSING_VERSIONS] if any(lacks_versions(query.plan, catalog) for query in started) else []
     replaying = [query for query in started if query.settings.get(OFFSET_RESET) != "latest"]
     lineage = Lineage(catalog.queries.values())
+    warnings += dict.fromkeys(warning for query in started for warning in timing_warnings(query.plan, lineage))
     tables = [join.right for query in replaying for join in table_lookups(query.plan) if not join.current]
     topics = {topic for table in tables for topic in lineage.topics_before(table)}
     incomplete = {topic for topic in topics if not catalog.past_results.get(topic, True)}

@@ -33,6 +33,8 @@ class Catalog:
         """The ``application`` of each query that was terminated, oldest first. No later query has the same."""
         self.past_flows: set[tuple[str, str]] = set()
         """Each topic that a terminated query has read, with the topic that it has written."""
+        self.combined_topics: set[str] = set()
+        """The topics of the tables for which ``combines_rows`` holds. They outlast their queries."""
         self.past_results: dict[str, bool] = {}
         """The topics that may still have such results, each with whether it has all versions of their rows."""
         self.paused: set[str] = set()
@@ -113,14 +115,8 @@ class Catalog:
         return {name for name in windowed if (query := self.query_of(name)) is not None and query.plan.is_final}
 
     def combines_rows(self, name: str) -> bool:
-        """Return True if a join or a top-N computes a table, directly or through other tables."""
-        seen = set()
-        while name not in seen and (query := self.query_of(name)) is not None and query.plan.is_table:
-            if combines_rows(query.plan.root):
-                return True
-            seen.add(name)
-            name = query.plan.sources[0].name
-        return False
+        """Return True if a join or a top-N has computed the topic of a table, directly or through other tables."""
+        return name in self.definitions and self.definitions[name].relation.topic in self.combined_topics
 
     def any_query(self, query_id: str) -> Query | None:
         """Return a query by its exact id, also a hidden one."""
@@ -176,7 +172,7 @@ class Catalog:
         if change.query is not None:
             self._start(change.query, properties)
         if change.dropped is not None:
-            self.definitions.pop(change.dropped, None)
+            self._drop(change.dropped)
         for query_id in change.terminated:
             self._terminate(query_id)
         self.paused.update(change.paused)
@@ -196,6 +192,17 @@ class Catalog:
             self.properties[query.id] = properties
         if query.sink is not None:
             self.replaced_topics.discard(query.sink.topic)
+            plan = query.plan
+            if plan.is_table and (combines_rows(plan.root) or plan.sources[0].topic in self.combined_topics):
+                self.combined_topics.add(query.sink.topic)
+
+    def _drop(self, name: str) -> None:
+        if (dropped := self.definitions.pop(name, None)) is None:
+            return
+        topic = dropped.relation.topic
+        # Unless another table remains over it, the topic may be deleted, and its name be used again.
+        if topic in self.combined_topics and all(known.relation.topic != topic for known in self.definitions.values()):
+            self.combined_topics.remove(topic)
 
     def _terminate(self, query_id: str) -> None:
         if (query := self.queries.pop(query_id, None)) is not None:

@@ -195,6 +195,7 @@ def _without(names: Collection[str], catalog: Catalog) -> Catalog:
     future = Catalog()
     future.definitions = {name: known for name, known in catalog.definitions.items() if name not in names}
     future.queries = dict(catalog.queries)
+    future.combined_topics = set(catalog.combined_topics)
     future.past_results = dict(catalog.past_results)
     future.hidden = catalog.hidden
     return future

@@ -35,6 +35,7 @@ def view_of(catalog: Catalog, described: AbstractSet[str], user: str | None) -> 
     view.recomputations = dict(catalog.recomputations)
     view.replaced = catalog.replaced & view.queries.keys()
     view.replaced_topics = catalog.replaced_topics & described
+    view.combined_topics = catalog.combined_topics & described
     view.past_results = dict(catalog.past_results)
     view.types = dict(catalog.types)
     view.hidden = Hidden(

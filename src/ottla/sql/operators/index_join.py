@@ -29,6 +29,7 @@ from ottla.formats.serdes import BYTES, Serde
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.formats.internal import INTERNAL
 from ottla.sql.operators.chains import OnError
+from ottla.sql.operators.index_versions import RegroupVersions
 from ottla.sql.operators.keys import internal_key
 from ottla.sql.plan import ir, steps
 from ottla.streams.batch import Batch, Headers
@@ -45,7 +46,7 @@ from ottla.streams.stores import StoreSpec
 from ottla.streams.stores.backend import Entry
 from ottla.streams.stores.history import History, HistorySpec
 from ottla.streams.stores.ordered import prefix_end
-from ottla.streams.topology import Node, merged
+from ottla.streams.topology import Node, Topology, merged
 
 Row = Sequence[Any]
 
@@ -90,16 +91,21 @@ def join_stream(
     on_error: OnError,
     warnings: JoinWarnings | None,
     *,
+    has_undated_deletions: bool,
     buffer: SortBuffer | None,
 ) -> Stream[Any, Any]:
     """Return a row for each match of each record. The stream must be partitioned by the value that is compared."""
     topology = stream.topology
     store = key_value_store(topology, _index_name(step), BYTES, BYTES)
-    indexing = _changes(step, RIGHT, table, on_error).then("index", partial(UpdateIndex, store, None), writes=[store])
+    if step.grace_ms:
+        regrouped = _regrouped_versions(step, table, on_error, undated=has_undated_deletions)
+    else:
+        regrouped = _regrouped(step, RIGHT, table, on_error)
+    changes = _changes(step, RIGHT, regrouped, topology)
+    indexing = changes.then("index", partial(UpdateIndex, store, None), writes=[store])
     history = None
     if step.grace_ms:
-        # A row that changes its value is deleted from its group, even by a change that is out of order.
-        history = add_history(indexing, store, topology, grace_ms=step.grace_ms, undated=True, by_offset=step.by_offset)
+        history = add_history(indexing, store, topology, grace_ms=step.grace_ms, undated=False, by_offset=True)
         indexing.build = partial(UpdateIndex, store, history)
     events = stream.node
     if buffer is not None:
@@ -127,7 +133,10 @@ def join_tables(
     assert step.index is not None
     topology = left.topology
     store = key_value_store(topology, _index_name(step), BYTES, BYTES)
-    changes = merged([_changes(step, LEFT, left, on_error, sort), _changes(step, RIGHT, right, on_error, sort)])
+    sides = ((LEFT, left), (RIGHT, right))
+    changes = merged(
+        [_changes(step, side, _regrouped(step, side, table, on_error), topology, sort) for side, table in sides]
+    )
     node = changes.then("join", partial(TableJoin, step), writes=[store])
     versions: Stream[Any, Any] = Stream(topology, node, key, INTERNAL)
     if step.index.repartitions:
@@ -143,23 +152,42 @@ def _index_name(step: steps.Join) -> str:
     return f"{step.name}-index"
 
 
-def _changes(step: steps.Join, side: int, table: Table[Any, Any], on_error: OnError, sort: Sort = unsorted) -> Node:
-    """Regroup a table by the value that is compared. Return the node whose values are ``_Change`` objects."""
+def _regrouped(step: steps.Join, side: int, table: Table[Any, Any], on_error: OnError) -> Node:
+    """Return the node that gives a table's changes the compared value as their key."""
     assert step.index is not None
     expression = step.index.left if side == LEFT else step.index.right
     assert expression is not None
     keeps_nulls = side == LEFT and step.kind == "LEFT"
-    key = internal_key(step.key)
     table.view.require_old_values()
     select: Callable[[Row, Row], Any] = _by_primary_key
     if side == LEFT or step.foreign_key is None:
         select = _selector(expression, on_error, keeps_nulls=keeps_nulls)
-    node = table.node.then("group_by", transform(regroup, select, key, INTERNAL))
+    return table.node.then("group_by", transform(regroup, select, internal_key(step.key), INTERNAL))
+
+
+def _regrouped_versions(step: steps.Join, table: Table[Any, Any], on_error: OnError, *, undated: bool) -> Node:
+    """Like ``_regrouped``, for a table whose rows are looked up as of a time."""
+    assert step.index is not None
+    table.view.require_old_values()
+    groups = key_value_store(table.topology, f"{step.name}-groups", BYTES, BYTES)
+    node = Node(label="group_by", writes=(groups,))
+    table.node.children.append(node)
+    history = add_history(
+        node, groups, table.topology, grace_ms=step.grace_ms, undated=undated, by_offset=step.by_offset
+    )
+    node.build = partial(RegroupVersions, row_function([step.index.right], on_error), internal_key(step.key), history)
+    return node
+
+
+def _changes(step: steps.Join, side: int, node: Node, topology: Topology, sort: Sort = unsorted) -> Node:
+    """Bring regrouped changes to the tasks of their values. Return the node whose values are ``_Change`` objects."""
+    assert step.index is not None
+    key = internal_key(step.key)
     if step.index.repartitions:
         if step.current:
             node = node.then("backdate", transform(backdate))
         name = f"{step.name}-{'left' if side == LEFT else 'right'}-rows"
-        node = repartitioned(Flow(table.topology, node, key, change_serde(BYTES)), name)
+        node = repartitioned(Flow(topology, node, key, change_serde(BYTES)), name)
     return sort(node, key, INTERNAL, "changes").then("select", transform(_as_changes, side, key))
 
 
@@ -214,11 +242,19 @@ class _Index:
         if change.value is None:
             return
         if self.history is not None:
-            self.history.write(_key_of(change), None if change.is_deletion else change.entry, change.timestamp)
+            self._write_version(self.history, change)
         elif change.is_deletion:
             self._store.delete(_key_of(change), change.timestamp)
         else:
             self._store.write(_key_of(change), change.entry, change.timestamp)
+
+    def _write_version(self, history: History, change: _Change) -> None:
+        primary_key, _, *mark = INTERNAL.deserialize(change.entry)
+        is_correction = bool(mark)
+        if is_correction and not change.is_deletion and change.timestamp < history.start:
+            return  # The deletion that has ended this version may have expired.
+        entry = None if change.is_deletion else change.entry
+        history.write(_key(change, primary_key), entry, change.timestamp, is_correction=is_correction)
 
     def has_versions_at(self, timestamp: int) -> bool:
         return self.history is not None and timestamp >= self.history.start
@@ -255,8 +291,11 @@ def _prefix(side: int, value: bytes) -> bytes:
 
 
 def _key_of(change: _Change) -> bytes:
+    return _key(change, INTERNAL.deserialize(change.entry)[0])
+
+
+def _key(change: _Change, primary_key: Row) -> bytes:
     assert change.value is not None
-    primary_key, _ = INTERNAL.deserialize(change.entry)
     return _prefix(change.side, change.value) + INTERNAL.serialize(primary_key)
 
 
@@ -353,7 +392,7 @@ class _Fanout(DueResults):
 
 
 def _match_of(entry: bytes, timestamp: int) -> _Match:
-    primary_key, row = INTERNAL.deserialize(entry)
+    primary_key, row, *_ = INTERNAL.deserialize(entry)
     return _Match(primary_key, row, timestamp)
 
 

@@ -42,6 +42,10 @@ from ottla.streams.topology import Topology, walk
 from ottla.streams.windows.definitions import Session
 
 _JOIN_KINDS = {"INNER": JoinKind.INNER, "LEFT": JoinKind.LEFT, "RIGHT": JoinKind.LEFT, "FULL": JoinKind.OUTER}
+_OLDER_ROWS = (
+    "rows have reached an aggregation after newer rows of their group, so events that are joined with it may have "
+    "missed them. For exact totals, merge the events and the rows with UNION ALL, and use OVER with a GRACE PERIOD"
+)
 _UNCHANGED = object()
 """Stands for a change of a table's record that is none of the result."""
 
@@ -134,6 +138,8 @@ def _report_with_warning(environment: Environment, reason: str) -> None:
 class _Builder:
     def __init__(self, topology: Topology, environment: Environment, *, is_joined: bool) -> None:
         self._topology = topology
+        self._looked_up: set[int] = set()
+        """The ids of the steps that compute a table which a stream is joined with as of its times."""
         self._is_joined = is_joined
         self._buffers: dict[str, SortBuffer] = {}
         self._environment = environment
@@ -245,6 +251,8 @@ class _Builder:
             table = self._aggregate_table(step, grouped, states)
         else:
             table = self._aggregate_stream(step, grouped, states)
+        if self._is_joined or id(step) in self._looked_up:
+            table.view.on_older_record = partial(self._environment.on_warning, _OLDER_ROWS, _OLDER_ROWS)
         if step.window is not None:
             width += 2  # WINDOWSTART and WINDOWEND
         return _Flow(table, Chain(head=states.head, windowed=step.window is not None), width)
@@ -320,6 +328,8 @@ class _Builder:
     def _join(self, step: steps.Join) -> _Flow:
         """A RIGHT join runs as a LEFT join whose sides are swapped."""
         first = self.flow(step.left)
+        if isinstance(first.records, Stream) and step.within is None and not step.current:
+            self._looked_up.update(map(id, steps.walk(step.right)))
         second = self.flow(step.right)
         if step.kind == "RIGHT":
             first, second = second, first
@@ -334,14 +344,16 @@ class _Builder:
 
     def _look_up(self, step: steps.Join, stream: Stream[Any, Any], table: Table[Any, Any]) -> Stream[Any, Any]:
         warnings = None if step.current else _join_warnings(step, self._environment)
+        undated = _has_undated_deletions(step.right)
         buffer = None
         if step.buffer is not None:
             buffer = SortBuffer(step.buffer.name, self._topology, awaits_holds=not step.current)
         if step.index is not None:
-            return index_join.join_stream(step, stream, table, self._on_error, warnings, buffer=buffer)
+            return index_join.join_stream(
+                step, stream, table, self._on_error, warnings, has_undated_deletions=undated, buffer=buffer
+            )
         if step.grace_ms:
             assert table.store is not None
-            undated = _has_undated_deletions(step.right)
             history = add_history(
                 table.node,
                 table.store,

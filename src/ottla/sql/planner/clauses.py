@@ -46,7 +46,7 @@ class Options(Struct, frozen=True, kw_only=True):
     final_tables: Collection[str] = ()
     """The names of the tables that a query with EMIT FINAL writes."""
     combines_rows: Callable[[str], bool] = lambda _: False
-    """Whether ``steps.combines_rows`` holds for the query of a table with this name, or for one before it."""
+    """Whether ``steps.combines_rows`` holds for the query that has written this table's topic, or for one before it."""
     bounded: bool = False
     """The input ends, and only final rows are wanted: tables and aggregations become streams of these."""
     nested: bool = False

@@ -46,6 +46,8 @@ class View(Struct, kw_only=True, eq=False):
     """The serde that writes the rows to their store, if it may differ from the store's own."""
     history: HistorySpec | None = None
     """Where the earlier versions of ``rows`` are kept, if they are."""
+    on_older_record: Callable[[], None] | None = None
+    """Of an aggregate: called if a record is older than its row, whose version of that time therefore lacks it."""
 
     def require_old_values(self) -> None:
         """Make the table's changes carry their old values."""
@@ -58,7 +60,7 @@ def store_view(store: StoreSpec) -> View:
     return View(stores=(store,), lookup=lambda context: context.stores[store.name].find, rows=store)
 
 
-def row_writer(view: View, store: StoreSpec, context: Context) -> Callable[[bytes, bytes | None, int], None]:
+def row_writer(view: View, store: StoreSpec, context: Context) -> Callable[[bytes, bytes | None, int], object]:
     """Return the function that applies a serialized change to the store of a table, and to its history."""
     if view.history is None:
         return context.stores[store.name].write

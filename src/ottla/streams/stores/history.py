@@ -78,8 +78,11 @@ class History:
         """The time from which only current rows are valid."""
         return self._processor_metadata.get(self._end_key, -1)
 
-    def write(self, key: bytes, value: bytes | None, timestamp: int) -> None:
-        """Apply a change of the table; None deletes the row."""
+    def write(self, key: bytes, value: bytes | None, timestamp: int, *, is_correction: bool = False) -> bool:
+        """Apply a change of the table; None deletes the row. Return False if it has become an earlier version.
+
+        A correction never replaces a newer change.
+        """
         if self._prune_credit >= _PRUNED_AT_ONCE:
             self._prune()
         if timestamp > self.stream_time:
@@ -89,15 +92,16 @@ class History:
             _, latest_at = next(self._earlier(key, self.end), NO_CHANGE)
         if timestamp < latest_at:
             is_undated = self._spec.has_undated_deletions and (value is None or latest is None)
-            if timestamp >= self.start and not is_undated and not self._spec.is_ordered_by_offset:
+            if is_correction or (timestamp >= self.start and not is_undated and not self._spec.is_ordered_by_offset):
                 self._keep(key, value, timestamp, until=latest_at)
-                return
+                return False
             self._forget_after(key, timestamp)
         elif latest is not None and latest_at < timestamp:
             self._keep(key, latest, latest_at, until=timestamp)
         if value is None:
             self._keep(key, None, timestamp, until=timestamp)
         self._rows.write(key, value, timestamp)
+        return True
 
     def values_at(self, key: bytes, timestamps: Sequence[int]) -> list[bytes | None]:
         """Return the value that a key had at each of some times, none of which is before ``start``."""
@@ -114,6 +118,17 @@ class History:
         times = [timestamp for _, timestamp in versions]
         values = [None, *(value for value, _ in versions)]
         return [values[bisect_right(times, timestamp)] for timestamp in timestamps]
+
+    def versions_after(self, key: bytes, timestamp: int) -> dict[int, bytes | None]:
+        """Return the later values of a key by their timestamps."""
+        versions: dict[int, bytes | None] = {}
+        if timestamp < self.end:
+            stored = self._versions.scan(key_prefix(key), versions_from(key, timestamp))
+            versions = {changed_at: value_of(value) for _, value, changed_at in stored}
+        current, current_at = self._rows.read(key)
+        if current is not None and current_at > timestamp:
+            versions[current_at] = current
+        return versions
 
     def has_earlier_version(self, key: bytes, as_of: int) -> bool:
         return next(self._earlier(key, as_of), None) is not None

@@ -1,0 +1,76 @@
+"""Warns of results that depend on when an operator emits its rows, and therefore differ from a batch computation."""
+
+from collections import Counter
+from typing import Final
+
+from ottla.sql.metastore.lineage import Lineage, table_lookups
+from ottla.sql.plan import steps
+
+EARLY_UNMATCHED: Final = (
+    "an outer join without GRACE PERIOD emits a row as unmatched at once, even if its match follows. For only the rows "
+    "that have no match, add a GRACE PERIOD after WITHIN"
+)
+BACKDATED_WINDOWS: Final = (
+    "a table of this join is computed from sessions or final windows, whose changes have earlier timestamps than the "
+    f"records that cause them, so events can meet the wrong rows. To join its current rows, write "
+    f"{steps.CURRENT_CLAUSE} after the table"
+)
+CYCLIC_TABLE: Final = (
+    "a table of this join comes from a join of a table with a subquery of the same table, which takes their changes in "
+    "the order of arrival, so events can meet the wrong rows. Create a table of its own for that subquery"
+)
+DELAYED_EXPIRY: Final = (
+    "this table has a TTL, and gets rows after newer ones from an outer join, final windows or OVER, so an aggregate "
+    "can expire too early or too late. To end an aggregate after a gap in event time, use a SESSION window"
+)
+
+
+def timing_warnings(plan: steps.Plan, lineage: Lineage) -> list[str]:
+    """Return the warnings about a new query."""
+    own = list(steps.walk(plan.root))
+    tables = [step for join in table_lookups(plan) if not join.current for step in lineage.steps_before(join.right)]
+    expiring = (step for step in own if isinstance(step, steps.Aggregate) and step.ttl_ms is not None)
+    warnings = []
+    if any(_is_outer_join(step, eager=True) for step in own):
+        warnings.append(EARLY_UNMATCHED)
+    if any(_stores_backdated_windows(step, lineage) for step in tables):
+        warnings.append(BACKDATED_WINDOWS)
+    if any(map(_reads_own_repartition, tables)):
+        warnings.append(CYCLIC_TABLE)
+    if any(_delays_events(step) for aggregate in expiring for step in lineage.steps_before(aggregate)):
+        warnings.append(DELAYED_EXPIRY)
+    return warnings
+
+
+def _is_outer_join(step: steps.Step, *, eager: bool) -> bool:
+    if not isinstance(step, steps.Join) or step.within is None:
+        return False
+    return step.kind != "INNER" and step.within.eager == eager
+
+
+def _stores_backdated_windows(step: steps.Step, lineage: Lineage) -> bool:
+    """The tombstone of a merged session has that session's last timestamp, and a final row that of its last record."""
+    if not isinstance(step, steps.Materialize) or step.key.window is None:
+        return False
+    windows = (part.window for part in lineage.steps_before(step) if isinstance(part, steps.Aggregate))
+    return step.key.window.kind == "SESSION" or any(window and window.emit_final for window in windows)
+
+
+def _reads_own_repartition(step: steps.Step) -> bool:
+    """Return True if the task of a join reads a topic, and also a repartition topic that it writes from that one."""
+    if not isinstance(step, steps.Join) or step.index is not None:
+        return False
+    repartitions = [part for part in steps.walk(step) if isinstance(part, steps.Repartition)]
+    # Only the outermost ones count, since they include the others.
+    inner = {id(part) for repartition in repartitions for part in steps.walk(repartition.input)}
+    repartitioned = Counter(topic for part in repartitions if id(part) not in inner for topic in _topics_of(part))
+    return any(0 < repartitioned[topic] < count for topic, count in Counter(_topics_of(step)).items())
+
+
+def _topics_of(step: steps.Step) -> list[str]:
+    return [part.relation.topic for part in steps.walk(step) if isinstance(part, steps.Scan)]
+
+
+def _delays_events(step: steps.Step) -> bool:
+    is_sorting = isinstance(step, steps.Over) and step.event_time is not None
+    return is_sorting or isinstance(step, steps.FinalRows) or _is_outer_join(step, eager=False)
