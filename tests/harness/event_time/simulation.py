@@ -102,7 +102,7 @@ class Instance:
             processor_metadata=processor_metadata,
             ordering=ordering,
             partitioning=self._partitioning,
-            clock=lambda: 0,
+            clock=lambda: self._simulation.now_ms,
             splits_work=True,
         )
         for partition, offset in committed.items():
@@ -123,7 +123,8 @@ class Instance:
         if intake.is_ready(0.0):
             self._writer.write(intake.task.process(count, intake.awaited(0.0), lags=intake.lags()))
         else:
-            self._writer.write(intake.task.advance(caught_up=intake.is_caught_up()))
+            intake.confirm({partition: self._log.stable_end(partition) for partition in intake.inputs}, 0.0)
+            self._writer.write(intake.task.advance(caught_up=intake.has_no_backlog(0.0)))
 
     def look_up(self) -> None:
         """Let a lookup of offsets take its next round trip."""
@@ -166,6 +167,7 @@ class Simulation:
     """``builds`` has the applications by name, and ``counts`` the partitions of all but their internal topics.
 
     ``dropped`` counts the dropped records of all tasks, including those whose work was not committed.
+    ``step_ms`` is how far the wall clock of the operators advances with each step.
     """
 
     def __init__(
@@ -174,7 +176,11 @@ class Simulation:
         counts: Mapping[str, int],
         events: Sequence[Event],
         random: Random,
+        *,
+        step_ms: int = 0,
     ) -> None:
+        self.now_ms = 0
+        self._step_ms = step_ms
         self.dropped: Counter[str] = Counter()
         self.warnings: list[str] = []
         """Those of all instances at the end."""
@@ -231,6 +237,7 @@ class Simulation:
 
     async def _take_random_step(self) -> None:
         random = self._random
+        self.now_ms += self._step_ms
         instance = random.choice(self._instances)
         steps = ("task", "look up", "commit", "write", "assign", "stop", "pause")
         (step,) = random.choices(steps, (70, 15 * len(self._builds), 6, 3, 6, 0.25, 0.25))
@@ -270,6 +277,7 @@ class Simulation:
         progress: deque[object] = deque(maxlen=QUIET_ROUNDS)
         quiet_rounds = 0
         for _ in range(FINAL_ROUNDS_MAX):
+            self.now_ms += self._step_ms
             before = self._progress()
             for instance in self._instances:
                 await instance.restart_outdated_tasks()

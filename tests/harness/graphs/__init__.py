@@ -5,6 +5,7 @@ generator   draws a graph: which operator reads which relations, and which relat
 relations   the streams and tables of a graph that is being drawn
 operators   each operator with one input, in Ottla's SQL and in DuckDB's
 joins       the same for those with two
+arrival     the same for those whose result depends on the order of arrival, or on the partitions
 inputs      the records, their disorder and their partitions
 oracle      the batch computation
 schedule    the order of statements, writes, pauses and kills on a server

@@ -1,7 +1,7 @@
 """Draws a graph: which operator reads which relations, and which relations are subqueries.
 
-Any operator follows any other whose result it can read. A shape is left out only if SQL refuses it, or if it has no
-batch result: ``IDLE`` and ``TTL`` depend on when records arrive, and so does an outer join without a grace period.
+Any operator follows any other whose result it can read. A result that depends on when records arrive is checked within
+its ``Tolerance``, and has no readers.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from random import Random
 from typing import NamedTuple
 
 from harness.event_time.inputs import START_MS, Event
-from harness.graphs import joins, operators, oracle
+from harness.graphs import arrival, joins, operators, oracle
 from harness.graphs.graph import Graph, Kind, Query
 from harness.graphs.inputs import Partitioner, Source, closing_events, draw_events, place
 from harness.graphs.relations import Drawing, Operation, Relation
@@ -20,6 +20,7 @@ from harness.graphs.relations import Drawing, Operation, Relation
 QUERIES_MAX = 4
 SUBQUERIES_MAX = 2
 HORIZON_MS = 500_000
+_SOURCE_KINDS: tuple[Kind, ...] = ("stream", "table", "expiring table")
 
 
 class Operator(NamedTuple):
@@ -41,6 +42,18 @@ OPERATORS = (
     Operator(operators.over, ("final windows",), 1),
     Operator(operators.top, ("stream",), 1),
     Operator(operators.top, ("table",), 1),
+    Operator(operators.filter_rows, ("windows",), 2),
+    Operator(operators.filter_rows, ("final windows",), 1),
+    Operator(operators.aggregate_table, ("windows",), 4),
+    Operator(operators.aggregate_table, ("final windows",), 1),
+    Operator(operators.top, ("windows",), 1),
+    Operator(operators.top, ("final windows",), 1),
+    Operator(arrival.over_arrival, ("stream",), 2),
+    Operator(arrival.aggregate_by_offset, ("stream",), 1),
+    Operator(arrival.aggregate_expiring, ("stream",), 1),
+    Operator(arrival.copy_expiring, ("expiring table",), 2),
+    Operator(joins.join_expiring, ("stream", "expiring table"), 1),
+    Operator(joins.join_windows, ("windows", "windows"), 2),
     Operator(joins.union, ("stream", "stream"), 2),
     Operator(joins.join_streams, ("stream", "stream"), 5),
     Operator(joins.join_as_of, ("stream", "table"), 5),
@@ -65,6 +78,8 @@ class _Generator:
         self._drawing = Drawing(random=random, grace_ms=random.choice((0, 7, 60)), horizon_ms=start_ms + HORIZON_MS)
         self._partitions = random.choice((1, 2, 3, 3, 4))
         self._grows_while_running = random.random() < 0.5
+        self._has_nulls = random.random() < 0.4
+        self._delays_max = 0
         self._sources: list[Source] = []
         self._relations: list[Relation] = []
         self._queries: list[Query] = []
@@ -77,11 +92,11 @@ class _Generator:
         """Return None if there are too many queries, or if the input leaves results waiting."""
         random = self._random
         count = random.randint(2, QUERIES_MAX)
-        latest = self._source(random.choice(("stream", "stream", "table")))
+        latest = self._source(random.choices(_SOURCE_KINDS, (12, 6, 1))[0])
         while len(self._queries) < count:
             # Some graphs fork.
-            if latest.kind == "windows" or (latest.subquery is None and random.random() < 0.1):
-                latest = random.choice([relation for relation in self._relations if relation.kind != "windows"])
+            if latest.subquery is None and (latest not in self._relations or random.random() < 0.1):
+                latest = random.choice(self._relations)
             latest = self._add(self._operation(latest))
         if len(self._queries) > QUERIES_MAX:
             return None
@@ -92,14 +107,20 @@ class _Generator:
         fitting = [operator for operator in OPERATORS if source.kind in operator.inputs]
         if source.order is None:
             fitting = [operator for operator in fitting if operator.draw is not operators.over]
+        if source.subquery is not None:  # A second table with the same windows may not exist.
+            fitting = [operator for operator in fitting if operator.draw is not joins.join_windows]
         (operator,) = random.choices(fitting, [operator.weight for operator in fitting])
         position = random.choice([index for index, kind in enumerate(operator.inputs) if kind == source.kind])
-        inputs = [source if index == position else self._other(kind) for index, kind in enumerate(operator.inputs)]
+        inputs = [
+            source if index == position else self._other(kind, source) for index, kind in enumerate(operator.inputs)
+        ]
         self._operators.append(f"{operator.draw.__name__} of {' and '.join(operator.inputs)}")
         return operator.draw(self._drawing, self._new_name(), *inputs)
 
-    def _other(self, kind: Kind) -> Relation:
+    def _other(self, kind: Kind, first: Relation) -> Relation:
         """Return the second input of an operator. An existing one makes a diamond or a self-join."""
+        if kind == "windows":
+            return self._random.choice([relation for relation in self._relations if relation.extent == first.extent])
         existing = [relation for relation in self._relations if relation.kind == kind]
         return self._random.choice(existing) if existing and self._random.random() < 0.4 else self._source(kind)
 
@@ -110,16 +131,20 @@ class _Generator:
             partitioners.append("keyless")
         source = Source(
             name=self._new_name(),
-            is_table=kind == "table",
+            is_table=kind != "stream",
             partitioner=random.choice(partitioners),
             partitions=self._partition_count(self._partitions),
             added_partitions=random.choice((1, 2)) if random.random() < 0.12 else 0,
             extracts_time=kind == "stream" and random.random() < 0.3,
             disorder_ms=self._drawing.grace_ms,
+            has_rising_keys=random.random() < 0.3,
+            has_nulls=self._has_nulls,
+            ttl_ms=self._drawing.size_ms() if kind == "expiring table" else None,
         )
         relation = Relation(
             name=source.name,
             kind=kind,
+            source=source,
             partitions=source.partitions + (0 if self._grows_while_running else source.added_partitions),
             is_keyed=source.partitioner != "keyless",
             reads=frozenset({source.name}),
@@ -135,22 +160,37 @@ class _Generator:
         result = operation.result
         self._add_view(result.name, operation.view)
         self._unwritten.append(operation)
-        may_nest = result.kind != "windows" and operation.inserted is None and len(self._unwritten) <= SUBQUERIES_MAX
+        self._delays_max = max(self._delays_max, result.delays)
+        has_readers = operation.tolerance is None
+        may_nest = has_readers and operation.inserted is None and len(self._unwritten) <= SUBQUERIES_MAX
         if may_nest and self._random.random() < 0.2:
-            kind = "stream" if result.kind == "final windows" else result.kind
-            return replace(result, kind=kind, subquery=operation.select)
+            if result.kind == "final windows":
+                result = replace(result, kind="stream", extent=None, history=None)
+            return replace(result, subquery=operation.select)
         order = "WINDOWEND" if result.kind == "final windows" else "ROWTIME"
-        result = replace(result, order=order, partitions=self._partition_count(result.partitions))
+        result = replace(
+            result, order=order, partitions=self._partition_count(result.partitions), is_copartitioned=True
+        )
+        if has_readers and result.history is None and result.keys == ("k",) and self._random.random() < 0.15:
+            result = replace(result, declared=f"{result.name}_declared")
         self._add_queries(operation, result)
-        self._relations.append(result)
+        if has_readers:
+            self._relations.append(result)
         self._unwritten.clear()
         return result
 
     def _add_queries(self, operation: Operation, result: Relation) -> None:
         key_format = "KAFKA" if len(result.keys) == 1 else "JSON"
+        kind = "STREAM" if result.kind == "stream" else "TABLE"
+        ttl = "" if operation.ttl_ms is None else f", TTL='{operation.ttl_ms} MILLISECONDS'"
         create = (
-            f"CREATE {'STREAM' if result.kind == 'stream' else 'TABLE'} {result.name} WITH "
-            f"(KAFKA_TOPIC='{result.name}', PARTITIONS={result.partitions}, KEY_FORMAT='{key_format}') AS"
+            f"CREATE {kind} {result.name} WITH "
+            f"(KAFKA_TOPIC='{result.name}', PARTITIONS={result.partitions}, KEY_FORMAT='{key_format}'{ttl}) AS"
+        )
+        key, time = ("KEY", ", at_ms BIGINT") if kind == "STREAM" else ("PRIMARY KEY", "")
+        declaration = result.declared and (
+            f"CREATE {kind} {result.declared} (k STRING {key}, id BIGINT, who STRING, zone STRING{time}) "
+            f"WITH (KAFKA_TOPIC='{result.name}', VALUE_FORMAT='JSON');"
         )
         query = Query(
             result=result.name,
@@ -161,17 +201,25 @@ class _Generator:
             reads=result.reads - {result.name},
             draft=operation.draft and f"{create} {operation.draft};",
             needs_order=any(part.needs_order for part in self._unwritten),
+            tolerance=operation.tolerance,
+            declaration=declaration,
         )
         self._queries.append(query)
         if operation.inserted is not None:
-            self._queries.append(replace(query, statement=f"INSERT INTO {result.name} {operation.inserted};"))
+            statement = f"INSERT INTO {result.name} {operation.inserted};"
+            self._queries.append(replace(query, statement=statement, declaration=None))
 
     def _with_input(self, records: int) -> Graph | None:
         random, drawing = self._random, self._drawing
         sources = [
-            replace(source, disorder_ms=0) if source.name in drawing.ordered else source for source in self._sources
+            replace(
+                source,
+                disorder_ms=0 if source.name in drawing.ordered else source.disorder_ms,
+                has_rising_keys=source.has_rising_keys or source.name in drawing.rising,
+            )
+            for source in self._sources
         ]
-        rounds = max(relation.delays for relation in self._relations)
+        rounds = self._delays_max
         events = draw_events(random, sources, records, self._start_ms)
         events += closing_events(sources, rounds, drawing.horizon_ms, all_pairs=drawing.has_composite_join)
         history, live = self._history_and_rest(events)
@@ -186,6 +234,7 @@ class _Generator:
             history=len(history),
             growth=growth,
             grows_while_running=self._grows_while_running,
+            becomes_idle=drawing.becomes_idle,
             horizon_ms=drawing.horizon_ms,
         )
         return graph if not rounds or oracle.is_closed(graph, drawing.delayed, rounds) else None

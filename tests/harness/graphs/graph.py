@@ -11,15 +11,15 @@ from typing import Literal, NamedTuple
 from harness.event_time.inputs import Event
 from harness.graphs.inputs import Source
 
-Kind = Literal["stream", "table", "windows", "final windows"]
+Kind = Literal["stream", "table", "expiring table", "windows", "final windows"]
 
 
 class Row(NamedTuple):
     time: int | None
     """The timestamp in a stream, the start of a window, and None in a table."""
     id: int
-    who: str
-    zone: str
+    who: str | None
+    zone: str | None
 
 
 class Record(NamedTuple):
@@ -27,6 +27,27 @@ class Record(NamedTuple):
     key: bytes | None
     value: bytes | None
     timestamp: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class Tolerance:
+    """How a result that depends on arrival may differ from its view, according to docs/reference/sql.md."""
+
+    optional: str | None = None
+    """The view of the rows that it may have in addition."""
+    alternatives: str | None = None
+    """The view of the rows that may take the place of the others."""
+    disordered: frozenset[str] = frozenset()
+    """Its rows are not compared at the times at which one of these sources has a record still to come."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Expected:
+    rows: Counter[Row]
+    optional: Counter[Row] = field(default_factory=Counter)
+    count: int | None = None
+    """How many rows there must be, if ``rows`` does not say so."""
+    unchecked_times: frozenset[int] = frozenset()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -41,7 +62,10 @@ class Query:
     draft: str | None = None
     """A statement with another filter. A server may get it first, and ``statement`` as its replacement."""
     needs_order: bool = False
-    """Whether it has a stream-table join or an aggregate by offset. CREATE may warn of no other query's result."""
+    """Whether it has a stream-table join, a TTL, or takes rows by offset. No warning excuses another result."""
+    tolerance: Tolerance | None = None
+    declaration: str | None = None
+    """Declares a second stream or table over the result's topic. Later queries read that one."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,6 +81,8 @@ class Graph:
     growth: int
     """So many events precede the partitions that are added."""
     grows_while_running: bool
+    becomes_idle: bool
+    """Whether all operators with a short ``IDLE`` have their input from the start, so that the clock may run."""
     horizon_ms: int
     """Later events only close windows. What they add to a stream or a window is not compared."""
 
@@ -69,7 +95,8 @@ class Graph:
 
     def __str__(self) -> str:
         comments = [f"-- {comment}" for comment in (", ".join(self.operators), *self.sources)]
-        return "\n".join([*comments, *(f"{query.statement} -- {dict(query.properties)}" for query in self.queries)])
+        queries = [f"{query.statement} {query.declaration or ''} -- {dict(query.properties)}" for query in self.queries]
+        return "\n".join([*comments, *queries])
 
     def rows(self, result: str, records: Iterable[Record]) -> Counter[Row]:
         """Return what a consumer of a result's topic ends up with."""
@@ -87,15 +114,23 @@ class Graph:
         return rows
 
 
-def differences(actual: Mapping[str, Counter[Row]], expected: Mapping[str, Counter[Row]]) -> list[str]:
+def differences(actual: Mapping[str, Counter[Row]], expected: Mapping[str, Expected]) -> list[str]:
     """Return a line for each result of ``actual`` that is wrong."""
 
     def some(rows: Counter[Row]) -> str:
         return f"{rows.total()} {[tuple(row) for row in sorted(rows, key=str)[:4]]}"
 
-    return [
-        f"{result}: of {expected[result].total()} rows, missing {some(expected[result] - rows)}, "
-        f"wrong {some(rows - expected[result])}"
-        for result, rows in actual.items()
-        if rows != expected[result]
-    ]
+    lines = []
+    for result, all_rows in actual.items():
+        own = expected[result]
+        rows, required = (
+            Counter({row: count for row, count in side.items() if row.time not in own.unchecked_times})
+            for side in (all_rows, own.rows)
+        )
+        missing = required - rows
+        wrong = rows - required - own.optional
+        if missing or wrong:
+            lines.append(f"{result}: of {required.total()} rows, missing {some(missing)}, wrong {some(wrong)}")
+        elif own.count not in (None, rows.total()):
+            lines.append(f"{result}: {own.count} rows are expected, not {some(rows)}")
+    return lines

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from harness.graphs.relations import Drawing, Operation, Relation, derived, keyed
+from harness.graphs.relations import Drawing, Operation, Relation, combined, derived, keyed
 
 
 def filter_rows(drawing: Drawing, name: str, source: Relation) -> Operation:
@@ -15,10 +15,14 @@ def filter_rows(drawing: Drawing, name: str, source: Relation) -> Operation:
         columns += ", at_ms"
         batch += f" OR t >= {drawing.horizon_ms}"
         conditions = [f"{condition} OR at_ms >= {drawing.horizon_ms}" for condition in conditions]
+    result = derived(name, source)
+    if source.history is not None:
+        columns += ", since, until"
+        result = replace(result, kind="windows", extent=source.extent, history=f"FROM {source.rows} WHERE {batch}")
     columns = drawing.random.choice(("*", columns))
     select, draft = (f"SELECT {columns} FROM {source.sql} s WHERE {condition}" for condition in conditions)
     view = f"FROM {source.name} WHERE {batch}"
-    return Operation(result=derived(name, source), select=select, draft=draft, view=view)
+    return Operation(result=result, select=select, draft=draft, view=view)
 
 
 def rekey(drawing: Drawing, name: str, source: Relation) -> Operation:
@@ -46,13 +50,14 @@ def aggregate_stream(drawing: Drawing, name: str, source: Relation) -> Operation
     by_time = drawing.random.random() < 0.4
     function, batch = _ordered_aggregate(drawing, source) if by_time else _aggregate(drawing)
     zone, batch_zone = _zone(drawing, column, who, other)
-    where = batch_where = ""
+    where = ""
+    batch_where = f"WHERE s.{who} IS NOT NULL "
     if by_time or source.delays:
         # Closing events have equal times, and only some of them get through a delay.
         where = f"WHERE at_ms < {drawing.horizon_ms} "
-        batch_where = f"WHERE s.t < {drawing.horizon_ms} "
+        batch_where += f"AND s.t < {drawing.horizon_ms} "
     return Operation(
-        result=keyed(derived(name, source), "table"),
+        result=keyed(combined(name, source), "table"),
         select=f"SELECT s.{column} AS k, {function} AS id, AS_VALUE(s.{column}) AS who, {zone} AS zone "
         f"FROM {source.sql} s {where}GROUP BY s.{column}",
         view=f"SELECT i.t, {batch} AS id, s.{who} AS who, {batch_zone} AS zone FROM instants i "
@@ -65,11 +70,14 @@ def aggregate_table(drawing: Drawing, name: str, source: Relation) -> Operation:
     column, who, other = drawing.column(source)
     function, batch = _aggregate(drawing)
     zone, batch_zone = _zone(drawing, column, who, other)
+    condition = _open_windows_excluded(drawing, source)
+    where = "" if source.history is None else f"WHERE {condition} "
     return Operation(
-        result=keyed(derived(name, source), "table"),
+        result=keyed(combined(name, source), "table"),
         select=f"SELECT s.{column} AS k, {function} AS id, AS_VALUE(s.{column}) AS who, {zone} AS zone "
-        f"FROM {source.sql} s GROUP BY s.{column} HAVING COUNT(*) > 0",
-        view=f"SELECT t, {batch} AS id, s.{who} AS who, {batch_zone} AS zone FROM {source.name} s GROUP BY t, s.{who}",
+        f"FROM {source.sql} s {where}GROUP BY s.{column} HAVING COUNT(*) > 0",
+        view=f"SELECT t, {batch} AS id, s.{who} AS who, {batch_zone} AS zone FROM {source.rows} s "
+        f"WHERE s.{who} IS NOT NULL AND {condition} GROUP BY t, s.{who}",
     )
 
 
@@ -83,13 +91,13 @@ def window(drawing: Drawing, name: str, source: Relation) -> Operation:
         order = f"OVER (PARTITION BY {who} ORDER BY t)"
         starts = f"SELECT *, coalesce(t - lag(t) {order} > {size}, true)::INT AS is_first FROM {source.name}"
         windows = f"SELECT *, sum(is_first) {order} AS number FROM ({starts})"
-        bounds = "max(s.t) AS t, min(s.t) AS since"
+        bounds = ("max(s.t)", "min(s.t)")
         last = "WINDOWEND"
     else:
         advance = size if shape == "TUMBLING" else size // 2
         extent = f"SIZE {size} MILLISECONDS" + (f", ADVANCE BY {advance} MILLISECONDS" if shape == "HOPPING" else "")
         windows = f"SELECT *, unnest(range(t - t % {advance}, t - {size}, -{advance})) AS number FROM {source.name}"
-        bounds = f"number + {size - 1} AS t, number AS since"
+        bounds = (f"number + {size - 1}", "number")
         last = "WINDOWEND - 1"
     # When sessions merge, their records are not taken in the order of time.
     by_time = shape != "SESSION" and random.random() < 0.2
@@ -98,21 +106,30 @@ def window(drawing: Drawing, name: str, source: Relation) -> Operation:
     else:
         function, batch = _aggregate(drawing, takes_distinct=shape == "TUMBLING")
     zone, batch_zone = _zone(drawing, column, who, other)
-    result = keyed(derived(name, source), "windows")
+    values = f"{bounds[1]} AS since, {batch} AS id, s.{who} AS who, {batch_zone} AS zone"
+    groups = f"WHERE s.{who} IS NOT NULL GROUP BY s.{who}, number"
+    result = replace(
+        keyed(combined(name, source), "windows"),
+        extent=f"{shape} {extent}",
+        history=f"SELECT i.t, {bounds[0]} AS until, {values} FROM instants i JOIN ({windows}) s ON s.t <= i.t "
+        f"{groups}, i.t",
+    )
+    options = ", ".join(filter(None, (extent, drawing.grace(source), drawing.idle(source))))
     emit = ""
-    if random.random() < 0.6:
+    if random.random() < 0.5:
         emit = " EMIT FINAL"
         result = replace(
             result, kind="final windows", order="until", unordered=frozenset(), has_ties=True, delays=source.delays + 1
         )
+        closed = f"SELECT i.t, until, since, id, who, zone FROM instants i JOIN {name} ON until <= i.t"
+        result = replace(result, history=closed)
         drawing.delayed.append((source.name, who))
     return Operation(
         result=result,
         select=f"SELECT s.{column} AS k, {function} AS id, AS_VALUE(s.{column}) AS who, {zone} AS zone, "
         f"WINDOWSTART AS since, WINDOWEND AS until, {last} AS at_ms FROM {source.sql} s "
-        f"WINDOW {shape} ({extent}, {drawing.grace(source)}) GROUP BY s.{column}{emit}",
-        view=f"SELECT {bounds}, {batch} AS id, s.{who} AS who, {batch_zone} AS zone FROM ({windows}) s "
-        f"GROUP BY s.{who}, number",
+        f"WINDOW {shape} ({options}) GROUP BY s.{column}{emit}",
+        view=f"SELECT {bounds[0]} AS t, {bounds[0]} AS until, {values} FROM ({windows}) s {groups}",
         needs_order=by_time,
     )
 
@@ -128,7 +145,7 @@ def over(drawing: Drawing, name: str, source: Relation) -> Operation:
         calls += [("SUM(id)", "ROWS 2 PRECEDING"), ("LAG(id, 1, 0)", ""), ("ROW_NUMBER()", "")]
     function, frame = random.choice(calls)
     drawing.delayed.append((source.name, who))
-    clause = f"PARTITION BY {column} ORDER BY {source.order} {frame} {drawing.grace(source)}"
+    clause = f"PARTITION BY {column} ORDER BY {source.order} {frame} {drawing.grace(source)} {drawing.idle(source)}"
     return Operation(
         result=replace(derived(name, source), kind="stream", unordered=frozenset(), delays=source.delays + 1),
         select=f"SELECT k, {function} OVER ({clause}) AS id, who, zone, at_ms FROM {source.sql} s",
@@ -140,7 +157,8 @@ def top(drawing: Drawing, name: str, source: Relation) -> Operation:
     """A top-N. It selects only what equal rows have in common."""
     random = drawing.random
     _, who, _ = drawing.column(source)
-    function = random.choice(("ROW_NUMBER", "RANK", "DENSE_RANK"))
+    # The other rankings would keep the windows in their keys.
+    function = random.choice(("ROW_NUMBER", "RANK", "DENSE_RANK")) if source.history is None else "ROW_NUMBER"
     order = f"id % 7 {random.choice(('ASC', 'DESC'))}"
     limit = random.randint(1, 2)
     rows = f"{source.name} s"
@@ -148,6 +166,9 @@ def top(drawing: Drawing, name: str, source: Relation) -> Operation:
     if source.kind == "stream":
         rows = f"(SELECT i.t, id, who, zone FROM instants i JOIN {rows} ON s.t <= i.t AND s.t < {drawing.horizon_ms})"
         where = f" WHERE at_ms < {drawing.horizon_ms}"
+    elif source.history is not None:
+        where = f" WHERE {_open_windows_excluded(drawing, source)}"
+        rows = f"{source.rows} s{where}"
     keys = {"ranked": "ranked"}
     if function == "ROW_NUMBER":
         keys[f"{name}_place"] = "place"
@@ -160,12 +181,17 @@ def top(drawing: Drawing, name: str, source: Relation) -> Operation:
     if function != "ROW_NUMBER" and source.kind == "stream":
         keys["ROWID"] = "ROWID"
     return Operation(
-        result=replace(derived(name, source), kind="table", keys=tuple(keys), is_keyed=False),
+        result=replace(combined(name, source), kind="table", keys=tuple(keys), is_keyed=False),
         select=f"SELECT {selected}, id % 7 AS id, AS_VALUE(ranked) AS who, AS_VALUE(ranked) AS zone FROM ({ranked}) "
         f"WHERE place <= {limit}",
         view=f"SELECT t, id % 7 AS id, ranked AS who, ranked AS zone FROM (SELECT t, id, {who} AS ranked FROM {rows} "
         f"QUALIFY {function}() OVER (PARTITION BY t, {who} ORDER BY {order}) <= {limit})",
     )
+
+
+def _open_windows_excluded(drawing: Drawing, table: Relation) -> str:
+    """Only some of the closing events get through a delay."""
+    return "true" if table.history is None else f"since < {drawing.horizon_ms}"
 
 
 def _aggregate(drawing: Drawing, *, takes_distinct: bool = True) -> tuple[str, str]:

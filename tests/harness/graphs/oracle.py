@@ -3,6 +3,9 @@
 The view of a stream has the columns ``t, id, who, zone``. That of a table has the same, and holds all its rows as of
 each ``t`` in ``instants``, so an operator on tables is ordinary SQL with ``t`` as a further key. The view of a windowed
 table also has ``since``, and its ``t`` is the last millisecond of the window.
+
+A table's row is the last one by offset. Only a stream that is joined with a source table gets the version with the
+highest timestamp, which ``versions_view`` has.
 """
 
 from __future__ import annotations
@@ -14,37 +17,31 @@ from contextlib import contextmanager
 from functools import cache
 from typing import TYPE_CHECKING
 
-from harness.graphs.graph import Graph, Row
+from harness.event_time.inputs import Event
+from harness.graphs.graph import Expected, Graph, Query, Row, Tolerance
 from harness.graphs.inputs import ROUND_MS
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection
 
-_EVENTS = '[{"topic": "VARCHAR", "t": "BIGINT", "id": "BIGINT", "who": "VARCHAR", "zone": "VARCHAR"}]'
+_EVENTS = '[{"topic": "VARCHAR", "n": "INT", "t": "BIGINT", "id": "BIGINT", "who": "VARCHAR", "zone": "VARCHAR"}]'
 
 
 def source_view(name: str, *, is_table: bool) -> str:
     if not is_table:
         return f"SELECT t, id, who, zone FROM events WHERE topic = '{name}'"
-    return (
-        f"SELECT i.t, e.id, e.who, e.zone FROM instants i JOIN (SELECT *, lead(t, 1, {2**62}) "
-        f"OVER (PARTITION BY who ORDER BY t) AS replaced FROM events WHERE topic = '{name}') e "
-        "ON e.t <= i.t AND i.t < e.replaced WHERE e.id IS NOT NULL"
-    )
+    return _table_view(name, "n")
 
 
-def expected_rows(graph: Graph) -> dict[str, Counter[Row]]:
+def versions_view(name: str) -> str:
+    """Return the view of a source table whose changes are sorted by time. ``changed`` is the timestamp of a row."""
+    return _table_view(name, "t")
+
+
+def expected_rows(graph: Graph) -> dict[str, Expected]:
     """Return the rows of each result."""
-    selects = {
-        "stream": f"SELECT t, id, who, zone FROM {{}} WHERE t < {graph.horizon_ms}",
-        "table": "SELECT NULL, id, who, zone FROM {} WHERE t = (SELECT max(t) FROM instants)",
-        "windows": f"SELECT since, id, who, zone FROM {{}} WHERE since < {graph.horizon_ms}",
-    }
     with _loaded(graph) as database:
-        return {
-            result: Counter(map(Row._make, database.execute(selects[kind.split()[-1]].format(result)).fetchall()))
-            for result, kind in graph.results.items()
-        }
+        return {query.result: _expected(graph, query, database) for query in graph.queries}
 
 
 def is_closed(graph: Graph, delayed: Sequence[tuple[str, str]], rounds: int) -> bool:
@@ -60,11 +57,60 @@ def is_closed(graph: Graph, delayed: Sequence[tuple[str, str]], rounds: int) -> 
         )
 
 
+def _table_view(name: str, order: str) -> str:
+    later = f"PARTITION BY who ORDER BY {order} ROWS BETWEEN 1 FOLLOWING AND UNBOUNDED FOLLOWING"
+    return (
+        f"SELECT i.t, e.id, e.who, e.zone, e.t AS changed FROM instants i JOIN (SELECT *, "
+        f"coalesce(min(t) OVER ({later}), {2**62}) AS replaced FROM events WHERE topic = '{name}') e "
+        "ON e.t <= i.t AND i.t < e.replaced WHERE e.id IS NOT NULL"
+    )
+
+
+def _expected(graph: Graph, query: Query, database: DuckDBPyConnection) -> Expected:
+    time, condition = {
+        "stream": ("t", f"t < {graph.horizon_ms}"),
+        "table": ("NULL", "t = (SELECT max(t) FROM instants)"),
+        "windows": ("since", f"since < {graph.horizon_ms}"),
+    }[query.kind.split()[-1]]
+
+    def rows_of(view: str) -> Counter[Row]:
+        rows = database.execute(f"SELECT {time}, id, who, zone FROM ({view}) WHERE {condition}").fetchall()
+        return Counter(map(Row._make, rows))
+
+    rows = rows_of(f"FROM {query.result}")
+    tolerance = query.tolerance or Tolerance()
+    if tolerance.alternatives is not None:
+        return Expected(rows=Counter(), optional=rows_of(tolerance.alternatives), count=rows.total())
+    return Expected(
+        rows=rows,
+        optional=Counter() if tolerance.optional is None else rows_of(tolerance.optional),
+        unchecked_times=_overtaken_times(graph.events, tolerance.disordered),
+    )
+
+
+def _overtaken_times(events: Sequence[Event], topics: frozenset[str]) -> frozenset[int]:
+    """Return the times that any record has reached before a record of these topics that is not newer."""
+    times: set[int] = set()
+    reached = -1
+    for event in sorted(events, key=lambda event: event.written_at):
+        if event.topic in topics:
+            times.update(range(event.time, reached + 1))
+        reached = max(reached, event.time)
+    return frozenset(times)
+
+
 @contextmanager
 def _loaded(graph: Graph) -> Iterator[DuckDBPyConnection]:
     events = [
-        {"topic": e.topic, "t": e.time, "id": None if e.is_tombstone else e.id, "who": e.owner, "zone": e.zone}
-        for e in graph.events
+        {
+            "topic": event.topic,
+            "n": number,
+            "t": event.time,
+            "id": None if event.is_tombstone else event.id,
+            "who": event.owner or None,
+            "zone": event.zone or None,
+        }
+        for number, event in enumerate(graph.events)
     ]
     with _database().cursor() as database:
         load = f"CREATE TEMP TABLE events AS SELECT unnest(from_json(?, '{_EVENTS}'), recursive := true)"

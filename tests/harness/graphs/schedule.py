@@ -45,7 +45,16 @@ def draw_schedule(random: Random, graph: Graph, *, kills: bool) -> list[Step]:
     earlier, meanwhile, later = _writes(random, graph)
     if not changes and not later and random.random() < 0.2:
         return _with_terminated_writer(graph, [*earlier, *meanwhile], creations)
-    steps = [*earlier, *_merged(random, creations + changes, meanwhile), *later]
+    # UNION ALL refuses topics that have grown apart.
+    if later and not any("UNION ALL" in query.statement for query in graph.queries) and random.random() < 0.7:
+        first, *others = creations + changes
+        steps = [*earlier, *_merged(random, [first], meanwhile), *_interleaved(random, others, later)]
+    else:
+        steps = [*earlier, *_merged(random, creations + changes, meanwhile), *later]
+    return _disturbed(random, steps, kills=kills)
+
+
+def _disturbed(random: Random, steps: list[Step], *, kills: bool) -> list[Step]:
     _insert_pauses(random, steps)
     first = next(index for index, step in enumerate(steps) if isinstance(step, Run)) + 1
     for _ in range(random.randint(0, 2)):
@@ -60,6 +69,9 @@ def _statements(random: Random, graph: Graph) -> tuple[list[Step], list[Step]]:
     statements = [query.statement for query in graph.queries]
     changes: list[Step] = []
     recomputed = []
+    # What is declared over a result's topic would stay on the old one.
+    if any(query.declaration for query in graph.queries):
+        return [Run(index, statement) for index, statement in enumerate(statements)], []
     for index, query in enumerate(graph.queries):
         if query.draft is None or random.random() < 0.3:
             continue
@@ -83,10 +95,7 @@ def _recompute(query: Query) -> str:
 
 
 def _writes(random: Random, graph: Graph) -> tuple[list[Step], list[Step], list[Step]]:
-    """Return the writes that precede all statements, those that may come between them, and those that follow all.
-
-    UNION ALL refuses topics that have grown apart, so partitions are added before all statements or after all.
-    """
+    """Return the writes that precede all statements, those that need not, and those of partitions added later."""
     grows = any(source.added_partitions for source in graph.sources)
     end = len(graph.events)
     first = max(graph.history, graph.growth) if grows and not graph.grows_while_running else graph.history
@@ -111,6 +120,12 @@ def _merged(random: Random, statements: Sequence[Step], writes: Sequence[Step]) 
     sides = random.choice((sides, sides[::-1], random.sample(sides, len(sides))))
     remaining = (iter(statements), iter(writes))
     return [next(remaining[side]) for side in sides]
+
+
+def _interleaved(random: Random, statements: Sequence[Step], writes: Sequence[Step]) -> list[Step]:
+    """Like ``_merged``, but the first write precedes a statement."""
+    position = random.randrange(len(statements))
+    return [*statements[:position], writes[0], *_merged(random, statements[position:], writes[1:])]
 
 
 def _with_terminated_writer(graph: Graph, writes: list[Step], creations: list[Step]) -> list[Step]:

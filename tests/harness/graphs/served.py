@@ -18,7 +18,7 @@ import confluent_kafka
 from harness.clusters import Cluster
 from harness.event_time.brokers import read_all, recent_hour_ms
 from harness.graphs.generator import generate_graph
-from harness.graphs.graph import Graph, Record, Row, differences
+from harness.graphs.graph import Graph, Query, Record, Row, differences
 from harness.graphs.oracle import expected_rows
 from harness.graphs.schedule import Control, Run, Step, Write, draw_schedule
 from harness.processes import descendants, wait_until
@@ -37,7 +37,13 @@ REST_POLLS = 3
 REST_SECONDS_MAX = 10
 GROUP_PREFIX = "_confluent-ksql-default_query_"
 WARNED = "graphs with a result that CREATE has warned of"
-INEXACT_WARNINGS = ("may have merged its earlier updates", "lacks versions of its rows")
+INEXACT_WARNINGS = (
+    "may have merged its earlier updates",
+    "lacks versions of its rows",
+    "computed from sessions or final windows",
+    "with a subquery of the same table",
+    "can expire too early or too late",
+)
 """With these, CREATE says that a result can differ from the batch result. No other warning excuses that."""
 
 
@@ -127,6 +133,7 @@ class Case:
         """The topics of the results that exist so far."""
         self._inexact: set[str] = set()
         """The results that CREATE has warned of, and those behind them."""
+        self._declared: list[Query] = []
         self._is_recomputing = False
 
     def run(self, schedule: list[Step]) -> None:
@@ -169,6 +176,9 @@ class Case:
         query = self._graph.queries[step.query]
         self._wait_for_switch()
         entity = self._shared.run(step.statement, query.properties)
+        if query.declaration is not None:
+            self._shared.run(query.declaration)
+            self._declared.append(query)
         self._topics.setdefault(query.result, query.result)
         if step.statement.startswith("RECOMPUTE"):
             self._is_recomputing = True
@@ -283,6 +293,8 @@ class Case:
         for query_id in reversed(self._running):
             with suppress(Refused):  # Replaced queries end together. DROP fails if one is left.
                 self._shared.run(f"TERMINATE {query_id};")
+        for query in self._declared:
+            self._shared.run(f"DROP {query.kind.upper()} {query.result}_declared;")
         kinds = {result: self._graph.results[result] == "stream" for result in reversed(self._topics)}
         kinds |= {source.name: not source.is_table for source in self._graph.sources}
         for name, is_stream in kinds.items():

@@ -14,6 +14,7 @@ from harness.event_time.simulation import Simulation
 from harness.graphs.graph import Graph, Record, Row
 from harness.sql_log import CommandLog
 from ottla.sql.health.history import lacks_versions
+from ottla.sql.health.timing import EARLY_UNMATCHED, timing_warnings
 from ottla.sql.metastore.lineage import Lineage
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query
@@ -22,12 +23,17 @@ from ottla.streams import App
 from ottla.streams.partitioning.inputs import keyed_parts, with_repartitioned
 from ottla.streams.partitioning.placement import Placement
 
+STEP_MS = 600_000
+"""How fast the wall clock runs. A few steps exceed the short IDLE."""
+
 
 def planned(graph: Graph) -> list[Query]:
     """Return the queries, after the RECOMPUTE that CREATE advises for a joined table which lacks versions."""
     log = CommandLog("\n".join(source.statement for source in graph.sources))
     for query in graph.queries:
         log.run(query.statement, dict(query.properties))
+        if query.declaration is not None:
+            log.run(query.declaration)
     queries = list(log.catalog.queries.values())
     if any(lacks_versions(query.plan, log.catalog) for query in queries):
         # The results keep their topics here, which a real recomputation cannot.
@@ -46,8 +52,12 @@ def builds(queries: Iterable[Query]) -> dict[str, Callable[[App], None]]:
 
 
 async def simulate(graph: Graph, random: Random) -> tuple[dict[str, Counter[Row]], int]:
-    """Return the rows of each result, and the number of late records."""
+    """Return the rows of each result that CREATE has not warned of, and the number of late records."""
     queries = planned(graph)
+    lineage = Lineage(queries)
+    warned = [own for own, query in zip(graph.queries, queries, strict=True) if _is_inexact(query, lineage)]
+    assert all(query.needs_order for query in warned), warned
+    inexact = graph.with_dependants({query.result for query in warned})
     counts = {source.name: source.partitions + source.added_partitions for source in graph.sources}
     counts |= {query.result: query.partitions for query in graph.queries}
     misplaced = {
@@ -58,15 +68,21 @@ async def simulate(graph: Graph, random: Random) -> tuple[dict[str, Counter[Row]
     applications = {
         name: partial(_build_for_inputs, build, counts, misplaced) for name, build in builds(queries).items()
     }
-    simulation = Simulation(applications, counts, graph.events, random)
+    simulation = Simulation(applications, counts, graph.events, random, step_ms=STEP_MS if graph.becomes_idle else 0)
     await simulation.run(graph.queries[-1].result, history=graph.history, may_wait=True)
-    records: dict[str, list[Record]] = {result: [] for result in graph.results}
+    records: dict[str, list[Record]] = {result: [] for result in graph.results if result not in inexact}
     for (topic, partition), entries in simulation.log.partitions.items():
         if topic in records:
             committed = (entry for entry in entries if entry.transaction.state == "committed")
             records[topic] += [Record(partition, entry.key, entry.value, entry.timestamp) for entry in committed]
     rows = {result: graph.rows(result, written) for result, written in records.items()}
     return rows, simulation.dropped["late"]
+
+
+def _is_inexact(query: Query, lineage: Lineage) -> bool:
+    """The rows that are emitted as unmatched too early are within the result's tolerance."""
+    warnings = set(timing_warnings(query.plan, lineage))
+    return bool(warnings - {EARLY_UNMATCHED})
 
 
 def _build_for_inputs(build: Callable[[App], None], counts: Mapping[str, int], misplaced: set[str], app: App) -> None:

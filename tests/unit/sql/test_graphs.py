@@ -27,8 +27,6 @@ pytestmark = pytest.mark.slow
 
 CASES = int(os.environ.get("OTTLA_GRAPH_CASES", "20"))
 RECORDS = 60
-WITHOUT_BATCH_RESULT = {steps.Analytic}
-"""It counts rows in the order of their arrival."""
 ONLY_IN_PULL_QUERIES = {steps.Snapshot, steps.Sort}
 
 
@@ -59,7 +57,7 @@ async def test_graphs_fail_if_queries_do_not_know_their_writers(monkeypatch: pyt
 
 
 def test_the_graphs_have_every_step_of_a_persistent_query() -> None:
-    missing = set(get_args(steps.Step)) - WITHOUT_BATCH_RESULT - ONLY_IN_PULL_QUERIES
+    missing = set(get_args(steps.Step)) - ONLY_IN_PULL_QUERIES
     for seed in range(200):
         for query in planned(generate_graph(seed, 10)):
             missing -= set(map(type, steps.walk(query.plan.root)))
