@@ -128,6 +128,8 @@ class Point(Struct, frozen=True, kw_only=True):
     """A sentence for each thing that the source has and does not reveal, and for each guarantee that it cannot give."""
     denied_topics: tuple[str, ...] = ()
     """The topics that are missing for lack of Read."""
+    last_copied: tuple[TopicState, ...] = ()
+    """Each denied topic that an earlier point has, as it was in the last such point."""
     missed: MissedRecords | None = None
 
 

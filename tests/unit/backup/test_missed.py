@@ -2,7 +2,7 @@
 
 import pytest
 
-from ottla.backup.create.missed import missed_records
+from ottla.backup.create.missed import last_copied, missed_records
 from ottla.backup.layout import PartitionState, Point, TopicState
 from ottla.model.backup_status import BackupStatus, MissedRecords, decode_statuses
 from ottla.monitoring.observers.backups import HOUR_MS, job_status
@@ -34,6 +34,15 @@ def test_the_gap_between_two_points_is_added_to_the_total(now: TopicState, count
     missed = missed_records(previous, [now], 9)
     assert missed is not None
     assert (missed.count, missed.first_ms, missed.last_ms) == (100 + count, 1, 9 if count else 2)
+
+
+def test_a_gap_is_counted_across_the_points_in_which_its_topic_was_denied() -> None:
+    point = Point(moment_ms=1, topics=(topic(0, 0, 10),))
+    for moment_ms in (2, 3):
+        point = Point(moment_ms=moment_ms, topics=(), denied_topics=("t",), last_copied=last_copied(point, ["t"]))
+    assert missed_records(point, [topic(1, 15, 20)], 9) == MissedRecords(
+        count=5, first_ms=9, last_ms=9, last="offsets 10 to 14 of t-0"
+    )
 
 
 def test_the_first_point_has_missed_nothing() -> None:

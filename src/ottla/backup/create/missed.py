@@ -3,7 +3,7 @@
 The count follows from the two points alone, so it does not depend on how often a run was killed or began again.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from ottla.backup.layout import REPARTITION_SUFFIX, Point, TopicState
 from ottla.model import TopicPartition
@@ -31,10 +31,18 @@ def missed_records(previous: Point | None, topics: Sequence[TopicState], moment_
     return total
 
 
+def last_copied(previous: Point | None, denied_topics: Collection[str]) -> tuple[TopicState, ...]:
+    """Return how far the denied topics were copied, so that their gaps can be counted when they are readable again."""
+    if previous is None:
+        return ()
+    return tuple(topic for topic in (*previous.topics, *previous.last_copied) if topic.name in denied_topics)
+
+
 def _gaps(previous: Point, topics: Sequence[TopicState]) -> Iterator[tuple[TopicPartition, range]]:
-    earlier = {(topic.name, topic.topic_id): topic.partitions for topic in previous.topics}
+    earlier = {(topic.name, topic.topic_id): topic.partitions for topic in (*previous.topics, *previous.last_copied)}
+    never_readable = set(previous.denied_topics) - {topic.name for topic in previous.last_copied}
     for topic in topics:
-        if is_trimmed_by_its_reader(topic.name) or topic.name in previous.denied_topics:
+        if is_trimmed_by_its_reader(topic.name) or topic.name in never_readable:
             continue
         before = earlier.get((topic.name, topic.topic_id), ())
         for index, state in enumerate(topic.partitions):

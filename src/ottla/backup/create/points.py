@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from ottla.backup.create.copier import Copier, Goal
-from ottla.backup.create.missed import missed_records
+from ottla.backup.create.missed import last_copied, missed_records
 from ottla.backup.create.settings import (
     TopicSettings,
     read_cluster_settings,
@@ -85,6 +85,7 @@ class PointMaker:
                 f"delete.retention.ms: {some_names(incomplete_topics)}."
             )
         topics = tuple(self._topic_state(cut, name) for name in cut.topics)
+        previous = self._copier.writer.newest_point
         point = Point(
             moment_ms=cut.moment_ms,
             cut_ms=cut.cut_ms,
@@ -98,7 +99,8 @@ class PointMaker:
             group_configs=cluster_settings.group_configs,
             omissions=tuple(cut.omissions),
             denied_topics=tuple(sorted(self._source.denied)),
-            missed=missed_records(self._copier.writer.newest_point, topics, cut.moment_ms),
+            last_copied=last_copied(previous, self._source.denied),
+            missed=missed_records(previous, topics, cut.moment_ms),
         )
         return await self._copier.writer.append_entry(self._copies, point)
 
