@@ -12,8 +12,8 @@ import pytest
 
 from harness.jdbc_databases import DEBEZIUM_SINK, TOLERANT, Db, dead_letters
 from ottla.client import ProducerRecord, TopicPartition
+from ottla.connect.connectors.databases.writes import TableError
 from ottla.connect.connectors.jdbc.sink import task as task_module
-from ottla.connect.connectors.jdbc.sink.errors import TableError
 from ottla.connect.connectors.jdbc.sink.rebuilding import plan
 from ottla.connect.connectors.jdbc.sink.session import Session
 from ottla.connect.connectors.jdbc.sink.task import JdbcSinkTask

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, unquote
 
 from msgspec import Struct
 
-from ottla.connect.connectors.jdbc.databases.address import Address, parse_url
+from ottla.connect.connectors.databases.address import Address, parse_url
 
 SOURCE_FORMS: Final = "postgresql://USER:PASSWORD@HOST:PORT/DATABASE, mysql://... or mariadb://..."
 TARGET_FORMS: Final = f"{SOURCE_FORMS.replace(' or ', ', ')}, sqlite:FILE, iceberg:DIRECTORY or iceberg+https://..."

@@ -6,8 +6,8 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Definition, Field, Record, Setting, SinkRecord, Transform, Type, Values
-from ottla.connect.connectors.iceberg.cdc import CDC_STRUCT, TRUNCATE
 from ottla.connect.transforms.parts import CACHE_SIZE, Fields, field_type, rebuilt
+from ottla.formats.types.debezium import CDC_STRUCT, TRUNCATE
 from ottla.formats.types.temporal import timestamp_of
 
 _PATTERN: Final = "cdc.target.pattern"

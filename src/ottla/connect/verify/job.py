@@ -9,6 +9,7 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from ottla.connect.config.connector_config import ConnectorConfig
+from ottla.connect.connectors.table_sinks import DatabaseSink
 from ottla.connect.tasks.job import DEFECTS
 from ottla.connect.tasks.messages import Recapture, TaskSpecification
 from ottla.connect.tasks.thread import TaskThread
@@ -17,7 +18,7 @@ from ottla.connect.verify.copy.targets import is_plain_copy
 from ottla.connect.verify.copy.verification import verify_copy
 from ottla.connect.verify.messages import ConnectorState, Output, StateRequest, VerifySpecification
 from ottla.connect.verify.reports import Line, Report, summary
-from ottla.connect.verify.sink.verification import is_jdbc_sink, verify_sink
+from ottla.connect.verify.sink.verification import verify_sink
 from ottla.connect.verify.source import is_change_capture, verify_source
 from ottla.formats.values.json_numbers import encode_json
 from ottla.runtime.logging import get_logger
@@ -63,8 +64,8 @@ def _verify(
             return summary(task.name, verify_source(task, config, control))
         if source is not None and not source.errors and is_plain_copy(source, config):
             return summary(task.name, verify_copy(task, config, source, control))
-        if is_jdbc_sink(config):
-            return summary(task.name, verify_sink(task, config, control))
+        if isinstance(config.connector, DatabaseSink):
+            return summary(task.name, verify_sink(task, config, config.connector, control))
         kinds = "PostgreSQL and MySQL sources, JDBC sinks and copies in Iceberg"
         reason = f"only {kinds} can be verified, not {config.plugin.simple_name}"
     except CannotTell as error:

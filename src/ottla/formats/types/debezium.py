@@ -29,6 +29,11 @@ INFINITE_DATE: Final = 2_146_000_000
 _LOCAL_EPOCH: Final = EPOCH.replace(tzinfo=None)
 _DAY_MICROSECONDS: Final = 86_400_000_000
 
+CDC_STRUCT: Final = "_cdc"
+"""The field in which Iceberg's DebeziumTransform describes the change, and which the Iceberg sink reads."""
+TRUNCATE: Final = "T"
+"""Its operation for a truncate event, whose value has only `_cdc`. Java fails on such an event, or drops it."""
+
 
 def logical_type(data_type: DataType) -> tuple[DataType, Convert] | None:
     """Return the logical type for a semantic one, and the conversion of its values other than null; else None."""

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Family
+from ottla.connect.connectors.databases.model import Column, Family
 from ottla.connect.verify.copy.differences import Mismatch, Values
 from ottla.connect.verify.copy.values import canonical_of
 

@@ -9,10 +9,9 @@ from msgspec import Struct
 
 from ottla.connect.api import Values
 from ottla.connect.connectors.debezium.filters import TableId
+from ottla.formats.types.name_adjustment import adjusted_field_name, adjusted_schema_name, replaced
 
 _NOT_IN_TOPIC: Final = re.compile(r"[^A-Za-z0-9._-]")
-_NOT_IN_SCHEMA_NAME: Final = re.compile(r"[^A-Za-z0-9._]")
-_NOT_IN_FIELD_NAME: Final = re.compile(r"[^A-Za-z0-9_]")
 
 
 class Names(Struct, frozen=True, kw_only=True):
@@ -47,7 +46,7 @@ class Names(Struct, frozen=True, kw_only=True):
         )
 
     def topic(self, table: TableId) -> str:
-        return _replace(self.delimiter.join(self._parts(table)), _NOT_IN_TOPIC, escape=self.escapes_topics)
+        return replaced(self.delimiter.join(self._parts(table)), _NOT_IN_TOPIC, escape=self.escapes_topics)
 
     def collisions(self, tables: Iterable[TableId]) -> Iterator[str]:
         """Yield a problem for each topic that tables share because characters of their names were replaced."""
@@ -70,36 +69,3 @@ class Names(Struct, frozen=True, kw_only=True):
 
     def _parts(self, table: TableId) -> tuple[str, ...]:
         return (self.prefix, table.name) if self.omits_namespace else (self.prefix, *table)
-
-
-def adjusted_schema_name(name: str, mode: str) -> str:
-    return _adjust(name, _NOT_IN_SCHEMA_NAME, mode)
-
-
-def adjusted_field_name(name: str, mode: str) -> str:
-    return _adjust(name, _NOT_IN_FIELD_NAME, mode)
-
-
-def _adjust(name: str, invalid: re.Pattern[str], mode: str) -> str:
-    if mode == "none":
-        return name
-    escape = mode == "avro_unicode"
-    adjusted = _replace(name, invalid, escape=escape)
-    if adjusted[:1].isdigit():
-        return _escaped(adjusted[0]) + adjusted[1:] if escape else f"_{adjusted}"
-    return adjusted
-
-
-def _replace(name: str, invalid: re.Pattern[str], *, escape: bool) -> str:
-    if escape:
-        return invalid.sub(lambda match: _escaped(match[0]), name.replace("_", _escaped("_")))
-    return invalid.sub(lambda match: "_" * len(_code_units(match[0])), name)
-
-
-def _escaped(character: str) -> str:
-    return "".join(f"_u{unit}" for unit in _code_units(character))
-
-
-def _code_units(character: str) -> list[str]:
-    """Return Java's characters, in hexadecimal: two for one outside the Basic Multilingual Plane."""
-    return character.encode("utf-16-be").hex(" ", 2).split()

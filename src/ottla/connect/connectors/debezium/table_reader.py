@@ -6,6 +6,7 @@ from typing import Any, Final, Protocol, runtime_checkable
 from msgspec import Struct
 
 from ottla.connect.api import SourceContext, SourceOffset, Values
+from ottla.connect.connectors.databases.address import Address
 from ottla.connect.connectors.debezium.comparison.shape import NotComparableError
 from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.filters import TableId
@@ -77,6 +78,14 @@ class CaptureConnector(Protocol):
     """A source whose topics are copies of tables."""
 
     def table_reader(self, config: Values, context: SourceContext) -> TableReader: ...
+
+    def address(self, config: Values) -> Address:
+        """Return how to connect as the connector does."""
+        ...
+
+    def publication(self, config: Values) -> str | None:
+        """Return the name of PostgreSQL's publication, which can leave out rows and columns."""
+        ...
 
 
 class Scan(Protocol):

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
-from ottla.connect.connectors.http.transport import Transport
+from ottla.connect.connectors.http_sinks.transport import Transport
 from ottla.runtime.http_client import parse_endpoint
 from ottla.settings.definition import Definition
 from ottla.settings.setting import Setting, Type, group, ignored, rejected

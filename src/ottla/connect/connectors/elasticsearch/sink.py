@@ -16,7 +16,7 @@ from ottla.connect.connectors.elasticsearch.settings import (
     topic_map,
 )
 from ottla.connect.connectors.elasticsearch.task import BulkTask
-from ottla.connect.connectors.http.transport import Transport
+from ottla.connect.connectors.http_sinks.transport import Transport
 from ottla.runtime.http_client import Endpoint, basic_auth, parse_endpoint
 
 

@@ -18,7 +18,7 @@ from ottla.connect.connectors.elasticsearch.actions import Action, Actions, Layo
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, Item, RequestError, UnavailableError
 from ottla.connect.connectors.elasticsearch.incomplete import MARKER, IncompleteDocuments
 from ottla.connect.connectors.elasticsearch.indexes import Indexes
-from ottla.connect.connectors.http.resumable import ResumableTask
+from ottla.connect.connectors.http_sinks.resumable import ResumableTask
 from ottla.model.backoff import backoff_delay
 from ottla.runtime.logging import get_logger
 

@@ -10,7 +10,7 @@ from ottla.client import NewTopic, RecordMetadata
 from ottla.client._internal import Kind, applicable, client_options
 from ottla.client.sync import Admin, Producer
 from ottla.connect.api import ConfigError, DataType, SinkContext, SinkRecord, Values
-from ottla.connect.connectors.mirror.flow import create_topics, replication_factor
+from ottla.connect.connectors.own_topics import create_topics, replication_factor
 from ottla.connect.converters.json_converter import JsonCodec
 from ottla.runtime.http_client import Response
 

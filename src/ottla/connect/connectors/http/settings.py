@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from ottla.connect.connectors.http.transport import Transport
+from ottla.connect.connectors.http_sinks.transport import Transport
 from ottla.settings.definition import Definition
 from ottla.settings.setting import Setting, Type, group, ignored, rejected
 from ottla.settings.values import parse_list

@@ -10,8 +10,8 @@ from ottla.connect.api.connector import KeyUse
 from ottla.connect.connectors.http.oauth import Tokens
 from ottla.connect.connectors.http.reporter import Reporter, report_topics, reporter_errors, reporter_files
 from ottla.connect.connectors.http.requests import Part, Request, Requests
-from ottla.connect.connectors.http.resumable import ResumableTask
 from ottla.connect.connectors.http.settings import SETTINGS, TRANSPORT, parse_headers, status_codes
+from ottla.connect.connectors.http_sinks.resumable import ResumableTask
 from ottla.runtime.http_client import Response, TransportError, basic_auth, parse_endpoint
 
 _CREDENTIALS: Final = {

@@ -1,7 +1,8 @@
 """IcebergSinkConnector: writes records to Apache Iceberg tables, exactly once."""
 
-from collections.abc import Iterable, Iterator
-from typing import ClassVar, Final
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING, ClassVar, Final
 
 from ottla.connect.api import (
     ConfigError,
@@ -15,9 +16,14 @@ from ottla.connect.api import (
     Values,
 )
 from ottla.connect.api.connector import KeyUse
+from ottla.connect.config.allowed_directories import AllowedDirectories
 from ottla.connect.connectors.iceberg.catalog_settings import URI, catalog_errors, catalog_files
 from ottla.connect.connectors.iceberg.settings import SETTINGS, replaces_rows, table_errors
 from ottla.connect.connectors.local_paths import unwritable
+from ottla.connect.connectors.table_sinks import CopiedTable
+
+if TYPE_CHECKING:
+    from pyiceberg.catalog import Catalog
 
 _DRIVERS: Final = [Driver(module, "ottla[iceberg]") for module in ("pyiceberg", "pyiceberg_core", "pyarrow")]
 
@@ -44,12 +50,38 @@ class IcebergSinkConnector(SinkConnector):
             path = context.directories.resolve(file)
             yield from unwritable(next(place for place in (path, *path.parents) if place.exists()))
             return
-        from ottla.connect.connectors.iceberg.catalog import open_catalog  # noqa: PLC0415 - needs the extra
-
-        with open_catalog(config, context.directories) as catalog:
+        with self.catalog(config, context.directories) as catalog:
             catalog.list_namespaces()
 
     def open(self, config: Values, context: SinkContext) -> SinkTask:
         from ottla.connect.connectors.iceberg.task import IcebergSinkTask  # noqa: PLC0415 - needs the extra
 
         return IcebergSinkTask(config, context)
+
+    def catalog(self, config: Values, directories: AllowedDirectories) -> "AbstractContextManager[Catalog]":
+        """Implements ``CatalogSink``."""
+        from ottla.connect.connectors.iceberg.catalog import open_catalog  # noqa: PLC0415 - needs the extra
+
+        return open_catalog(config, directories)
+
+    def is_plain_copy(self, config: Values, text: Mapping[str, str]) -> bool:
+        """Implements ``CopySink``."""
+        kinds = [text.get(f"transforms.{alias}.type", "").strip().rpartition(".")[2] for alias in config["transforms"]]
+        return (
+            kinds == ["DebeziumTransform"]
+            and config["iceberg.tables.dynamic-enabled"]
+            and config["iceberg.tables.route-field"] == "_cdc.target"
+            and config["iceberg.tables.cdc-field"] == "_cdc.op"
+            and config["iceberg.tables.default-commit-branch"] == "main"
+        )
+
+    def copies_keyless(self, config: Values) -> bool:
+        return False
+
+    def copied_table(
+        self, config: Values, text: Mapping[str, str], topic: str, source: Mapping[str, str]
+    ) -> CopiedTable:
+        (alias,) = config["transforms"]
+        pattern = text.get(f"transforms.{alias}.cdc.target.pattern", "").strip() or "{db}.{table}"
+        name = pattern.replace("{db}", source.get("schema", source["db"])).replace("{table}", source["table"]).lower()
+        return CopiedTable(name=name, parts=name.split("."))

@@ -22,12 +22,12 @@ from pyiceberg.types import NestedField, StructType
 
 from ottla.connect.connectors.changes.unchanged import UNCHANGED
 from ottla.connect.connectors.iceberg import schemas
-from ottla.connect.connectors.iceberg.cdc import CDC_STRUCT
 from ottla.connect.connectors.iceberg.retyping import check_retypable, retype
 from ottla.connect.connectors.iceberg.routing import Change, Operation, UnfitRecordError
 from ottla.connect.connectors.iceberg.rows import MissingColumnError, row_converter
 from ottla.connect.connectors.iceberg.settings import EVOLVE, TableOptions
 from ottla.formats.types.conversion import Convert
+from ottla.formats.types.debezium import CDC_STRUCT
 from ottla.formats.types.model import DataType
 from ottla.runtime.backoff import Backoff
 

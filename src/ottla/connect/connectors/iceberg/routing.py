@@ -11,7 +11,6 @@ from ottla.connect.api import DataType, SinkRecord, Values
 from ottla.connect.connectors.changes.case_conflicts import CaseConflicts
 from ottla.connect.connectors.changes.events import read_event
 from ottla.connect.connectors.changes.unchanged import Placeholders
-from ottla.connect.connectors.iceberg.cdc import CDC_STRUCT, TRUNCATE
 from ottla.connect.connectors.iceberg.settings import (
     CDC_FIELD,
     DYNAMIC,
@@ -25,6 +24,7 @@ from ottla.connect.connectors.iceberg.settings import (
 )
 from ottla.formats.java.regex import compile_pattern
 from ottla.formats.types.conversion import Convert, with_defaults
+from ottla.formats.types.debezium import CDC_STRUCT, TRUNCATE
 
 
 class UnfitRecordError(ValueError):

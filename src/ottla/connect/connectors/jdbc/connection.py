@@ -1,13 +1,11 @@
-"""The connection settings that the JDBC source and sinks share, and opening a connection with them."""
+"""The connection settings that the JDBC source and sinks share."""
 
 from collections.abc import Iterator
 from typing import Final
 
 from ottla.connect.api import ConfigError, Definition, Driver, Remote, Setting, Type, Values
-from ottla.connect.config.allowed_directories import AllowedDirectories
-from ottla.connect.connectors.jdbc.databases.address import Address, UnknownParameterError, parse_url
-from ottla.connect.connectors.jdbc.databases.model import Database
-from ottla.connect.connectors.own_credentials import confined_keywords, own_credential_error
+from ottla.connect.connectors.databases.address import Address, UnknownParameterError, parse_url
+from ottla.connect.connectors.own_credentials import own_credential_error
 from ottla.formats.java.datetimes.zones import zone_of
 from ottla.settings.setting import Support, ignored
 
@@ -108,23 +106,3 @@ def connection_needs(config: Values) -> Iterator[Remote | ConfigError]:
     for name in ("user", "password"):
         if not address.options.get(name):
             yield own_credential_error(f"connection.{name}")
-
-
-def connect(address: Address, directories: AllowedDirectories, *, is_confined: bool = False) -> Database:
-    """Open a connection. Raises the driver's errors."""
-    options = address.options | {name: str(directories.resolve(path)) for name, path in address.files.items()}
-    match address.dialect:
-        case "postgres":
-            from ottla.connect.connectors.jdbc.databases.postgres import Postgres  # noqa: PLC0415 - needs an extra
-
-            return Postgres(**(confined_keywords(options) if is_confined else options))
-        case "mysql":
-            from ottla.connect.connectors.jdbc.databases.mysql import Mysql  # noqa: PLC0415 - needs an extra
-
-            return Mysql(**options)
-        case "sqlite":
-            from ottla.connect.connectors.jdbc.databases.sqlite import Sqlite  # noqa: PLC0415 - as the others
-
-            if address.options["path"].startswith("file:"):
-                raise ConfigError(URL, "SQLite's URI file names are not supported; use jdbc:sqlite:FILE")
-            return Sqlite(**options)

@@ -3,14 +3,15 @@
 import math
 import re
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, ClassVar, Final, Literal
 
-from ottla.client import ErrorCode, KafkaError, NewTopic
+from ottla.client import NewTopic
 from ottla.client._internal import Kind, applicable, client_options, overridden
 from ottla.client.sync import Admin
 from ottla.connect.api import ConfigError, Definition, Remote, SourceConnector, Values
 from ottla.connect.connectors.mirror.settings import IDENTITY_POLICY, SETTINGS
+from ottla.connect.connectors.own_topics import create_topics, replication_factor
 from ottla.formats.java.regex import Regex
 from ottla.model.internal_topics import is_status_topic
 
@@ -146,14 +147,3 @@ class MirrorConnector(SourceConnector):
     def task_count(self, config: Values) -> int:
         del config
         return 1
-
-
-def replication_factor(admin: Admin, wanted: int) -> int:
-    return min(wanted, len(admin.describe_cluster().brokers))
-
-
-def create_topics(admin: Admin, topics: Iterable[NewTopic]) -> None:
-    """Create topics, which another task may just have done. Raises ``KafkaError``."""
-    for result in admin.create_topics(topics).values():
-        if isinstance(result, KafkaError) and result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
-            raise result

@@ -6,7 +6,8 @@ from typing import Final
 
 from ottla.client import AclFilter, ConfigResource, ErrorCode, KafkaError, NewTopic
 from ottla.client.sync import Admin
-from ottla.connect.connectors.mirror.flow import Flow, create_topics, replication_factor
+from ottla.connect.connectors.mirror.flow import Flow
+from ottla.connect.connectors.own_topics import create_topics, replication_factor
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)

@@ -9,7 +9,7 @@ import pymysql
 from pymysql.cursors import SSCursor
 
 from ottla.connect.api import PermanentError
-from ottla.connect.connectors.jdbc.databases.mysql import tls_arguments
+from ottla.connect.connectors.databases.mysql import tls_arguments
 from ottla.connect.connectors.mysql.options import ConnectionOptions
 
 BATCH_BYTES_MAX: Final = 8 << 20

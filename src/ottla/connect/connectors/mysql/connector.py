@@ -14,8 +14,10 @@ from ottla.connect.api import (
     SourceTask,
     Values,
 )
+from ottla.connect.connectors.databases.address import Address
 from ottla.connect.connectors.debezium.options import is_keyed_change
 from ottla.connect.connectors.debezium.settings import check_common
+from ottla.connect.connectors.mysql.options import ConnectionOptions
 from ottla.connect.connectors.mysql.settings import FILES, SETTINGS
 
 if TYPE_CHECKING:
@@ -58,6 +60,16 @@ class MySqlConnector(SourceConnector):
         from ottla.connect.connectors.mysql import table_reader  # noqa: PLC0415 - it imports the driver
 
         return table_reader.MysqlTableReader(config, context, self.name_in_events)
+
+    def address(self, config: Values) -> Address:
+        own = ConnectionOptions.parse(config)
+        given = {"host": own.host, "port": own.port, "user": own.user, "password": own.password}
+        given |= {"ssl_mode": own.ssl_mode, "ssl_ca": own.truststore, "ssl_certificate": own.keystore}
+        return Address("mysql", {name: str(value) for name, value in given.items() if value})
+
+    def publication(self, config: Values) -> str | None:
+        del config
+        return None
 
     def preflight(self, config: Values, context: SourceContext) -> Iterator[Finding]:
         from ottla.connect.connectors.mysql.unlogged import preflight  # noqa: PLC0415 - it imports the driver

@@ -14,10 +14,11 @@ from ottla.connect.api import (
     SourceTask,
     Values,
 )
+from ottla.connect.connectors.databases.address import Address as DatabaseAddress
 from ottla.connect.connectors.debezium.options import is_keyed_change
 from ottla.connect.connectors.debezium.settings import check_common
 from ottla.connect.connectors.own_credentials import own_credential_error
-from ottla.connect.connectors.postgres.settings import FILES, SETTINGS, reselected_columns
+from ottla.connect.connectors.postgres.settings import FILES, SETTINGS, Address, reselected_columns
 
 if TYPE_CHECKING:
     from ottla.connect.connectors.debezium.table_reader import TableReader
@@ -63,6 +64,15 @@ class PostgresConnector(SourceConnector):
         from ottla.connect.connectors.postgres import table_reader  # noqa: PLC0415 - it imports the driver
 
         return table_reader.PostgresTableReader(config, context)
+
+    def address(self, config: Values) -> DatabaseAddress:
+        own = Address.parse(config)
+        given = {"host": own.host, "port": own.port, "user": own.user, "password": own.password, "dbname": own.database}
+        given |= {"sslmode": own.ssl_mode, "sslpassword": own.ssl_password, **own.ssl_files}
+        return DatabaseAddress("postgres", {name: str(value) for name, value in given.items() if value})
+
+    def publication(self, config: Values) -> str | None:
+        return str(config["publication.name"])
 
     def preflight(self, config: Values, context: SourceContext) -> Iterator[Finding]:
         from ottla.connect.connectors.postgres.replication import preflight  # noqa: PLC0415 - it imports the driver

@@ -7,11 +7,11 @@ from typing import ClassVar
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Definition, Field, Record, Setting, Transform, Type, Values
-from ottla.connect.connectors.debezium.names import adjusted_schema_name
 from ottla.connect.transforms.debezium.envelopes import NAME_ADJUSTMENTS, is_envelope
 from ottla.connect.transforms.parts import CACHE_SIZE, fields_reader, rebuilt, text
 from ottla.connect.transforms.routers import renamer
 from ottla.formats.java.regex import Regex
+from ottla.formats.types.name_adjustment import adjusted_schema_name
 from ottla.settings.setting import ignored
 
 

@@ -8,13 +8,13 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Definition, Field, Header, Record, Setting, SinkRecord, Transform, Type, Values
-from ottla.connect.connectors.debezium.names import adjusted_field_name
 from ottla.connect.transforms.debezium.envelopes import NAME_ADJUSTMENTS, column, is_envelope
 from ottla.connect.transforms.debezium.json_payloads import JsonExpansion
 from ottla.connect.transforms.parts import CACHE_SIZE, Fields, field_type, rebuilt, text
 from ottla.connect.transforms.routers import renamer
 from ottla.formats.java.regex import Regex
 from ottla.formats.types.debezium import logical_type
+from ottla.formats.types.name_adjustment import adjusted_field_name
 from ottla.formats.types.temporal import epoch_milliseconds
 from ottla.settings.setting import ignored
 

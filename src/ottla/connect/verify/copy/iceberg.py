@@ -6,7 +6,7 @@ from itertools import repeat
 from pyiceberg.catalog import Catalog
 from pyiceberg.exceptions import NoSuchNamespaceError, NoSuchTableError
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Dialect
+from ottla.connect.connectors.databases.model import Column, Dialect
 from ottla.connect.verify.control import CannotTell
 from ottla.connect.verify.copy.queries import Selection
 from ottla.connect.verify.copy.sides import Rows

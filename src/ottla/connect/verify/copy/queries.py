@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Dialect, double_quoted
+from ottla.connect.connectors.databases.model import Column, Dialect, double_quoted
 
 _BUCKETS: Final = 65_521
 """A prime, because many keys are multiples of a power of two."""

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, Final, Protocol
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Database, Dialect
+from ottla.connect.connectors.databases.model import Column, Database, Dialect
 from ottla.connect.verify.control import CannotTell
 from ottla.connect.verify.copy.queries import Selection, checksums_query, rows_query
 

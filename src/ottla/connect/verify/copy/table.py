@@ -15,7 +15,7 @@ from typing import Any, Final, Literal
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.connect.connectors.jdbc.databases.model import Column, find_column
+from ottla.connect.connectors.databases.model import Column, find_column
 from ottla.connect.verify.control import CannotTell, Control
 from ottla.connect.verify.copy.differences import Differences, Mismatch, Values
 from ottla.connect.verify.copy.queries import Selection, has_same_buckets

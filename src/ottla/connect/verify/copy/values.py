@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from ottla.connect.connectors.jdbc.databases.model import Column
+from ottla.connect.connectors.databases.model import Column
 
 Canonical = Callable[[Any], str]
 """Takes a value other than null."""

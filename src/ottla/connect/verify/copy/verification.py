@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.table_reader import CaptureConnector
+from ottla.connect.connectors.table_sinks import CopySink, DatabaseSink
 from ottla.connect.copies.tables import reads
 from ottla.connect.tasks.contexts import SourceTaskContext
 from ottla.connect.tasks.error_policy import ErrorPolicy
@@ -23,7 +24,7 @@ from ottla.connect.verify.copy.table import Pair, TableCheck
 from ottla.connect.verify.copy.targets import copy_side, pair_of, source_side
 from ottla.connect.verify.findings import Findings
 from ottla.connect.verify.reports import TableReport
-from ottla.connect.verify.sink.verification import is_jdbc_sink, verify_sink
+from ottla.connect.verify.sink.verification import verify_sink
 from ottla.connect.verify.topics import open_topics
 
 ROUND_SECONDS_MIN: Final = 2.0
@@ -179,13 +180,15 @@ def _repair(
 
 
 def _replay(task: TaskSpecification, sink: ConnectorConfig, control: Control, tables: list[str]) -> None:
-    if tables and is_jdbc_sink(sink):
+    if tables and isinstance(sink.connector, DatabaseSink):
         with suppress(CannotTell):  # The next comparison shows what is left.
-            verify_sink(task, sink, Control(replace(control.request, tables=tuple(tables)), control.owner))
+            verify_sink(
+                task, sink, sink.connector, Control(replace(control.request, tables=tuple(tables)), control.owner)
+            )
 
 
 def _copies_keyless(sink: ConnectorConfig) -> bool:
-    return is_jdbc_sink(sink) and sink.values["keyless.table.handling.mode"] == "copy"
+    return isinstance(sink.connector, CopySink) and sink.connector.copies_keyless(sink.values)
 
 
 def _report(pair: Pair, result: Findings | str) -> TableReport:

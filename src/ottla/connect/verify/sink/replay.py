@@ -3,7 +3,7 @@
 So the database itself decides what a value becomes in its column, and which keys are equal.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import count
 from typing import Any, Final
@@ -14,12 +14,9 @@ from ottla.client import ConsumerRecord
 from ottla.connect.api import SinkRecord
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.connectors.changes.unchanged import Placeholders
-from ottla.connect.connectors.jdbc.databases.model import Database
-from ottla.connect.connectors.jdbc.sink.changes import Change, ChangeReader
-from ottla.connect.connectors.jdbc.sink.destinations import Destinations
-from ottla.connect.connectors.jdbc.sink.errors import TableError
-from ottla.connect.connectors.jdbc.sink.options import Options
-from ottla.connect.connectors.jdbc.sink.session import Session
+from ottla.connect.connectors.databases.model import Database
+from ottla.connect.connectors.databases.writes import Change, TableError
+from ottla.connect.connectors.table_sinks import TableWriter
 from ottla.connect.tasks.error_policy import ErrorPolicy
 from ottla.connect.tasks.pipeline import Pipeline
 from ottla.connect.tasks.sink import GATHERED_BYTES_MAX, GATHERED_RECORDS_MAX
@@ -38,11 +35,10 @@ class Replay:
     def __init__(
         self,
         config: ConnectorConfig,
-        options: Options,
+        writer: TableWriter,
         database: Database,
         *,
         control: Control,
-        partition_counts: Mapping[str, int],
     ) -> None:
         self.shadows: dict[str, Shadow] = {}
         self.failures: dict[str, str] = {}
@@ -55,11 +51,8 @@ class Replay:
         self._control = control
         self._policy = ErrorPolicy(config, 0)
         self._pipeline = Pipeline(config, self._policy)
-        self._reader = ChangeReader(options, partition_counts)
-        self._placeholders = Placeholders(options.placeholder)
-        without_ddl = replace(options, creates=False, evolves=False)
-        self._destinations = Destinations(database, without_ddl)
-        self._session = Session(database, without_ddl)
+        self._writer = writer
+        self._placeholders = Placeholders(writer.placeholder)
         self._numbers = count()
         self._count = 0
 
@@ -106,7 +99,7 @@ class Replay:
         by_table: dict[str, list[Change]] = {}
         for record in converted:
             try:
-                change = self._reader.read(record)
+                change = self._writer.read(record)
             except ValueError:
                 self.unreadable += 1
                 continue
@@ -119,8 +112,7 @@ class Replay:
         if name not in self.shadows:
             if not keyed:
                 return
-            table = self._destinations.prepare(name, ())
-            assert table is not None
+            table = self._writer.table(name)
             self.shadows[name] = Shadow(self._database, table, keyed[0].layout, next(self._numbers))
         shadow = self.shadows[name]
 
@@ -130,10 +122,10 @@ class Replay:
                 shadow.rejected.append(f"the record at {place} cannot be written: {error}".partition("\n")[0])
 
         shadow.note(changes, self._placeholders)
-        self._session.write([replace(change, table=shadow.statements.expected) for change in changes], reject)
+        self._writer.write([replace(change, table=shadow.statements.expected) for change in changes], reject)
         if touches:
             marks = [replace(change, table=shadow.statements.touched, action="upsert") for change in keyed]
-            self._session.write(marks, reject)
+            self._writer.write(marks, reject)
 
 
 def _may_be_same_table(first: str, second: str) -> bool:

@@ -13,7 +13,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Database
+from ottla.connect.connectors.databases.model import Column, Database
 
 RANGE_ROWS: Final = 10_000
 

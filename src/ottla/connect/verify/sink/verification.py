@@ -13,16 +13,15 @@ from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 from itertools import chain
-from typing import Final, cast
+from typing import Final
 
 from msgspec.structs import replace
 
 from ottla.client import KafkaError, TopicPartition
 from ottla.connect.config.connector_config import ConnectorConfig
-from ottla.connect.connectors.jdbc.connection import address_of, connect
-from ottla.connect.connectors.jdbc.databases.model import Database
-from ottla.connect.connectors.jdbc.sink.connectors import DebeziumJdbcSinkConnector, JdbcSinkConnector
-from ottla.connect.connectors.jdbc.sink.options import Options
+from ottla.connect.connectors.databases.drivers import connect
+from ottla.connect.connectors.databases.model import Database
+from ottla.connect.connectors.table_sinks import DatabaseSink
 from ottla.connect.tasks.messages import TaskSpecification
 from ottla.connect.tasks.offsets import sink_group
 from ottla.connect.verify.control import CannotTell, Control, NotCaughtUp
@@ -40,18 +39,16 @@ REPAIRS_MAX: Final = 3
 _KEYLESS: Final = "the sink has skipped records of this topic that have no key"
 
 
-def is_jdbc_sink(config: ConnectorConfig) -> bool:
-    return isinstance(config.connector, JdbcSinkConnector | DebeziumJdbcSinkConnector)
-
-
-def verify_sink(task: TaskSpecification, config: ConnectorConfig, control: Control) -> list[TableReport]:
+def verify_sink(
+    task: TaskSpecification, config: ConnectorConfig, sink: DatabaseSink, control: Control
+) -> list[TableReport]:
     """Return a report for each selected table. Raises ``CannotTell``."""
-    options = cast(JdbcSinkConnector | DebeziumJdbcSinkConnector, config.connector).options(config.values)
-    if options.mode != "upsert":
-        raise CannotTell(f"with insert.mode={options.mode} the topics do not determine the rows; only upsert does")
+    mode = sink.insert_mode(config.values)
+    if mode != "upsert":
+        raise CannotTell(f"with insert.mode={mode} the topics do not determine the rows; only upsert does")
     control.state()
     consumer = task.clients.overridden(config.values).consumer
-    address = address_of(config.values)
+    address = sink.address(config.values)
     with (
         open_topics(consumer, control) as topics,
         closing(connect(address, config.restrictions.directories, is_confined=config.is_confined)) as database,
@@ -59,12 +56,11 @@ def verify_sink(task: TaskSpecification, config: ConnectorConfig, control: Contr
         if database.dialect == "mysql":
             # Otherwise INSERT ... SELECT would lock the rows that it reads.
             database.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
-        offsets = _SinkOffsets(
-            config, topics, sink_group(task.name, consumer), control, needs_keys=options.key_mode == "record_key"
-        )
         partition_counts = Counter(partition.topic for partition in topics.partitions())
-        replay = Replay(config, options, database, control=control, partition_counts=partition_counts)
-        return _Verification(control, offsets, replay, database, options).run()
+        writer = sink.writer(config.values, database, partition_counts)
+        offsets = _SinkOffsets(config, topics, sink_group(task.name, consumer), control, needs_keys=writer.needs_keys)
+        replay = Replay(config, writer, database, control=control)
+        return _Verification(control, offsets, replay, database, deletes=writer.deletes).run()
 
 
 class _SinkOffsets:
@@ -134,13 +130,13 @@ class _SinkOffsets:
 
 class _Verification:
     def __init__(
-        self, control: Control, offsets: _SinkOffsets, replay: Replay, database: Database, options: Options
+        self, control: Control, offsets: _SinkOffsets, replay: Replay, database: Database, *, deletes: bool
     ) -> None:
         self._control = control
         self._offsets = offsets
         self._replay = replay
         self._database = database
-        self._deletes = options.deletes
+        self._deletes = deletes
         self._findings: dict[str, Findings] = {}
         self._repair_errors: dict[str, str] = {}
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ottla.connect.connectors.jdbc.databases.address import parse_url
+from ottla.connect.connectors.databases.address import parse_url
 
 POSTGRES = {"host": "db", "port": "5432", "dbname": "shop"}
 MYSQL = {"host": "db", "port": "3306", "database": "shop"}

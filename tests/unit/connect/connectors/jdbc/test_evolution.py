@@ -6,10 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Default, Field, SinkRecord, TopicPartition, array_of
-from ottla.connect.connectors.jdbc.databases.model import Column, Constraints, Dialect, Family, find_column
+from ottla.connect.connectors.databases.model import Column, Constraints, Dialect, Family, find_column
+from ottla.connect.connectors.databases.writes import Layout, Table
 from ottla.connect.connectors.jdbc.sink import column_types
-from ottla.connect.connectors.jdbc.sink.batches import Table
-from ottla.connect.connectors.jdbc.sink.changes import ANY, Layout
+from ottla.connect.connectors.jdbc.sink.changes import ANY
 from ottla.connect.connectors.jdbc.sink.evolution import (
     Rebuild,
     Retype,

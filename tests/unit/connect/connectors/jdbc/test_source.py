@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from ottla.connect.api import ConfigError, SourceRecord
-from ottla.connect.connectors.jdbc.databases.model import TableName
+from ottla.connect.connectors.databases.model import TableName
 from ottla.connect.connectors.jdbc.source.fields import numeric_field
 from ottla.connect.connectors.jdbc.source.frontier import Frontier
 from ottla.connect.connectors.jdbc.source.selection import chosen_tables

@@ -7,13 +7,13 @@ While DDL waits for its lock, all other users of the table wait behind it. So it
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Database
-from ottla.connect.connectors.jdbc.sink.batches import Table
+from ottla.connect.connectors.databases.model import Column, Database
+from ottla.connect.connectors.databases.writes import Table
 from ottla.connect.connectors.jdbc.sink.errors import TableBusyError
 
 if TYPE_CHECKING:
-    from ottla.connect.connectors.jdbc.databases.mysql import Mysql
-    from ottla.connect.connectors.jdbc.databases.sqlite import Sqlite
+    from ottla.connect.connectors.databases.mysql import Mysql
+    from ottla.connect.connectors.databases.sqlite import Sqlite
 
 _SQLITE_TOKEN: Final = re.compile(
     r"""--[^\n]*|/\*.*?\*/|"(?:[^"]|"")*"|'(?:[^']|'')*'|`(?:[^`]|``)*`|\[[^\]]*\]|[\w$]+|\S""", re.DOTALL

@@ -11,22 +11,12 @@ from msgspec import Struct
 
 from ottla.connect.api import SinkRecord
 from ottla.connect.connectors.changes.merging import NetChanges
-from ottla.connect.connectors.jdbc.databases.model import Column, Constraints
+from ottla.connect.connectors.databases.model import Column
+from ottla.connect.connectors.databases.writes import Action, Table
 from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX
-from ottla.connect.connectors.jdbc.sink.options import Action
 
 RUN_MIN: Final = 16
 """From this number on, neighbouring records of one form are cheaper to handle together."""
-
-
-class Table(Struct, frozen=True, cache_hash=True):
-    """A destination table."""
-
-    name: str
-    """As the connector's settings give it."""
-    sql: str
-    columns: tuple[Column, ...]
-    constraints: Constraints
 
 
 class Statement(Struct, frozen=True, cache_hash=True):

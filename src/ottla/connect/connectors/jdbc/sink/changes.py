@@ -8,12 +8,12 @@ from operator import itemgetter
 from types import MappingProxyType
 from typing import Any, Final
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import ConfigError, DataType, Field, SinkRecord, TopicPartition, struct_of
 from ottla.connect.connectors.changes.events import ChangeEvent, are_plain_rows, is_captured, read_event
-from ottla.connect.connectors.jdbc.sink.options import Action, Options
+from ottla.connect.connectors.databases.writes import Action, Change, Layout
+from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.formats.types.debezium import TIME, VARIABLE_SCALE_DECIMAL
 from ottla.records.columns import has_null
 
@@ -25,27 +25,6 @@ LAYOUTS_MAX: Final = 1024
 _COORDINATES: Final = ("__connect_topic", "__connect_partition", "__connect_offset")
 _COORDINATE_TYPES: Final = (DataType("string"), DataType("int32"), DataType("int64"))
 _SOURCE_FIELD: Final = re.compile(r"\$\{source\.([^}]*)\}")
-
-
-class Layout(Struct, frozen=True, eq=False):
-    """The fields that records of the same form write, those of the key first."""
-
-    fields: tuple[Field, ...]
-    key_size: int
-    is_captured: bool = False
-    """The records are change events."""
-    is_outdated: bool = False
-    """They are from before the table got its key or its types, so the table must not change for them."""
-
-
-class Change(Struct, frozen=True, gc=False):
-    """What a record asks for. ``values`` are those of the layout's fields."""
-
-    record: SinkRecord
-    table: str
-    action: Action
-    layout: Layout
-    values: Sequence[Any]
 
 
 Extract = Callable[[Mapping[str, Any], Mapping[str, Any]], Sequence[Any]]

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ottla.connect.api import DataType
-from ottla.connect.connectors.jdbc.databases.model import Column, Dialect, Family, double_quoted
+from ottla.connect.connectors.databases.model import Column, Dialect, Family, double_quoted
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import BITS, GEOMETRY, kind_of
 from ottla.formats.types.debezium import TIME, logical_type
 

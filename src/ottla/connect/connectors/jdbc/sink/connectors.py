@@ -1,26 +1,30 @@
 """The two JDBC sink connectors. They differ only in how their settings become ``Options``."""
 
 import re
-from collections.abc import Iterator
+from abc import abstractmethod
+from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar
 
 from ottla.connect.api import ConfigError, Definition, Finding, Remote, SinkConnector, SinkContext, TaskContext, Values
 from ottla.connect.api.connector import KeyUse
+from ottla.connect.connectors.databases.address import Address
+from ottla.connect.connectors.databases.model import Database
+from ottla.connect.connectors.databases.writes import Action
 from ottla.connect.connectors.jdbc.connection import address_of, connection_errors, connection_files, connection_needs
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.connect.connectors.jdbc.sink.preflight import existing_tables, preflight
 from ottla.connect.connectors.jdbc.sink.settings import CONFLUENT, DEBEZIUM
 from ottla.connect.connectors.jdbc.sink.task import JdbcSinkTask
+from ottla.connect.connectors.jdbc.sink.verification import ReplayWriter, copied_table
+from ottla.connect.connectors.table_sinks import CopiedTable
 from ottla.formats.java.datetimes.zones import zone_of
 
 
-class JdbcSinkConnector(SinkConnector):
-    """Confluent's and Aiven's JdbcSinkConnector."""
+class _JdbcSink(SinkConnector):
+    """Implements ``DatabaseSink``."""
 
-    settings: ClassVar[Definition] = CONFLUENT
-
-    def check(self, config: Values) -> list[ConfigError]:
-        return connection_errors(config) + _key_errors(_confluent_options(config), "pk.mode")
+    @abstractmethod
+    def options(self, config: Values) -> Options: ...
 
     def confine(self, config: Values) -> Iterator[Remote | ConfigError]:
         return connection_needs(config)
@@ -28,20 +32,38 @@ class JdbcSinkConnector(SinkConnector):
     def files(self, config: Values) -> list[tuple[str, str]]:
         return connection_files(config)
 
-    def options(self, config: Values) -> Options:
-        return _confluent_options(config)
-
-    def key_use(self, config: Values, topic: str) -> KeyUse:
-        return "identity" if config["pk.mode"] == "record_key" else "ignored"
-
     def preflight(self, config: Values, context: TaskContext) -> Iterator[Finding]:
         return preflight(address_of(config), context, creates=self.options(config).creates)
 
     def open(self, config: Values, context: SinkContext) -> JdbcSinkTask:
         return JdbcSinkTask(address_of(config), self.options(config), context)
 
+    def address(self, config: Values) -> Address:
+        return address_of(config)
 
-class DebeziumJdbcSinkConnector(SinkConnector):
+    def insert_mode(self, config: Values) -> Action:
+        return self.options(config).mode
+
+    def writer(self, config: Values, database: Database, partition_counts: Mapping[str, int]) -> ReplayWriter:
+        return ReplayWriter(self.options(config), database, partition_counts)
+
+
+class JdbcSinkConnector(_JdbcSink):
+    """Confluent's and Aiven's JdbcSinkConnector."""
+
+    settings: ClassVar[Definition] = CONFLUENT
+
+    def check(self, config: Values) -> list[ConfigError]:
+        return connection_errors(config) + _key_errors(_confluent_options(config), "pk.mode")
+
+    def options(self, config: Values) -> Options:
+        return _confluent_options(config)
+
+    def key_use(self, config: Values, topic: str) -> KeyUse:
+        return "identity" if config["pk.mode"] == "record_key" else "ignored"
+
+
+class DebeziumJdbcSinkConnector(_JdbcSink):
     """Debezium's JdbcSinkConnector, which reads change events without a transform."""
 
     settings: ClassVar[Definition] = DEBEZIUM
@@ -56,12 +78,6 @@ class DebeziumJdbcSinkConnector(SinkConnector):
             errors.append(ConfigError("keyless.table.handling.mode", f"copy needs {needed}"))
         return errors
 
-    def confine(self, config: Values) -> Iterator[Remote | ConfigError]:
-        return connection_needs(config)
-
-    def files(self, config: Values) -> list[tuple[str, str]]:
-        return connection_files(config)
-
     def options(self, config: Values) -> Options:
         return _debezium_options(config)
 
@@ -71,11 +87,23 @@ class DebeziumJdbcSinkConnector(SinkConnector):
     def key_use(self, config: Values, topic: str) -> KeyUse:
         return "identity" if config["primary.key.mode"] == "record_key" else "ignored"
 
-    def preflight(self, config: Values, context: TaskContext) -> Iterator[Finding]:
-        return preflight(address_of(config), context, creates=self.options(config).creates)
+    def is_plain_copy(self, config: Values, text: Mapping[str, str]) -> bool:
+        """Implements ``CopySink``."""
+        return (
+            config["insert.mode"] == "upsert"
+            and config["primary.key.mode"] == "record_key"
+            and config["delete.enabled"]
+            and config["use.time.zone"] in ("UTC", "Z")
+            and not (config["transforms"] or config["field.include.list"] or config["field.exclude.list"])
+        )
 
-    def open(self, config: Values, context: SinkContext) -> JdbcSinkTask:
-        return JdbcSinkTask(address_of(config), self.options(config), context)
+    def copies_keyless(self, config: Values) -> bool:
+        return self.options(config).copies_keyless
+
+    def copied_table(
+        self, config: Values, text: Mapping[str, str], topic: str, source: Mapping[str, str]
+    ) -> CopiedTable:
+        return copied_table(self.options(config), address_of(config).dialect, topic, source)
 
 
 def _confluent_options(config: Values) -> Options:

@@ -5,19 +5,10 @@ from contextlib import contextmanager
 from typing import Final
 
 from ottla.connect.api import SinkRecord
-from ottla.connect.connectors.jdbc.databases.model import Database
+from ottla.connect.connectors.databases.model import Database
+from ottla.connect.connectors.databases.writes import TableError
 
 SNAPSHOT_REMEDY: Final = "take a snapshot of the source's table"
-
-
-class TableError(Exception):
-    """No record can be written to a table until an operator acts, or if it ``is_busy`` until a transaction ends."""
-
-    def __init__(self, table: str, reason: object, *, is_busy: bool = False) -> None:
-        self.table = table
-        self.reason = " ".join(str(reason).split())
-        self.is_busy = is_busy
-        super().__init__(f"table {table}: {self.reason}")
 
 
 class RebuildNeededError(TableError):

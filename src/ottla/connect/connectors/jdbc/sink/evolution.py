@@ -18,9 +18,9 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.connect.api import DataType, Field
-from ottla.connect.connectors.jdbc.databases.model import Column, Dialect, find_column
-from ottla.connect.connectors.jdbc.sink.batches import Table
-from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX, Layout
+from ottla.connect.connectors.databases.model import Column, Dialect, find_column
+from ottla.connect.connectors.databases.writes import Layout, Table
+from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX
 from ottla.connect.connectors.jdbc.sink.column_types import column_type
 
 _COMMENT_PREFIX: Final = "Copied by Ottla, source type: "

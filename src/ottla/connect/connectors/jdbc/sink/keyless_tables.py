@@ -16,13 +16,13 @@ from msgspec.structs import replace
 
 from ottla.connect.api import SinkContext, SinkRecord, TopicPartition
 from ottla.connect.connectors.changes.events import is_envelope
-from ottla.connect.connectors.jdbc.databases.model import Column, Database, find_column
+from ottla.connect.connectors.databases.model import Column, Database, find_column
+from ottla.connect.connectors.databases.writes import Change, Layout, Table, TableError
 from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration, postgres_comment
-from ottla.connect.connectors.jdbc.sink.batches import Table
-from ottla.connect.connectors.jdbc.sink.changes import Change, ChangeReader, Layout
+from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
 from ottla.connect.connectors.jdbc.sink.column_types import column_type
 from ottla.connect.connectors.jdbc.sink.encoding.fitting import MisfitError
-from ottla.connect.connectors.jdbc.sink.errors import TableError, about_table
+from ottla.connect.connectors.jdbc.sink.errors import about_table
 from ottla.connect.connectors.jdbc.sink.evolution import comment_for, differ, family_of, is_own, source_family
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.connect.connectors.jdbc.sink.rebuilding.requests import digest

@@ -5,9 +5,9 @@ from typing import Literal
 
 from msgspec import Struct
 
+from ottla.connect.connectors.databases.writes import Action
 from ottla.formats.java.datetimes.zones import Zone
 
-Action = Literal["insert", "upsert", "update", "delete", "truncate"]
 KeyMode = Literal["none", "kafka", "record_key", "record_value", "record_header"]
 
 

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from ottla.connect.api import Finding, TaskContext
-from ottla.connect.connectors.jdbc.connection import connect
-from ottla.connect.connectors.jdbc.databases.address import Address
-from ottla.connect.connectors.jdbc.databases.model import Database
+from ottla.connect.connectors.databases.address import Address
+from ottla.connect.connectors.databases.drivers import connect
+from ottla.connect.connectors.databases.model import Database
 from ottla.connect.connectors.local_paths import unwritable
 
 

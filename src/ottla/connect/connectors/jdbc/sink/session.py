@@ -15,15 +15,15 @@ from operator import attrgetter
 from typing import Final
 
 from ottla.connect.api import SinkRecord
-from ottla.connect.connectors.jdbc.databases.model import Column, Database, find_column
-from ottla.connect.connectors.jdbc.sink.batches import RUN_MIN, Row, Statement, Table, in_order, merged, statement
-from ottla.connect.connectors.jdbc.sink.changes import Change, Layout
+from ottla.connect.connectors.databases.model import Column, Database, find_column
+from ottla.connect.connectors.databases.writes import Action, Change, Layout, Table
+from ottla.connect.connectors.jdbc.sink.batches import RUN_MIN, Row, Statement, in_order, merged, statement
 from ottla.connect.connectors.jdbc.sink.destinations import Destinations, History
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import ENCODING_ERRORS
 from ottla.connect.connectors.jdbc.sink.encoding.fitting import ColumnValueError, MisfitError
 from ottla.connect.connectors.jdbc.sink.encoding.row_encoder import RowEncoder
 from ottla.connect.connectors.jdbc.sink.errors import about_table
-from ottla.connect.connectors.jdbc.sink.options import Action, Options
+from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.connect.connectors.jdbc.sink.transactions import Reject, Transactions
 from ottla.connect.connectors.jdbc.sink.waiting.identity import identity_of
 from ottla.connect.connectors.jdbc.sink.waiting.resolver import Resolver

@@ -28,12 +28,13 @@ from ottla.connect.api import (
 )
 from ottla.connect.connectors.changes.events import is_change_event
 from ottla.connect.connectors.changes.keyless import KeylessEvents
-from ottla.connect.connectors.jdbc.connection import connect
-from ottla.connect.connectors.jdbc.databases.address import Address
-from ottla.connect.connectors.jdbc.databases.model import Database
+from ottla.connect.connectors.databases.address import Address
+from ottla.connect.connectors.databases.drivers import connect
+from ottla.connect.connectors.databases.model import Database
+from ottla.connect.connectors.databases.writes import Change, TableError
 from ottla.connect.connectors.jdbc.sink.batches import RUN_MIN
-from ottla.connect.connectors.jdbc.sink.changes import Change, ChangeReader
-from ottla.connect.connectors.jdbc.sink.errors import RebuildNeededError, TableError, describe_record
+from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
+from ottla.connect.connectors.jdbc.sink.errors import RebuildNeededError, describe_record
 from ottla.connect.connectors.jdbc.sink.evolution import is_own
 from ottla.connect.connectors.jdbc.sink.holds import Hold, Holds
 from ottla.connect.connectors.jdbc.sink.keyless_tables import KeylessTables, is_keyless_event

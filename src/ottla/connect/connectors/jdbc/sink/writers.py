@@ -13,13 +13,13 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Database
+from ottla.connect.connectors.databases.model import Column, Database
 from ottla.connect.connectors.jdbc.sink.batches import Batch, Statement
 
 if TYPE_CHECKING:
-    from ottla.connect.connectors.jdbc.databases.mysql import Mysql
-    from ottla.connect.connectors.jdbc.databases.postgres import Postgres
-    from ottla.connect.connectors.jdbc.databases.sqlite import Sqlite
+    from ottla.connect.connectors.databases.mysql import Mysql
+    from ottla.connect.connectors.databases.postgres import Postgres
+    from ottla.connect.connectors.databases.sqlite import Sqlite
 
 Rows = Sequence[Sequence[Any]]
 

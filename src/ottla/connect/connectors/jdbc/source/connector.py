@@ -5,15 +5,15 @@ from collections.abc import Iterator
 from typing import ClassVar, Final
 
 from ottla.connect.api import ConfigError, Definition, Remote, SourceConnector, SourceContext, Values
+from ottla.connect.connectors.databases.drivers import connect
+from ottla.connect.connectors.databases.model import Database
 from ottla.connect.connectors.jdbc.connection import (
     URL,
     address_of,
-    connect,
     connection_errors,
     connection_files,
     connection_needs,
 )
-from ottla.connect.connectors.jdbc.databases.model import Database
 from ottla.connect.connectors.jdbc.source.fields import FieldMapping
 from ottla.connect.connectors.jdbc.source.settings import SETTINGS
 from ottla.connect.connectors.jdbc.source.task import JdbcSourceTask

@@ -11,8 +11,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Values
-from ottla.connect.connectors.jdbc.databases.address import Address
-from ottla.connect.connectors.jdbc.databases.model import Column
+from ottla.connect.connectors.databases.address import Address
+from ottla.connect.connectors.databases.model import Column
 from ottla.formats.java.datetimes.zones import zone_of
 from ottla.formats.types.annotations import DEFAULT_PRECISION
 from ottla.formats.types.conversion import Convert

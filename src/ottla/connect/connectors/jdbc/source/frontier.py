@@ -8,7 +8,7 @@ moment, as soon as all transactions that were writing to the table then have end
 from collections.abc import Callable
 from typing import Final
 
-from ottla.connect.connectors.jdbc.databases.model import Database
+from ottla.connect.connectors.databases.model import Database
 
 _WRITERS: Final = """
 SELECT virtualtransaction FROM pg_locks WHERE mode = 'RowExclusiveLock' AND granted AND (database, relation) IN (

@@ -9,14 +9,14 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from ottla.connect.api import ConfigError, SourceOffset, Values
-from ottla.connect.connectors.jdbc.databases.model import Column, Database, find_column
+from ottla.connect.connectors.databases.model import Column, Database, find_column
 from ottla.connect.connectors.jdbc.source.fields import FieldMapping
 from ottla.connect.connectors.jdbc.source.relations import Relation
 from ottla.connect.connectors.jdbc.source.selection import mapped_columns
 from ottla.formats.types.temporal import EPOCH, epoch_milliseconds
 
 if TYPE_CHECKING:
-    from ottla.connect.connectors.jdbc.databases.sqlite import Sqlite
+    from ottla.connect.connectors.databases.sqlite import Sqlite
 
 Position = tuple[Any, ...]
 

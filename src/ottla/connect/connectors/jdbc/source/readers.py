@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from ottla.connect.api import SourceContext, SourceOffset, SourceRecord, Values, struct_of
-from ottla.connect.connectors.jdbc.databases.model import Database, Row
+from ottla.connect.connectors.databases.model import Database, Row
 from ottla.connect.connectors.jdbc.source.fields import FieldMapping
 from ottla.connect.connectors.jdbc.source.frontier import Frontier, open_writers
 from ottla.connect.connectors.jdbc.source.ordering import Ordering, Position, now_seconds

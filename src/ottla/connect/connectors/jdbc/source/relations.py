@@ -5,7 +5,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.connect.api import SourcePartition
-from ottla.connect.connectors.jdbc.databases.model import Column, Database, TableName
+from ottla.connect.connectors.databases.model import Column, Database, TableName
 
 _PROTOCOL: Final = "1"
 """Confluent's version of the source partition."""

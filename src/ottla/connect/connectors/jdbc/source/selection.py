@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 from ottla.connect.api import Values
-from ottla.connect.connectors.jdbc.databases.model import TableName
+from ottla.connect.connectors.databases.model import TableName
 from ottla.formats.java.regex import Regex
 
 _pattern = lru_cache(256)(Regex)

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from ottla.connect.api import ConfigError, SourceContext, SourceRecord, SourceTask, Values
-from ottla.connect.connectors.jdbc.databases.model import Database
+from ottla.connect.connectors.databases.model import Database
 from ottla.connect.connectors.jdbc.source.fields import FieldMapping
 from ottla.connect.connectors.jdbc.source.ordering import register_functions
 from ottla.connect.connectors.jdbc.source.readers import BulkReader, IncrementalReader, Reader

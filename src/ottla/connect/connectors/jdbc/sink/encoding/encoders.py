@@ -18,7 +18,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType
-from ottla.connect.connectors.jdbc.databases.model import Column, Dialect
+from ottla.connect.connectors.databases.model import Column, Dialect
 from ottla.connect.connectors.jdbc.sink.changes import ANY
 from ottla.connect.connectors.jdbc.sink.encoding.geometries import geometry_encoder
 from ottla.connect.connectors.jdbc.sink.encoding.temporal_text import temporal_encoder, time_text

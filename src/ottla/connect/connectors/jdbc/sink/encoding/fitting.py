@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from ottla.connect.api import DataType
 from ottla.connect.connectors.changes.evolution import common_type
-from ottla.connect.connectors.jdbc.databases.model import Column, Dialect
+from ottla.connect.connectors.databases.model import Column, Dialect
 from ottla.connect.connectors.jdbc.sink.column_types import column_type
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.debezium import VARIABLE_SCALE_DECIMAL, logical_type

@@ -4,7 +4,7 @@ import struct
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from ottla.connect.connectors.jdbc.databases.model import Column, Dialect
+from ottla.connect.connectors.databases.model import Column, Dialect
 
 Geometry = Mapping[str, Any]
 

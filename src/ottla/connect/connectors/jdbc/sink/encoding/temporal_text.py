@@ -12,7 +12,7 @@ from typing import Any, Final
 from msgspec import to_builtins
 
 from ottla.connect.api import DataType
-from ottla.connect.connectors.jdbc.databases.model import Column
+from ottla.connect.connectors.databases.model import Column
 from ottla.formats.java.datetimes.calendar import CYCLE_DAYS
 from ottla.formats.java.datetimes.zones import Zone
 from ottla.formats.types.conversion import Convert

@@ -13,7 +13,8 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from ottla.connect.connectors.changes.unchanged import Placeholders
-from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX, Change, Layout
+from ottla.connect.connectors.databases.writes import Change, Layout
+from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX
 from ottla.connect.connectors.jdbc.sink.rebuilding.plan import Usage, Version
 
 _SCHEMA: Final = """

@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import Field
-from ottla.connect.connectors.jdbc.sink.changes import Layout
+from ottla.connect.connectors.databases.writes import Layout
 from ottla.connect.connectors.jdbc.sink.errors import SNAPSHOT_REMEDY
 from ottla.connect.connectors.jdbc.sink.evolution import differ, family_of
 

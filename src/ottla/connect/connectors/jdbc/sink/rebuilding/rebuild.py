@@ -12,12 +12,12 @@ from ottla.connect.api import SinkContext, SinkRecord
 from ottla.connect.api.output import TopicExtent
 from ottla.connect.connectors.changes.events import read_event
 from ottla.connect.connectors.changes.unchanged import Placeholders
-from ottla.connect.connectors.jdbc.databases.model import Column, Database, find_column
-from ottla.connect.connectors.jdbc.sink.batches import Table
-from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX, Change, ChangeReader, Layout
+from ottla.connect.connectors.databases.model import Column, Database, find_column
+from ottla.connect.connectors.databases.writes import Change, Layout, Table, TableError
+from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX, ChangeReader
 from ottla.connect.connectors.jdbc.sink.destinations import Destinations
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import ENCODING_ERRORS, Encoders
-from ottla.connect.connectors.jdbc.sink.errors import TableError, about_table
+from ottla.connect.connectors.jdbc.sink.errors import about_table
 from ottla.connect.connectors.jdbc.sink.evolution import key_columns
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.connect.connectors.jdbc.sink.rebuilding.latest_rows import Latest, LatestRows

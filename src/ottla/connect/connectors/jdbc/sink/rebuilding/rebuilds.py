@@ -10,10 +10,10 @@ from typing import Final
 
 from ottla.client import KafkaError
 from ottla.connect.api import BadRecordError, TopicPartition
-from ottla.connect.connectors.jdbc.databases.model import Database
-from ottla.connect.connectors.jdbc.databases.sqlite import Sqlite
-from ottla.connect.connectors.jdbc.sink.changes import Change
-from ottla.connect.connectors.jdbc.sink.errors import TableError, about_table
+from ottla.connect.connectors.databases.model import Database
+from ottla.connect.connectors.databases.sqlite import Sqlite
+from ottla.connect.connectors.databases.writes import Change, TableError
+from ottla.connect.connectors.jdbc.sink.errors import about_table
 from ottla.connect.connectors.jdbc.sink.rebuilding.rebuild import Rebuild, Surroundings
 from ottla.connect.connectors.jdbc.sink.rebuilding.requests import Applied, Entry, Request, RequestTable
 from ottla.connect.connectors.jdbc.sink.rebuilding.routes import Routes

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Struct
 
 from ottla.connect.api import TopicPartition
-from ottla.connect.connectors.jdbc.databases.model import Database
+from ottla.connect.connectors.databases.model import Database
 
 
 class Request(Struct, frozen=True, kw_only=True, tag=True):

@@ -4,7 +4,8 @@ from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
 
 from ottla.connect.api import BadRecordError, ConfigError, SinkContext, SinkRecord
-from ottla.connect.connectors.jdbc.sink.changes import Change, ChangeReader
+from ottla.connect.connectors.databases.writes import Change
+from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
 
 
 class Routes:

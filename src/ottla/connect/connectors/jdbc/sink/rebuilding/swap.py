@@ -7,10 +7,10 @@ Indexes, grants and views are carried over. Anything that cannot be keeps the ol
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from ottla.connect.connectors.jdbc.databases.model import Database
+from ottla.connect.connectors.databases.model import Database
+from ottla.connect.connectors.databases.writes import Table, TableError
 from ottla.connect.connectors.jdbc.sink.alterations import apply_alteration, execute_ddl, sqlite_replacement
-from ottla.connect.connectors.jdbc.sink.batches import Table
-from ottla.connect.connectors.jdbc.sink.errors import TableError, about_table
+from ottla.connect.connectors.jdbc.sink.errors import about_table
 from ottla.connect.connectors.jdbc.sink.evolution import is_own, source_family
 
 _POSTGRES_ADDITIONS: Final = """

@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 from msgspec import Struct
 
-from ottla.connect.connectors.jdbc.databases.model import Column
+from ottla.connect.connectors.databases.model import Column
 from ottla.connect.connectors.jdbc.sink.waiting.store import Pending
 
 Kind = Literal["parent", "child", "staying child", "holder", "row"]

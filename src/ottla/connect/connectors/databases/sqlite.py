@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ottla.connect.connectors.jdbc.databases.model import (
+from ottla.connect.connectors.databases.model import (
     Column,
     Constraints,
     Dialect,

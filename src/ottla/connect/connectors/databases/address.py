@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, unquote
 
 from msgspec import Struct
 
-from ottla.connect.connectors.jdbc.databases.model import Dialect
+from ottla.connect.connectors.databases.model import Dialect
 
 FORMS: Final = "jdbc:postgresql://HOST:PORT/DATABASE, jdbc:mysql://HOST:PORT/DATABASE or jdbc:sqlite:FILE"
 _SERVER_URL: Final = re.compile(

@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 import psycopg
 from psycopg import sql
 
-from ottla.connect.connectors.jdbc.databases.model import (
+from ottla.connect.connectors.databases.model import (
     Column,
     Constraints,
     Dialect,

@@ -13,7 +13,7 @@ from pymysql.constants import CLIENT, FIELD_TYPE, FLAG
 from pymysql.converters import conversions
 from pymysql.cursors import SSCursor
 
-from ottla.connect.connectors.jdbc.databases.model import (
+from ottla.connect.connectors.databases.model import (
     Column,
     Constraints,
     Dialect,
