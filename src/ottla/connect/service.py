@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from time import time_ns
 from typing import Any, Final
@@ -29,6 +30,7 @@ from ottla.connect.runtime.status_store import NO_WORKER, Status, Statuses, Task
 from ottla.connect.runtime.status_writer import StatusWriter
 from ottla.connect.runtime.stored_json import TaskId
 from ottla.connect.runtime.worker import Worker
+from ottla.connect.tasks.messages import Recapture
 from ottla.connect.tasks.offsets import offset_record, transactional_id
 from ottla.model.machine import Decision
 from ottla.runtime.supervisor import Supervisor
@@ -246,6 +248,12 @@ class Connect:
     def _drivers(self) -> tuple[TopicDriver, ...]:
         return self._config_driver, self._offset_driver, self._status_driver
 
+    async def _pass_recapture(self, runner: Runner, request: Recapture) -> None:
+        """A source accepts a request with its offsets. A sink has none for that, so its answer is stored here."""
+        if (refusal := await runner.send_recapture(request)) is not None:
+            with suppress(KafkaError):  # The request is sent again.
+                await self.submit(lambda: self.configs.record_resync(request, refusal))
+
     def _config_changed(self) -> None:
         # Log levels that were requested before this worker started do not concern it.
         if self.worker is None:
@@ -255,7 +263,7 @@ class Connect:
         if self.configs.recaptured is not None:
             name, request = self.configs.recaptured
             if (runner := self.worker.runners.get(TaskId(name, 0))) is not None:
-                self._supervisor.spawn(runner.send_recapture(request), "recapture")
+                self._supervisor.spawn(self._pass_recapture(runner, request), "recapture")
         for logger, (offset, level) in self.configs.log_levels.items():
             if offset == self.configs.offset and level in LEVELS:
                 self.set_log_level(logger, level)

@@ -105,6 +105,34 @@ def test_a_table_is_named_if_it_changes_as_a_snapshot_without_locks_starts(
     assert_only_the_repetition_is_named(database, source)
 
 
+@pytest.mark.servers("mariadb", "mysql-8.4")
+def test_a_copy_gets_no_change_that_a_later_snapshot_reflects(database: CdcDatabase) -> None:
+    database.sql(*TABLES)
+    source = database.source({"keyless.table.handling.mode": "copy"})
+    catch_up(database, source, -1)
+    catch_up(database, source, 0)
+    source.close()
+    database.sql("INSERT INTO early VALUES (1)", "TRUNCATE early", "INSERT INTO early VALUES (2)")
+    source.restart({"snapshot.mode": "always"})
+    records = read_until(source, lambda record: record.topic.endswith(".early") and record.value["op"] == "r")
+    database.sql("INSERT INTO early VALUES (3)", "INSERT INTO marks VALUES (1)")
+    records += read_until(source, lambda record: record.key == {"mark": 1})
+    events = [(record.value["op"], record.value["after"]) for record in records if record.topic.endswith(".early")]
+    assert events == [("t", None), ("r", {"id": 2}), ("c", {"id": 3})]
+    assert "may differ" not in (source.waiting or "")
+
+
+def test_a_copy_that_a_snapshot_override_replaces_is_named(database: CdcDatabase) -> None:
+    database.sql(*TABLES)
+    table = f"{database.name}.early"
+    override = "snapshot.select.statement.overrides"
+    settings = {override: table, f"{override}.{table}": "SELECT * FROM early WHERE id > 1"}
+    source = database.source({"keyless.table.handling.mode": "copy", **settings})
+    catch_up(database, source, 1)
+    catch_up(database, source, 2)
+    assert "early may differ from the table: it has no key, so the rows that a snapshot" in (source.waiting or "")
+
+
 def stopped_after_snapshot(database: CdcDatabase) -> SourceTester:
     """Return a source whose snapshot has read a row of `early`, and whose stream has yet to reach its INSERT."""
     database.sql(*TABLES)

@@ -3,6 +3,7 @@
 import io
 import json
 import random
+import re
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, redirect_stderr, redirect_stdout
@@ -36,6 +37,11 @@ CREATE TABLE history (delta int, note text, span interval);
 INSERT INTO history VALUES (1, 'a', '1 mon'), (1, 'a', '1 mon'), (1, 'a', '30 days'), (2, NULL, NULL);
 CREATE SCHEMA "Audit"; CREATE TABLE "Audit".plans ("Who" text PRIMARY KEY); INSERT INTO "Audit".plans VALUES ('me');
 CREATE TABLE unused (id int PRIMARY KEY)
+"""
+MEASURES = """
+CREATE TABLE measures (id numeric PRIMARY KEY, level numeric(8, 2) NOT NULL DEFAULT 1, grid int[], tags text[], n int);
+INSERT INTO measures VALUES (1.50, 'NaN', '{{1,2},{3,NULL}}', '[0:1]={"a,\\"b",NULL}', 1),
+    ('Infinity', 2, '{}', NULL, 2)
 """
 
 
@@ -84,6 +90,10 @@ def wait_until_equal(source: Db, copy: Db, *tables: str) -> None:
         wait_until(lambda: texts(source, table) == texts(copy, table), seconds=SECONDS, what=f"the copy of {table}")  # noqa: B023
 
 
+def wait_for_status(verifier: Verifier, name: str, pattern: str) -> None:
+    wait_until(lambda: re.search(pattern, ottla(verifier, "progress", name)), seconds=SECONDS, what=pattern)
+
+
 def verdicts(report: dict[str, Any]) -> dict[str, str]:
     return {table["table"]: table["verdict"] for table in report["tables"]}
 
@@ -92,13 +102,13 @@ def test_a_postgres_database_is_copied_exactly_verified_and_copied_afresh(
     verifier: Verifier, postgres: Postgres
 ) -> None:
     with database_in(postgres) as shop, database_in(postgres) as copy:
-        shop.run(SHOP)
+        shop.run(SHOP, MEASURES)
         with copying(verifier, shop.url, copy.url) as name, Admin(verifier.bootstrap) as admin:
-            for table in ("plans", "history", '"Audit".plans'):  # The command has waited for them.
+            for table in ("plans", "history", "measures", '"Audit".plans'):  # The command has waited for them.
                 assert texts(copy, table) == texts(shop, table)
             progress = {row["table"]: row for row in json.loads(ottla(verifier, "progress", name, "-o", "json"))}
             assert {table: row["phase"] for table, row in progress.items()} == dict.fromkeys(
-                ["Audit.plans", "public.history", "public.plans", "public.unused"], "streaming"
+                ["Audit.plans", "public.history", "public.measures", "public.plans", "public.unused"], "streaming"
             )
             topics = [ConfigResource("topic", progress[table]["topic"]) for table in ("public.plans", "public.history")]
             described = admin.describe_configs(topics, names=["cleanup.policy"])
@@ -106,7 +116,11 @@ def test_a_postgres_database_is_copied_exactly_verified_and_copied_afresh(
 
             shop.run("DELETE FROM history WHERE ctid = '(0,2)'", "UPDATE history SET note = 'b' WHERE delta = 2")
             shop.run("UPDATE plans SET price = 2 WHERE id = 2", "DELETE FROM plans WHERE id = 10")
-            wait_until_equal(shop, copy, "plans", "history")
+            shop.run("INSERT INTO history (note) SELECT string_agg(md5(n::text), '') FROM generate_series(1, 150000) n")
+            shop.run("UPDATE history SET delta = 3 WHERE length(note) > 9")
+            shop.run("ALTER TABLE measures ALTER grid TYPE bigint[], ALTER n TYPE numeric")
+            shop.run("INSERT INTO measures VALUES ('-Infinity', 'NaN', '{{{5000000000}}}', '{{a},{b}}', 2.0)")
+            wait_until_equal(shop, copy, "plans", "history", "measures")
 
             copy.run("UPDATE plans SET code = '1234', period = '1 year 28 days 03:00' WHERE id = 1")
             copy.run("DELETE FROM plans WHERE id = 11", "INSERT INTO plans (id) VALUES (10)")
@@ -129,7 +143,8 @@ def test_a_postgres_database_is_copied_exactly_verified_and_copied_afresh(
                 ],
                 "public.history": [({"delta": 2, "note": "b", "span": None}, "extra")],
             }
-            assert [table["reason"] for table in report["tables"]] == [None] * 4
+            assert [table["reason"] for table in report["tables"]] == [None] * 5
+            assert (report["compared"], report["indirect_reason"]) == ("databases", None)
             wait_until_equal(shop, copy, "plans", "history")
             assert set(verdicts(verifier.report(name)).values()) == {"equal"}
             assert "is ambiguous" in ottla(verifier, "resync", name, "plans", code=1)
@@ -161,7 +176,8 @@ def test_a_table_without_a_key_follows_its_source_through_restarts_and_migration
             for migration in (
                 "ALTER TABLE log ALTER code TYPE text USING '0' || n",
                 "TRUNCATE log; INSERT INTO log VALUES (1, '01'), (2, '02')",
-                "ALTER TABLE log ADD PRIMARY KEY (n); UPDATE log SET code = 'keyed'",
+                "UPDATE log SET code = '3' WHERE n = 1",  # The copy gets an index that the next one cannot have.
+                "ALTER TABLE log ALTER code TYPE int USING n, ADD PRIMARY KEY (n); UPDATE log SET code = 7",
             ):
                 shop.run(migration)
                 wait_until_equal(shop, copy, "log")
@@ -174,19 +190,51 @@ def test_mysql_is_copied_exactly_and_repaired(verifier: Verifier, mysql: Mariadb
             "CREATE TABLE pages (id bigint unsigned PRIMARY KEY, spent time, ratio float, at datetime(6), b bit(9))",
             f"INSERT INTO pages VALUES ({2**64 - 1}, '-838:59:59', 0.1234567, '2024-01-02 03:04:00.10', 257)",
             "INSERT INTO pages (id) VALUES (1)",
+            "CREATE TABLE pagers (id int PRIMARY KEY, scan longblob, seen date, due datetime NOT NULL)",
+            "INSERT INTO pagers VALUES (1, repeat('x', 5000000), NULL, now())",
             "CREATE TABLE visits (page varchar(9))",
             "INSERT INTO visits VALUES ('a'), ('a'), ('A')",
             "CREATE TABLE other (id int PRIMARY KEY)",
         )
         with copying(verifier, shop.url, copy.url, "--table", "pag*", "--table", "visits") as name:
             assert copy.run("SELECT id::text, spent::text FROM pages WHERE id > 1") == [(str(2**64 - 1), "-838:59:59")]
-            assert verdicts(verifier.report(name)) == {"pages": "equal", "visits": "equal"}
+            assert verdicts(verifier.report(name)) == dict.fromkeys(("pagers", "pages", "visits"), "equal")
             shop.run("DELETE FROM visits WHERE BINARY page = 'a' LIMIT 1")
             wait_until(lambda: sorted(copy.run("TABLE visits")) == [("A",), ("a",)], seconds=SECONDS, what="the delete")
+            assert "zero date" not in ottla(verifier, "progress", name)
+            shop.run("SET sql_mode = ''", "UPDATE pagers SET seen = '0000-00-00', due = '2020-02-00'")
+            for column in ("seen", "due"):
+                wait_for_status(verifier, name, f"pagers may differ from the table: .*column {column} were changed")
             copy.run("UPDATE pages SET ratio = 0.123457")
             report = verifier.report(name, "--repair", "--table", "pages")
     assert report["verdict"] == "repaired"
     assert differences(report) == {"pages": [({"id": key}, "different", "ratio") for key in (1, 2**64 - 1)]}
+
+
+def test_another_run_keeps_masks_and_tables_and_verify_says_what_it_has_compared(
+    verifier: Verifier, postgres: Postgres
+) -> None:
+    with database_in(postgres) as shop, database_in(postgres) as copy:
+        for table in ("users", "hidden"):
+            shop.run(f"CREATE TABLE {table} (id int PRIMARY KEY, ssn text); INSERT INTO {table} VALUES (1, 'a')")
+        mask = ("--source-config", "column.mask.with.3.chars=public.users.ssn")
+        with copying(verifier, shop.url, copy.url, "--table", "users", *mask) as name:
+            ottla(verifier, "copy", shop.url, copy.url, "--name", name, "--sink-config", "batch.size=9")
+            shop.run("INSERT INTO users VALUES (2, 'b')")
+            wait_until(lambda: len(copy.rows("users")) == 2, seconds=SECONDS, what="the second row")
+            assert (copy.rows("users"), texts(copy, "hidden")) == ([(1, "***"), (2, "***")], None)
+            printed = ottla(verifier, "verify", name)
+            assert "compared the topics with the sink's tables\nno source database was read: " in printed
+            assert "column.mask.with" in printed
+
+
+def test_verify_answers_for_the_other_tables_if_one_ends_the_connection(verifier: Verifier, postgres: Postgres) -> None:
+    with database_in(postgres) as shop, database_in(postgres) as copy:
+        shop.run(*(f"CREATE TABLE {table} (id int PRIMARY KEY); INSERT INTO {table} VALUES (1)" for table in "abc"))
+        with copying(verifier, shop.url, copy.url) as name:
+            copy.run("DROP TABLE b", "CREATE VIEW b AS SELECT pg_terminate_backend(pg_backend_pid())::int AS id")
+            report = verifier.report(name)
+    assert verdicts(report) == {"public.a": "equal", "public.b": "unknown", "public.c": "equal"}
 
 
 def test_the_check_of_either_side_keeps_the_copy_from_being_created(verifier: Verifier, postgres: Postgres) -> None:
@@ -237,5 +285,5 @@ def test_verify_reports_only_the_types_that_a_copy_changes(
             report = verifier.report(name)
     results = {names[table.rpartition(".")[2]]: verdict for table, verdict in verdicts(report).items()}
     # NaN and infinity are no decimals, which the source's status says.
-    expected = dict.fromkeys(names.values(), "equal") | dict.fromkeys(["numeric", "numeric(38,18)"], "different")
-    assert results == expected | ({} if target == "postgres" else {"point": "unknown"})
+    changed = dict.fromkeys(["numeric", "numeric(38,18)"], "different") | {"point": "unknown"}
+    assert results == dict.fromkeys(names.values(), "equal") | ({} if target == "postgres" else changed)

@@ -129,7 +129,8 @@ def test_changes_that_bypass_the_binlog_are_found_and_only_their_rows_are_captur
         f'{table}  {{"a":"k\'1","b":1}}  different in name (repaired)',
         f'{table}  {{"a":"new","b":0}}  missing (repaired)',
     ]
-    assert text.splitlines()[-1].split() == [table, topic, str(ROWS + 1), "1", "0", "1", "repaired"]
+    assert text.splitlines()[-3].split() == [table, topic, str(ROWS + 1), "1", "0", "1", "repaired"]
+    assert text.endswith("\ncompared the source database with its topics\n")
     assert sum(event["op"] == "r" for event in events) <= ROWS + 2
     assert (deleted["verdict"], differences(deleted)) == ("repaired", {table: [({"a": "k'2", "b": 2}, "extra")]})
 

@@ -15,11 +15,6 @@ def test_a_connector_whose_old_offsets_remain_is_deleted_again() -> None:
     assert worker.call.call_args_list == [call("DELETE", "shop", "/offsets"), call("DELETE", "shop")]
 
 
-def test_the_settings_that_another_run_removes_are_named(capsys: pytest.CaptureFixture[str]) -> None:
-    copies._warn_of_removed({"name": "shop", "column.exclude.list": "users.ssn"}, {"name": "shop"})
-    assert "shop loses the settings column.exclude.list" in "".join(capsys.readouterr())
-
-
 def test_a_name_whose_topics_another_copy_would_read_is_refused() -> None:
     request = Mock()
     request.name = "shop.eu"

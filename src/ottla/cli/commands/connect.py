@@ -151,6 +151,7 @@ def create(file: BinaryIO, *, changes: dict[str, str], update: bool, check: bool
     callback=key_values,
     help="Override a setting of the sink connector; repeatable.",
 )
+@click.option("--replace", "replaces", is_flag=True, help="Discard the --table and the settings of earlier runs.")
 @click.option("--no-wait", is_flag=True, help="Do not wait until the existing rows have been copied.")
 @click.option(
     "--timeout",
@@ -167,6 +168,7 @@ def copy(
     name: str | None,
     source_changes: dict[str, str],
     sink_changes: dict[str, str],
+    replaces: bool,
     no_wait: bool,
     timeout: int,
     worker: "ConnectClient",
@@ -175,7 +177,7 @@ def copy(
 
     A URL is postgresql://USER:PASSWORD@HOST:PORT/DATABASE, mysql://... or mariadb://... The target can also be
     sqlite:FILE, iceberg:DIRECTORY or iceberg+https://CATALOG. Both sides are checked first. Run the command again to
-    change the copy's tables or settings.
+    change the copy's tables or settings; those that you do not mention stay.
     """
     from ottla.cli.connect import copies
     from ottla.connect.copies.configs import default_name
@@ -188,6 +190,7 @@ def copy(
         patterns=patterns,
         source_changes=source_changes,
         sink_changes=sink_changes,
+        replaces=replaces,
     )
     copies.create(worker, request)
     if not no_wait:
@@ -217,6 +220,8 @@ def progress(name: str, *, worker: "ConnectClient", output: str) -> None:
 def resync(name: str, table: str, *, worker: "ConnectClient") -> None:
     """Copy one table afresh, while the others continue. Rows that only the copy has are removed."""
     accepted = worker.call("POST", worker.sink_of(name), "/resync", ResyncRequest(table=table))
+    if accepted["warning"]:
+        say(f"warning: {accepted['warning']}")
     say(f"copying {accepted['table']} afresh; `ottla connect progress {name}` shows how far it is")
 
 

@@ -42,6 +42,8 @@ class CopyRequest(Struct, frozen=True, kw_only=True):
     patterns: Sequence[str]
     source_changes: Mapping[str, str]
     sink_changes: Mapping[str, str]
+    replaces: bool = False
+    """The tables and settings of an earlier run are discarded."""
 
 
 def parse_urls(urls: Sequence[str]) -> tuple[DatabaseUrl, DatabaseUrl | IcebergUrl]:
@@ -66,23 +68,24 @@ def create(worker: ConnectClient, request: CopyRequest) -> None:
     if not _NAME.fullmatch(request.name):
         raise click.UsageError("--name: use letters, digits, '_' and '-'")
     try:
-        source = configs.source_config(request.name, request.source, request.target, request.patterns) | dict(
-            request.source_changes
-        )
+        source = configs.source_config(request.name, request.source, request.target, request.patterns)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
-    sink = configs.sink_config(request.name, request.target) | dict(request.sink_changes)
-    existing = _existing(worker, source, sink)
+    sink = configs.sink_config(request.name, request.target)
+    existing = _existing(worker, {**source, **request.source_changes}, {**sink, **request.sink_changes})
+    source, sink = (
+        configs.updated(planned, existing.get(planned["name"], {}), replaces=request.replaces) | dict(changes)
+        for planned, changes in ((source, request.source_changes), (sink, request.sink_changes))
+    )
     tables, occupied = _check(worker, source, sink)
     _check_patterns(request.patterns, tables)
-    source = configs.topic_naming(tables) | _naming(existing.get(source["name"], {})) | source
-    sink = configs.table_naming(request.source, request.target, tables) | _naming(existing.get(sink["name"], {})) | sink
+    source = configs.topic_naming(tables) | source
+    sink = configs.table_naming(request.source, request.target, tables) | sink
     if request.source.address.dialect == "postgres" and not configs.names_schemas(sink):
         source = _only_schema(tables) | source
     if not existing:
         _warn_of_occupied(tables, occupied)
     for config in (source, sink):
-        _warn_of_removed(existing.get(config["name"], {}), config)
         _put(worker, config, is_new=config["name"] not in existing)
 
 
@@ -171,10 +174,6 @@ def _check_patterns(patterns: Sequence[str], tables: Sequence[Table]) -> None:
             )
 
 
-def _naming(stored: Config) -> Config:
-    return {name: stored[name] for name in configs.NAMING_SETTINGS if name in stored}
-
-
 def _only_schema(tables: Sequence[Table]) -> Config:
     first, *others = sorted({schema for schema, _ in tables}) or ["public"]
     if others:
@@ -191,11 +190,6 @@ def _warn_of_occupied(tables: Sequence[Table], occupied: Sequence[Table]) -> Non
     if names := sorted({name for _, name in occupied} & copied):
         listed = ", ".join(names[:_NAMES_SHOWN]) + (", ..." if len(names) > _NAMES_SHOWN else "")
         say(f"warning: the target already has {listed}: rows with the source's keys are replaced, and others stay")
-
-
-def _warn_of_removed(stored: Config, config: Config) -> None:
-    if removed := sorted(stored.keys() - config.keys()):
-        say(f"warning: {config['name']} loses the settings {', '.join(removed)}: repeat their options to keep them")
 
 
 def _put(worker: ConnectClient, config: Config, *, is_new: bool) -> None:

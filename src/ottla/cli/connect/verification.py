@@ -15,6 +15,11 @@ EXIT_CODES: Final = {"equal": 0, "repaired": 0, "different": 1, "unknown": CANNO
 _LOG_SECONDS: Final = 10.0
 """How often progress is shown if stderr is not a terminal."""
 _CLEAR_LINE: Final = "\r\x1b[K"
+_COMPARED: Final = {
+    "databases": "the source database with the copy",
+    "source": "the source database with its topics",
+    "sink": "the topics with the sink's tables",
+}
 _TABLES: Final = (
     Column("TABLE", lambda row: row.table),
     Column("TOPIC", lambda row: row.topic),
@@ -46,11 +51,15 @@ def follow(name: str, lines: Iterable[Line]) -> Report:
 
 
 def print_report(report: Report) -> None:
-    """Print the differing keys, then a line for each table, then what could not be compared."""
+    """Print the differing keys, then a line for each table, then what was compared and what could not be."""
     for table in report.tables:
         _print_differences(table)
     if report.tables:
         print_columns(report.tables, _TABLES)
+    if report.compared is not None:
+        put(f"\ncompared {_COMPARED[report.compared]}\n")
+    if report.indirect_reason is not None:
+        put(f"no source database was read: {report.indirect_reason}\n")
     if report.reason is not None:
         put(f"cannot tell: {report.reason}\n")
     put("".join(f"\n{table.table}: {table.reason}\n" for table in report.tables if table.reason))

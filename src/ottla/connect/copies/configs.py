@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final
+from zlib import crc32
 
 from ottla.connect.copies.urls import DatabaseUrl, IcebergUrl
 
@@ -17,10 +18,17 @@ ADDRESS_SETTINGS: Final = (
     *("connection.url", "iceberg.catalog.uri"),
 )
 """They tell one copy from another."""
-NAMING_SETTINGS: Final = ("topic.naming.strategy", "collection.name.format", "transforms.cdc.cdc.target.pattern")
-"""They depend on the tables at the first start, and must not change afterwards."""
+NAMING_SETTINGS: Final = (
+    *("topic.naming.strategy", "collection.name.format", "transforms.cdc.cdc.target.pattern"),
+    *("topic.prefix", "topics.regex", "slot.name", "publication.name"),
+)
+"""They are chosen at the first start, and must not change afterwards."""
 
-_SLOT_LENGTH_MAX: Final = 63
+_FROM_ARGUMENTS: Final = ("database.", "connect.timeout.ms", "connection.", "iceberg.catalog.", "table.include.list")
+"""The prefixes of the settings that come from the URLs and from `--table`."""
+_INSERTS: Final = "_inserts"
+"""The source has a second publication, with this suffix."""
+_SLOT_LENGTH_MAX: Final = 63 - len(_INSERTS)
 _CONVERTERS: Final = {
     f"{part}.converter{name}": value
     for part in ("key", "value")
@@ -46,6 +54,11 @@ _POSTGRES: Final = {
     "post.processors": "reselector",
     "post.processors.reselector.type": "io.debezium.processors.reselect.ReselectColumnsPostProcessor",
     "status.update.interval.ms": "1000",
+}
+_INTO_POSTGRES: Final = {
+    "timetz.handling.mode": "offset",
+    "numeric.handling.mode": "literal",
+    "array.handling.mode": "literal",
 }
 _MYSQL: Final = {
     "connector.class": "io.debezium.connector.mysql.MySqlConnector",
@@ -96,6 +109,15 @@ def sink_name(copy: str) -> str:
     return f"{copy}-sink"
 
 
+def slot_name(copy: str) -> str:
+    """Return the name of the slot and the publication. It has a hash unless it tells the copy's name by itself."""
+    slot = f"ottla_{re.sub(r'[^a-z0-9]', '_', copy.lower())}"
+    if re.fullmatch(r"[a-z0-9-]+", copy) and len(slot) <= _SLOT_LENGTH_MAX and not slot.endswith(_INSERTS):
+        return slot
+    suffix = f"__{crc32(copy.encode()):08x}"
+    return slot[: _SLOT_LENGTH_MAX - len(suffix)] + suffix
+
+
 def source_config(copy: str, source: DatabaseUrl, target: DatabaseUrl | IcebergUrl, patterns: Sequence[str]) -> Config:
     """Return the source for the tables that match a pattern, or for all. Raises ``ValueError``."""
     options = dict(source.address.options)
@@ -103,9 +125,7 @@ def source_config(copy: str, source: DatabaseUrl, target: DatabaseUrl | IcebergU
     if source.address.dialect == "mysql":
         config |= _MYSQL | {"database.include.list": _escaped(options.pop("database"))}
     else:
-        slot = f"ottla_{re.sub(r'[^a-z0-9]', '_', copy.lower())}"
-        if len(slot) > _SLOT_LENGTH_MAX:
-            raise ValueError("the copy's name is too long for a replication slot: pass a shorter --name")
+        slot = slot_name(copy)
         config |= _POSTGRES | {"slot.name": slot, "publication.name": slot}
     if unsupported := options.keys() - _SOURCE_OPTIONS.keys():
         raise ValueError(f"a source's URL takes only the parameters for TLS, not {min(unsupported)}")
@@ -113,8 +133,8 @@ def source_config(copy: str, source: DatabaseUrl, target: DatabaseUrl | IcebergU
     if patterns:
         config["table.include.list"] = ",".join(map(table_regex, patterns))
     if source.address.dialect == "postgres":
-        has_timetz = isinstance(target, DatabaseUrl) and target.address.dialect == "postgres"
-        config["timetz.handling.mode"] = "offset" if has_timetz else "string"
+        has_same_types = isinstance(target, DatabaseUrl) and target.address.dialect == "postgres"
+        config |= _INTO_POSTGRES if has_same_types else {"timetz.handling.mode": "string"}
     return config | _SOURCE | (_KEYLESS if isinstance(target, DatabaseUrl) else {})
 
 
@@ -124,6 +144,13 @@ def sink_config(copy: str, target: DatabaseUrl | IcebergUrl) -> Config:
         return config | _ICEBERG_SINK | target.settings
     credentials = {f"connection.{name}": value for name, value in target.credentials.items()}
     return config | _JDBC_SINK | {"connection.url": target.jdbc, **credentials}
+
+
+def updated(planned: Config, stored: Config, *, replaces: bool) -> Config:
+    """Return a connector's settings for another run of the command. What its arguments do not mention stays."""
+    if replaces:
+        return planned | {name: stored[name] for name in NAMING_SETTINGS if name in stored}
+    return planned | stored | {name: value for name, value in planned.items() if name.startswith(_FROM_ARGUMENTS)}
 
 
 def topic_naming(tables: Sequence[Table]) -> Config:

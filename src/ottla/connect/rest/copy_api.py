@@ -1,6 +1,5 @@
 """The routes for a sink that reads the topics of a change-capture source. Kafka Connect does not have them."""
 
-import asyncio
 from collections import Counter
 from collections.abc import Collection
 from typing import Final
@@ -16,13 +15,14 @@ from ottla.connect.copies.tables import CapturedTable, captured_tables, is_table
 from ottla.connect.rest.access import Access
 from ottla.connect.rest.herder import Herder
 from ottla.connect.rest.offsets_api import OffsetsApi
-from ottla.connect.tasks.messages import RECAPTURE_PARTITION, Recapture, RecapturedTable
+from ottla.connect.rest.recaptures import request_recapture
+from ottla.connect.tasks.messages import Recapture, RecapturedTable
 from ottla.services.http import HttpError, json_response, path_value, read_json
 from ottla.services.security.routes import caller_of
 from ottla.settings.errors import ConfigError
 
-_ACCEPT_SECONDS: Final = 60.0
-_POLL_SECONDS: Final = 0.05
+_ACCEPT_SECONDS: Final = 40.0
+"""For each of two connectors, within the time that Kafka Connect's clients wait for a response."""
 
 
 def sources_of(connect: Herder, sink: str, visible: Collection[str]) -> dict[str, list[CapturedTable]]:
@@ -87,10 +87,13 @@ class CopyApi:
                 raise HttpError(409, f"Connector {name} is not running: see its status")
         whole = RecapturedTable(table.id.namespace, table.id.name, topic=table.topic)
         recapture = Recapture(str(uuid4()), whole)
-        await self._connect.submit(lambda: self._connect.configs.recapture(source, recapture))
-        await self._wait_until_accepted(source, recapture)
-        await self._connect.submit(lambda: self._connect.configs.recapture(sink, recapture))
-        return json_response({"table": str(table.id)}, status=202)
+        if reason := await request_recapture(self._connect, source, recapture, _ACCEPT_SECONDS):
+            raise HttpError(503, f"{table.id} may not be copied afresh: {reason}, and try again")
+        if reason := await request_recapture(self._connect, sink, recapture, _ACCEPT_SECONDS):
+            raise HttpError(503, f"{table.id} gets its rows again, but may not be rebuilt: {reason}, and try again")
+        return json_response(
+            {"table": str(table.id), "warning": self._connect.configs.resyncs.get(recapture.id) or None}, status=202
+        )
 
     async def _ends_and_lags(self, sink: str, topics: set[str]) -> tuple[Counter[str], Counter[str]]:
         async with self._offsets.sink_admin(sink) as (admin, group):
@@ -122,11 +125,3 @@ class CopyApi:
         if len(found) > 1:
             raise HttpError(400, f"{wanted} is ambiguous: it names {', '.join(str(table.id) for _, table in found)}")
         return found[0]
-
-    async def _wait_until_accepted(self, source: str, recapture: Recapture) -> None:
-        accepted = {"partition": RECAPTURE_PARTITION, "offset": {"id": recapture.id}}
-        deadline = asyncio.get_running_loop().time() + _ACCEPT_SECONDS
-        while accepted not in self._connect.offsets.every(source):
-            if asyncio.get_running_loop().time() > deadline:
-                raise HttpError(503, f"Connector {source} has not accepted the request: see its status, and try again")
-            await asyncio.sleep(_POLL_SECONDS)

@@ -15,6 +15,7 @@ from starlette.responses import Response, StreamingResponse
 from ottla.connect.rest.access import Access
 from ottla.connect.rest.copy_api import sources_of
 from ottla.connect.rest.herder import Herder
+from ottla.connect.rest.recaptures import request_recapture
 from ottla.connect.tasks.messages import Recapture, TaskSpecification, task_specification
 from ottla.connect.verify.messages import (
     ENTRY_POINT,
@@ -53,7 +54,7 @@ class VerifyApi:
         self._connect.configs.find(name)
         wanted = await read_json(request, VerifyRequest) if await request.body() else VerifyRequest()
         caller = caller_of(request)
-        source = await self._source_of(name, caller)
+        source, indirect_reason = await self._source_of(name, caller)
         is_administrator = await caller.is_administrator()
         if len(self._running) >= VERIFICATIONS_MAX:
             raise HttpError(409, f"This worker is running {VERIFICATIONS_MAX} verifications: try again later")
@@ -61,7 +62,7 @@ class VerifyApi:
         if not is_administrator and not is_within_share(held, len(self._running), VERIFICATIONS_MAX):
             rest = f"the rest of this worker's {VERIFICATIONS_MAX} is kept for other users"
             raise HttpError(409, f"{caller.name} is running {held} verifications, and {rest}: try again later")
-        verification = _Verification(self._connect, name, source, wanted)
+        verification = _Verification(self._connect, name, source, wanted, indirect_reason)
         return StreamingResponse(self._lines(verification, caller.user_key), media_type="application/x-ndjson")
 
     async def stop(self) -> None:
@@ -71,16 +72,18 @@ class VerifyApi:
         if self._running:
             await asyncio.wait(self._running)
 
-    async def _source_of(self, sink: str, caller: Caller) -> str | None:
-        """Return the only source of a sink's topics, if the caller may use its access to the database."""
+    async def _source_of(self, sink: str, caller: Caller) -> tuple[str, None] | tuple[None, str]:
+        """Return the only source of a sink's topics if the caller may use its access to the database, or why not."""
         sources = list(sources_of(self._connect, sink, self._connect.configs.connectors))
-        if len(sources) != 1:
-            return None
+        if not sources:
+            return None, "no PostgreSQL or MySQL source without transforms writes these topics at this Connect cluster"
+        if len(sources) > 1:
+            return None, "several sources write these topics"
         try:
             await self._access.require_manager(caller, sources[0])
         except HttpError:
-            return None
-        return sources[0]
+            return None, "only a user who manages the source of these topics may read its database"
+        return sources[0], None
 
     async def _lines(self, verification: "_Verification", user: str | None) -> AsyncIterator[bytes]:
         task = Supervisor().spawn(verification.run(), "verification")
@@ -97,7 +100,9 @@ class VerifyApi:
 class _Verification:
     """Runs the job, and answers its questions about the connector."""
 
-    def __init__(self, connect: Herder, name: str, source: str | None, request: VerifyRequest) -> None:
+    def __init__(
+        self, connect: Herder, name: str, source: str | None, request: VerifyRequest, indirect_reason: str | None
+    ) -> None:
         self.lines: asyncio.Queue[bytes | None] = asyncio.Queue()
         """None follows the last."""
         self.has_ended = False
@@ -105,7 +110,9 @@ class _Verification:
         self._name = name
         self._source = source or name
         self._configs = {connector: connect.configs.find(connector) for connector in (name, self._source)}
-        self._specification = VerifySpecification(self._task(name), request, self._task(source) if source else None)
+        self._specification = VerifySpecification(
+            self._task(name), request, self._task(source) if source else None, indirect_reason
+        )
 
     async def run(self) -> None:
         async with WorkerPool() as pool:
@@ -137,7 +144,8 @@ class _Verification:
             case StateRequest():
                 return self._state(self._source if message.of_source else self._name)
             case Recapture():
-                await self._connect.submit(lambda: self._connect.configs.recapture(self._source, message))
+                seconds = self._specification.request.timeout_seconds
+                return await request_recapture(self._connect, self._source, message, seconds) or ""
         return None
 
     def _state(self, name: str) -> ConnectorState:
@@ -151,7 +159,8 @@ class _Verification:
         for status in statuses:
             if status.state == "FAILED":
                 task = "a task" if name == self._name else subject
-                return ConnectorState(halted=f"{task} has failed: {_first_line(status.trace)}")
+                halted = f"{task} has failed: {_first_line(status.trace)}"
+                return ConnectorState(halted=halted, has_failed=True, offsets=self._connect.offsets.every(name))
         return ConnectorState(
             waiting="; ".join(_first_line(status.trace) for status in statuses if status.trace) or None,
             is_running=all(status.state == "RUNNING" for status in statuses),

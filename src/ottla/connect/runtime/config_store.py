@@ -33,6 +33,7 @@ from ottla.services.topic_machine import TopicRecord
 TargetState = Literal["STARTED", "PAUSED", "STOPPED"]
 OTHER_KEYS: Final = ("task-", "commit-", "session-key")
 """Records of Java's workers that mean nothing here; they stay in the topic."""
+_RESYNCS_KEPT: Final = 100
 
 
 class Restart(Struct, frozen=True):
@@ -79,6 +80,8 @@ class Configs:
         """For each logger, the offset of the last request for all workers, and its level."""
         self.recaptured: tuple[str, Recapture] | None = None
         """The connector and the request, if the last record asks for a repair."""
+        self.resyncs: dict[str, str] = {}
+        """The IDs of the latest requests that sinks have served, each with why the table was not rebuilt, if so."""
         self.authors: dict[str, str] = {}
         """For a connector, the principal whose permissions are checked while it exists."""
         self.members: set[str] = set()
@@ -249,6 +252,12 @@ class Configs:
         self.find(name)
         return _written(json_record(f"recapture-{name}", request), json_record(f"recapture-{name}", None))
 
+    def record_resync(self, request: Recapture, refusal: str) -> Decision[TopicRecord, bool]:
+        """Tell the worker that has sent a request to a sink's task that it was served."""
+        return _written(
+            json_record(f"resynced-{request.id}", _Resync(refusal)), json_record(f"resynced-{request.id}", None)
+        )
+
     def record_fencing(self, name: str, count: int) -> Decision[TopicRecord, bool]:
         """Record that a source's earlier producers are fenced, and that ``count`` tasks may start."""
         return _written(json_record(f"tasks-fencing-{name}", _Fencing(count)))
@@ -283,6 +292,8 @@ class Configs:
         elif (name := key.removeprefix("recapture-")) != key:
             recapture = read_value(record, Recapture)
             self.recaptured = None if recapture is None else (name, recapture)
+        elif (request_id := key.removeprefix("resynced-")) != key:
+            self._note_resync(request_id, read_value(record, _Resync))
         elif (name := key.removeprefix("tasks-fencing-")) != key:
             fencing = read_value(record, _Fencing)
             set_or_delete(self.fenced_counts, name, fencing and fencing.task_count)
@@ -292,6 +303,10 @@ class Configs:
         elif not key.startswith(OTHER_KEYS):
             raise ValueError(f"unknown key {key!r}")
         self._changed()
+
+    def _note_resync(self, request_id: str, resync: "_Resync | None") -> None:
+        if resync is not None:
+            self.resyncs = dict([*self.resyncs.items(), (request_id, resync.refusal)][-_RESYNCS_KEPT:])
 
     def _set_connector(self, name: str, config: dict[str, str] | None) -> None:
         count = None if config is None else task_count(config)
@@ -322,6 +337,10 @@ class _Properties(Struct, omit_defaults=True):
     team: str | None = field(default=None, name="ottla.team")
     passwords: tuple[str, ...] = field(default=(), name=DECLARED_FIELD)
     provided_topic: str | None = field(default=None, name="ottla.offsets.topic")
+
+
+class _Resync(Struct):
+    refusal: str
 
 
 class _Target(Struct, omit_defaults=True):

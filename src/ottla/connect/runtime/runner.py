@@ -132,10 +132,12 @@ class Runner:
         with suppress(TimeoutError, JobUnavailableError):
             await self._job.call(self._host.log_levels.changes, type(None), seconds=CALL_SECONDS)
 
-    async def send_recapture(self, request: Recapture) -> None:
-        """Pass a repair to the task. If the task is not running, the verification sends it again."""
-        with suppress(TimeoutError, JobUnavailableError):
-            await self._job.call(RecaptureCall(request), type(None), seconds=CALL_SECONDS)
+    async def send_recapture(self, request: Recapture) -> str | None:
+        """Pass a repair to the task, and return the result of ``Run.recapture``. None if the task has not answered."""
+        try:
+            return await self._job.call(RecaptureCall(request), str | None, seconds=CALL_SECONDS)  # type: ignore[arg-type]
+        except (TimeoutError, JobUnavailableError):
+            return None
 
     async def counts(self) -> Counts | None:
         """Return the counts of the current run, or None if there is none or it does not reply."""

@@ -46,13 +46,13 @@ async def run_task(context: JobContext) -> None:
     owner = _Owner(context, partial(without_secrets, config=given.config))
     run: Run | None = None
 
-    async def answer(request: CountsRequest | RecaptureCall | dict[str, int]) -> Counts | None:
+    async def answer(request: CountsRequest | RecaptureCall | dict[str, int]) -> Counts | str | None:
         if isinstance(request, CountsRequest):
             return Counts() if run is None else replace(run.counts, skipped=run.policy.skipped)
         if not isinstance(request, RecaptureCall):
             _set_levels(request)
         elif run is not None:
-            run.recaptures.append(request.request)
+            return await run.recapture(request.request)
         return None
 
     context.serve(CountsRequest | RecaptureCall | dict[str, int], answer)

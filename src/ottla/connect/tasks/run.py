@@ -87,12 +87,24 @@ class Run:
         self.counts = Counts()
         self.recaptures: list[Recapture] = []
         """The repairs that a source's task gets before its next poll."""
+        self.resyncs: dict[str, asyncio.Future[str]] = {}
+        """By the ID of a sink's request: why its table is not rebuilt, or an empty text."""
         self.reason: str | None = None
         """What the runtime is waiting for."""
         self.meter: Meter | None = None
         """Applies the quotas of the connector's author."""
         self._retry_reason: str | None = None
         self._is_unacknowledged = False
+
+    async def recapture(self, request: Recapture) -> str | None:
+        """Queue a request. For a sink, wait until the task has served it, which it does only once."""
+        if self.config.connector.kind == "source":
+            self.recaptures.append(request)
+            return None
+        if request.id not in self.resyncs:
+            self.resyncs[request.id] = asyncio.get_running_loop().create_future()
+            self.recaptures.append(request)
+        return await asyncio.shield(self.resyncs[request.id])
 
     @property
     def logs_in_itself(self) -> bool:

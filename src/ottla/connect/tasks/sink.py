@@ -120,7 +120,8 @@ class _Sink:
                     expects_more = self._subscription.missing or len(self._offsets.consumed) > known
                     refresh_at = loop.time() + (MISSING_SECONDS if expects_more else TOPICS_SECONDS)
                 while self._run.recaptures:
-                    await self._rebuild(self._run.recaptures.pop(0).table.topic)
+                    request = self._run.recaptures.pop(0)
+                    self._run.resyncs[request.id].set_result(await self._rebuild(request.table.topic))
                 if self._offsets.consumed:
                     await self._next_batch()
                 else:
@@ -130,16 +131,19 @@ class _Sink:
             await self._writing.finish()
         await self._flush(closing=True)
 
-    async def _rebuild(self, topic: str | None) -> None:
-        """Have the task build a topic's table anew, for `ottla connect resync`. Other sinks get the rows again."""
+    async def _rebuild(self, topic: str | None) -> str:
+        """Have the task build a topic's table anew, for `ottla connect resync`. Return why it does not."""
         rebuild = getattr(self._task, "rebuild", None)
+        refusal = f"the copy of {topic} was not rebuilt, and only gets the rows again"
         if rebuild is None or topic is None:
-            return
+            return f"{refusal}: this sink rebuilds no tables"
         await self._writing.finish()
         try:
             await self._run.call(lambda: rebuild(topic))
-        except TableError as refusal:
-            self._run.policy.warning = f"the copy of {topic} was not rebuilt, and only gets the rows again: {refusal}"
+        except TableError as error:
+            self._run.policy.warning = f"{refusal}: {error}"
+            return self._run.policy.warning
+        return ""
 
     async def _next_batch(self) -> None:
         records, is_full = await self._gather()

@@ -3,8 +3,9 @@
 import time
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
+from uuid import uuid4
 
-from ottla.connect.tasks.messages import Recapture
+from ottla.connect.tasks.messages import Recapture, RecapturedTable
 from ottla.connect.verify.messages import ConnectorState
 from ottla.connect.verify.reports import Progress, VerifyRequest
 
@@ -27,8 +28,8 @@ class Owner(Protocol):
         """Return the state of the connector, or that of the source whose topics a sink reads."""
         ...
 
-    def recapture(self, request: Recapture) -> None:
-        """Pass a request on to the source's task, wherever it runs."""
+    def recapture(self, request: Recapture) -> str:
+        """Wait until the source's task has accepted a request. Return why it has not, or an empty text."""
         ...
 
 
@@ -62,6 +63,12 @@ class Control:
                 raise NotCaughtUp(f"after {seconds} s, {reason}{status}")
             self.progress = Progress(f"waiting: {reason}")
             time.sleep(_POLL_SECONDS)
+
+    def recapture(self, table: RecapturedTable) -> None:
+        """Have the source backfill a table. Raises ``NotCaughtUp``."""
+        self.progress = Progress(f"requesting a backfill of {table.namespace}.{table.name}")
+        if reason := self.owner.recapture(Recapture(uuid4().hex, table)):
+            raise NotCaughtUp(reason)
 
     def is_selected(self, table: str) -> bool:
         """Return True if the request asks for a table, with or without the qualifiers of its name."""

@@ -11,10 +11,10 @@ from msgspec.structs import replace
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.connectors.table_sinks import DatabaseSink
 from ottla.connect.tasks.job import DEFECTS
-from ottla.connect.tasks.messages import Recapture, TaskSpecification
+from ottla.connect.tasks.messages import Recapture
 from ottla.connect.tasks.thread import TaskThread
 from ottla.connect.verify.control import CannotTell, Control
-from ottla.connect.verify.copy.targets import is_plain_copy
+from ottla.connect.verify.copy.targets import indirect_reason
 from ottla.connect.verify.copy.verification import verify_copy
 from ottla.connect.verify.messages import ConnectorState, Output, StateRequest, VerifySpecification
 from ottla.connect.verify.reports import Line, Report, summary
@@ -48,7 +48,7 @@ async def run_verification(context: JobContext) -> None:
     try:
         with context.cancel_on_stop():
             supervisor.spawn(_send_progress(context, control, configs), "progress")
-            report = await thread.call(partial(_verify, given.task, config, source, control))
+            report = await thread.call(partial(_verify, given, config, source, control))
     finally:
         thread.end()
         await supervisor.stop()
@@ -56,18 +56,23 @@ async def run_verification(context: JobContext) -> None:
 
 
 def _verify(
-    task: TaskSpecification, config: ConnectorConfig, source: ConnectorConfig | None, control: Control
+    given: VerifySpecification, config: ConnectorConfig, source: ConnectorConfig | None, control: Control
 ) -> Report:
+    task = given.task
     try:
         config.raise_errors()
         if is_change_capture(config):
-            return summary(task.name, verify_source(task, config, control))
-        if source is not None and not source.errors and is_plain_copy(source, config):
-            return summary(task.name, verify_copy(task, config, source, control))
+            return summary(task.name, "source", verify_source(task, config, control))
+        indirect = given.indirect_reason if source is None else indirect_reason(source, config)
+        if source is not None and indirect is None:
+            return summary(task.name, "databases", verify_copy(task, config, source, control))
         if isinstance(config.connector, DatabaseSink):
-            return summary(task.name, verify_sink(task, config, config.connector, control))
+            tables = verify_sink(task, config, config.connector, control)
+            return replace(summary(task.name, "sink", tables), indirect_reason=indirect)
         kinds = "PostgreSQL and MySQL sources, JDBC sinks and copies in Iceberg"
         reason = f"only {kinds} can be verified, not {config.plugin.simple_name}"
+        if source is not None:
+            reason += f": it is not compared with its source database, because {indirect}"
     except CannotTell as error:
         reason = str(error)
     except Exception as error:
@@ -111,8 +116,8 @@ class _Owner:
     def state(self, *, of_source: bool = False) -> ConnectorState:
         return self._call(StateRequest(of_source), ConnectorState)
 
-    def recapture(self, request: Recapture) -> None:
-        self._call(request, type(None))
+    def recapture(self, request: Recapture) -> str:
+        return self._call(request, str)
 
     def _call(self, request: object, reply_type: type[T]) -> T:
         return asyncio.run_coroutine_threadsafe(self._context.call(request, reply_type), self._loop).result()

@@ -17,6 +17,8 @@ class VerifySpecification(Struct, frozen=True):
     request: VerifyRequest
     source: TaskSpecification | None = None
     """The change-capture source whose topics a sink reads, if there is exactly one."""
+    indirect_reason: str | None = None
+    """Why a sink has no ``source``."""
 
 
 class StateRequest(Struct, frozen=True, tag=True):
@@ -30,6 +32,8 @@ class ConnectorState(Struct, frozen=True, kw_only=True):
 
     halted: str | None = None
     """Why it will not catch up."""
+    has_failed: bool = False
+    """It is halted by an error, not by its user."""
     waiting: str | None = None
     """What the status of its tasks says."""
     is_running: bool = False

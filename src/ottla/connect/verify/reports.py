@@ -11,6 +11,8 @@ TIMEOUT_SECONDS_MAX: Final = 86_400
 Kind = Literal["missing", "extra", "different"]
 """As seen in the copy: the topic of a source, the table of a sink."""
 Verdict = Literal["equal", "repaired", "different", "unknown"]
+Compared = Literal["databases", "source", "sink"]
+"""The source database with its copy, a source's tables with its topics, or a sink's topics with its tables."""
 _WORST_FIRST: Final[tuple[Verdict, ...]] = ("different", "unknown", "repaired", "equal")
 
 
@@ -57,6 +59,9 @@ class Report(Struct, frozen=True, kw_only=True):
     verdict: Verdict
     reason: str | None = None
     """Why no table could be compared."""
+    compared: Compared | None = None
+    indirect_reason: str | None = None
+    """Why a sink's tables were compared with its topics, and not with a source database."""
     tables: tuple[TableReport, ...] = ()
 
 
@@ -75,7 +80,8 @@ class Line(Struct, frozen=True, kw_only=True, omit_defaults=True):
     report: Report | None = None
 
 
-def summary(connector: str, tables: Sequence[TableReport]) -> Report:
+def summary(connector: str, compared: Compared, tables: Sequence[TableReport]) -> Report:
     """Return the report with the worst verdict of some tables."""
     verdict = min((table.verdict for table in tables), key=_WORST_FIRST.index)
-    return Report(connector=connector, verdict=verdict, tables=tuple(sorted(tables, key=lambda table: table.table)))
+    ordered = tuple(sorted(tables, key=lambda table: table.table))
+    return Report(connector=connector, verdict=verdict, compared=compared, tables=ordered)

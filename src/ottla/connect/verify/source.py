@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Container, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final
-from uuid import uuid4
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -26,7 +25,7 @@ from ottla.connect.connectors.debezium.snapshot_queue import Baseline
 from ottla.connect.connectors.debezium.table_reader import CaptureConnector, TableReader
 from ottla.connect.tasks.contexts import SourceTaskContext
 from ottla.connect.tasks.error_policy import ErrorPolicy
-from ottla.connect.tasks.messages import RECAPTURE_PARTITION, Recapture, RecapturedTable, TaskSpecification
+from ottla.connect.tasks.messages import RecapturedTable, TaskSpecification
 from ottla.connect.tasks.output import KafkaTopics, TaskOutput
 from ottla.connect.tasks.pipeline import Pipeline
 from ottla.connect.verify.control import CannotTell, Control, NotCaughtUp
@@ -35,8 +34,6 @@ from ottla.connect.verify.messages import ConnectorState
 from ottla.connect.verify.reports import Progress, TableReport
 from ottla.formats.values.json_numbers import decode_json
 
-RESEND_SECONDS: Final = 10.0
-"""A task that restarts loses a repair that it has not committed."""
 RANGE_ROWS_MAX: Final = 10_000
 RANGE_BYTES: Final = 4 << 20
 FIRST_RANGE_ROWS: Final = 16
@@ -246,28 +243,12 @@ class _Verification:
             for check in checks:
                 check.forget_suspects()
                 for table in check.tables:
-                    self._recapture(RecapturedTable(*table, only_differences=True))
+                    self._control.recapture(RecapturedTable(*table, only_differences=True))
             for check in self._check_twice(self._catch_up(checks, while_advancing=True)):
                 self._reports[check.name] = check.findings.report_repair(self._reports[check.name])
         except NotCaughtUp as error:
             for check in checks:
                 self._give_up(check, str(error))
-
-    def _recapture(self, table: RecapturedTable) -> None:
-        """Wait until the connector has committed a request for a backfill."""
-        request = Recapture(uuid4().hex, table)
-        send_at = 0.0
-
-        def obstacle(state: ConnectorState) -> str | None:
-            nonlocal send_at
-            if _offset(state, RECAPTURE_PARTITION).get("id") == request.id:
-                return None
-            if time.monotonic() >= send_at:
-                self._control.owner.recapture(request)
-                send_at = time.monotonic() + RESEND_SECONDS
-            return "the connector has not accepted the repair"
-
-        self._control.wait_until(obstacle)
 
     def _catch_up(self, checks: Sequence[_Check], *, while_advancing: bool = False) -> list[_Check]:
         """Wait until the topics have every change so far. Give up the tables whose snapshots take too long.

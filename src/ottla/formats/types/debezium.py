@@ -22,6 +22,8 @@ Unit = Literal["ms", "us", "ns"]
 TIME: Final = "io.debezium.time."
 """The prefix of the temporal types' names."""
 VARIABLE_SCALE_DECIMAL: Final = "io.debezium.data.VariableScaleDecimal"
+POSTGRES_LITERAL: Final = "ottla.postgres.Literal"
+"""A string with PostgreSQL's text of a value. Its parameter `type` is a name such as `numeric` or `int4[]`."""
 NANOSECONDS: Final[Mapping[Unit, int]] = {"ms": 1_000_000, "us": 1000, "ns": 1}
 INFINITE_TIMESTAMP: Final = 9_223_372_036_825_200_000
 INFINITE_DATE: Final = 2_146_000_000

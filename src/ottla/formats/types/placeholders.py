@@ -11,6 +11,8 @@ import msgspec
 from ottla.formats.types.model import DataType
 
 DEFAULT_PLACEHOLDER: Final = "__debezium_unavailable_value"
+KEYLESS_HEADER: Final = "__ottla.keyless"
+"""Tells the truncate event of a table without a key from that of any other table."""
 DELETED_MARKER: Final = "__deleted"
 OPERATION_MARKER: Final = "__op"
 

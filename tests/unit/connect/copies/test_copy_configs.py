@@ -73,3 +73,17 @@ def test_tables_of_several_schemas_stay_apart_in_a_target_without_schemas() -> N
     target = parse_target("sqlite:reports.db", Path("/data"))
     assert not configs.names_schemas(configs.table_naming(source, target, [("a", "t"), ("a", "u")]))
     assert configs.names_schemas(configs.table_naming(source, target, [("a", "t"), ("b", "t")]))
+
+
+def test_no_two_copies_share_a_slot_or_a_publication() -> None:
+    names = ["a", "a-inserts", "a-b", "a_b", "A-b", "a--b", "a_-b", "x" * 70, "x" * 71]
+    taken = [configs.slot_name(name) + suffix for name in names for suffix in ("", "_inserts")]
+    assert len(set(taken)) == len(taken)
+    assert max(map(len, taken)) == 63
+
+
+def test_another_run_changes_only_what_its_arguments_mention() -> None:
+    planned = {"database.password": "new", "tombstones.on.delete": "false", "slot.name": "default"}
+    stored = {"database.password": "old", "tombstones.on.delete": "true", "slot.name": "own", "transforms": "mask"}
+    assert configs.updated(planned, stored, replaces=False) == stored | {"database.password": "new"}
+    assert configs.updated(planned, stored, replaces=True) == planned | {"slot.name": "own"}

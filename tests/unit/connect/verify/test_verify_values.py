@@ -39,6 +39,12 @@ def test_only_equal_values_have_the_same_text(type_name: str, family: Family, gr
     assert len(set.union(*texts)) == len(groups), texts
 
 
+def test_an_array_is_the_same_in_json_and_as_a_literal() -> None:
+    canonical = canonical_of(Column(name="v", type="text", family="text", is_array=True))
+    assert canonical(r'[0:1][1:2]={{a,"b,\"}"},{NULL,"NULL"}}') == canonical(r'[["a", "b,\"}"], [null, "NULL"]]')
+    assert canonical("{{a},{b}}") != canonical("{a,b}")
+
+
 @pytest.mark.parametrize(
     ("copy", "versions", "is_explained"),
     [

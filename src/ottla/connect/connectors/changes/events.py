@@ -15,7 +15,7 @@ from typing import Any, Final, Literal
 from msgspec import Struct
 
 from ottla.connect.api import DataType, SinkRecord
-from ottla.formats.types.placeholders import DELETED_MARKER, OPERATION_MARKER, is_marked_deleted
+from ottla.formats.types.placeholders import DELETED_MARKER, KEYLESS_HEADER, OPERATION_MARKER, is_marked_deleted
 
 Operation = Literal["create", "read", "update", "upsert", "delete", "truncate"]
 """`read` is a row of a snapshot, and `upsert` a row without an operation. Records can be delivered again, so a copy of
@@ -130,3 +130,8 @@ def _marked_operation(row: Mapping[str, Any]) -> Operation:
     if code in ("c", "r", "u"):
         return _OPERATIONS[code]
     return "upsert"
+
+
+def is_keyless_truncate(record: SinkRecord) -> bool:
+    """Return True for the event that empties the copies of a table without a key."""
+    return any(header.name == KEYLESS_HEADER for header in record.headers)

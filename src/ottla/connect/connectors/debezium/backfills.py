@@ -175,9 +175,8 @@ class Backfills:
             text = f"values of the column {column} were written as null ({reason}): {fix}"
             self._queue.report_stale(table, f"null {column}", text)
         for (table, column), loss in incidents.changed.items():
-            text = (
-                f"values of the column {column} were changed ({loss.effect}): set {loss.setting}, and {SIGNAL_ADVICE}"
-            )
+            fix = "correct them" if loss.setting is None else f"set {loss.setting}"
+            text = f"values of the column {column} were changed ({loss.effect}): {fix}, and {SIGNAL_ADVICE}"
             self._queue.report_stale(table, f"changed {column}", text)
         for name, reason in incidents.skipped.items():
             self._record_skipped_row(name, reason)

@@ -17,6 +17,7 @@ from ottla.connect.connectors.debezium.names import Names
 from ottla.connect.connectors.debezium.options import capture_options
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
 from ottla.connect.connectors.debezium.value_types import INT64, STRING, enum_type, named_struct, optional
+from ottla.formats.types.placeholders import KEYLESS_HEADER
 from ottla.runtime.logging import get_logger
 from ottla.services.served_versions import DEBEZIUM
 
@@ -208,7 +209,7 @@ class Events:
         """Add a truncate event and return True, if that is how the copies of a table without a key are emptied."""
         is_due = table.key_schema is None and self.truncates_copies(table.id)
         if is_due:
-            self._change(table, None, _envelope(None, None, source, "t"), ())
+            self._change(table, None, _envelope(None, None, source, "t"), (Header(KEYLESS_HEADER, "true", STRING),))
         return is_due
 
     def reject(self, error: Exception, data: bytes, position: Mapping[str, object]) -> None:

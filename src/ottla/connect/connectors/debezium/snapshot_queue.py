@@ -246,6 +246,18 @@ class SnapshotQueue:
         fix = f"set message.key.columns, empty the table's copies, and {SIGNAL_ADVICE}"
         self.report_stale(table, "duplicates", f"it has no key, and {cause}, so rows may arrive twice: {fix}")
 
+    def check_keyless_selection(self, request: Request, *, is_overridden: bool) -> None:
+        """Say in the status what a snapshot of only some rows does to the copies of a table without a key."""
+        if not self.truncates_copies(request.table):
+            return
+        if not request.is_whole_table:
+            effect = f"are in its copies twice: {SIGNAL_ADVICE} without a condition"
+        elif is_overridden:
+            effect = f"replace all others in its copies: remove its snapshot override, and {SIGNAL_ADVICE}"
+        else:
+            return
+        self.report_stale(request.table, "selection", f"it has no key, so the rows that a snapshot selects {effect}")
+
     def set_read_end(self, table: TableId, position: str) -> None:
         """Record that a blocking snapshot may reflect the changes before a position, in the connector's notation."""
         self._read_ends[table] = position

@@ -33,8 +33,8 @@ class Loss(Struct, frozen=True):
     affects: Callable[[Any], bool]
     """Takes what the conversion takes."""
     effect: str
-    setting: str
-    """The one that keeps the values, as `NAME=VALUE`."""
+    setting: str | None
+    """The one that keeps the values, if any, as `NAME=VALUE`."""
 
 
 class ValueType(Struct, frozen=True):

@@ -20,7 +20,7 @@ from ottla.connect.connectors.mysql.connection import Connection
 from ottla.connect.connectors.mysql.ddl.model import ColumnDefinition, TableDefinition
 from ottla.connect.connectors.mysql.history import History
 from ottla.connect.connectors.mysql.options import Options
-from ottla.connect.connectors.mysql.position import Coordinates
+from ottla.connect.connectors.mysql.position import Coordinates, ReadEnd
 from ottla.connect.connectors.mysql.schema_changes import SchemaChanges
 from ottla.connect.connectors.mysql.server import SYSTEM_DATABASES, Server, SetupError
 from ottla.connect.connectors.mysql.unlogged.suspects import SuspectTables
@@ -86,6 +86,13 @@ class Capture:
             self.queue.backfill(table, "it was hidden from the account, or created without being logged")
         elif table not in self.queue.known:
             self.queue.complete(table)
+
+    def is_in_snapshot(self, table: TableId, change: Coordinates) -> bool:
+        """Return True if the copies of a table without a key have a change already, in the rows of a later snapshot."""
+        if (stored := self.queue.read_end(table)) is None:
+            return False
+        end = ReadEnd.decode(stored)
+        return end.exact is not None and end.server == self.server.identity and change.order < end.exact.order
 
     def snapshot_schema(self, table: TableId, definition: TableDefinition) -> TableSchema:
         definition = self.history.with_stored_booleans(table, definition)

@@ -2,7 +2,7 @@
 
 Snapshots and the binlog give values in the same forms: integers and bits as ``int``, decimals in plain notation, dates
 as days and times as microseconds, text, labels and JSON as ``str``, and the rest as the server's ``bytes``. A zero date
-is None.
+is ``ZERO_DATE``.
 """
 
 import struct
@@ -21,7 +21,7 @@ from ottla.connect.connectors.debezium.tables import Column
 from ottla.connect.connectors.debezium.value_types import FLOAT64, INT64, Loss, ValueType, semantic, text_type
 from ottla.connect.connectors.mysql.ddl.model import BINARIES, BOOLEANS, GEOMETRIES, INTEGER_BYTES, ColumnDefinition
 from ottla.connect.connectors.mysql.options import Options
-from ottla.connect.connectors.mysql.text_values import default_value
+from ottla.connect.connectors.mysql.text_values import ZERO_DATE, default_value
 from ottla.formats.java.numbers import shortest_float32
 from ottla.formats.types.model import Kind
 
@@ -78,11 +78,14 @@ class ColumnTypes:
         comment = column.comment if self._options.includes_comments else None
         if comment:
             value_type = replace(value_type, schema=replace(value_type.schema, doc=comment))
+        default = _default(column, value_type)
+        if column.type in ("date", "datetime", "timestamp"):
+            value_type = _with_zero_dates(value_type, default, is_nullable=column.nullable)
         return Column(
             name=column.name,
             type=value_type if parse is None else value_type.after(parse),
             optional=column.nullable,
-            default=_default(column, value_type),
+            default=default,
             type_name=column.declared_type,
             length=described_length(column),
             scale=column.scale,
@@ -125,6 +128,18 @@ class ColumnTypes:
     def _time(self) -> ValueType:
         value_type = temporal_types.time_type(self._options.time_mode, 6)
         return value_type.after(_time_of_day) if self._options.time_mode in ("connect", "isostring") else value_type
+
+
+def _with_zero_dates(value_type: ValueType, default: Default | None, *, is_nullable: bool) -> ValueType:
+    """As in Debezium, a zero date becomes null, or in a required column its default or the epoch."""
+    convert = value_type.convert or int
+    substitute = None if is_nullable else value_type.zero if default is None else default.value
+    effect = f"zero dates become {'null' if is_nullable else 'its default or the epoch'}"
+    return replace(
+        value_type,
+        convert=lambda value: substitute if value is ZERO_DATE else convert(value),
+        loss=Loss(lambda value: value is ZERO_DATE, effect, None),
+    )
 
 
 def _bits(length: int) -> ValueType:

@@ -57,6 +57,8 @@ class ReadEnd(msgspec.Struct, frozen=True, kw_only=True):
     coordinates: Coordinates
     gtids: str | None
     """For a failover, after which the coordinates mean nothing."""
+    exact: Coordinates | None = None
+    """The rows reflect just the changes before it, and have replaced the copies of a table without a key."""
 
     @classmethod
     def decode(cls, text: str) -> Self:

@@ -10,7 +10,7 @@ MariaDB only releases locks with the transaction, so there the snapshot starts a
 """
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from typing import Any, Final
 
@@ -35,7 +35,7 @@ from ottla.connect.connectors.mysql.ddl.model import TableDefinition
 from ottla.connect.connectors.mysql.position import FIRST_EVENT, Coordinates, Position, ReadEnd
 from ottla.connect.connectors.mysql.recovery import Recovery
 from ottla.connect.connectors.mysql.scan import Scan
-from ottla.connect.connectors.mysql.snapshot_start import begin_first_snapshot
+from ottla.connect.connectors.mysql.snapshot_start import begin_first_snapshot, begin_later_snapshot
 
 SUBJECT: Final = "Initial Snapshot"
 _START_ATTEMPTS: Final = 5
@@ -87,21 +87,25 @@ class Snapshots:
 
     def read_again(self, position: Position) -> Iterator[bool]:
         """Serve the blocking requests in a transaction of their own."""
-        while not self._sees_streamed_changes(self._server.begin_snapshot()):
+        while True:
+            visible, exact = begin_later_snapshot(self._capture)
+            if self._sees_streamed_changes(visible):
+                break
             time.sleep(WAIT_SECONDS)
             yield False
         self._connection.query("SAVEPOINT unlocked")
         self._record_visible(position)
-        self.record_read_end(position)
+        self.record_read_end(position, dict.fromkeys(exact, visible.coordinates))
         yield from self.read_blocking(position)
         self._connection.query("ROLLBACK")
 
-    def record_read_end(self, position: Position) -> None:
+    def record_read_end(self, position: Position, exact: Mapping[TableId, Coordinates] | None = None) -> None:
         """Record that the current transaction may see changes to the requested tables that are yet to be streamed."""
         end = self._server.end().coordinates
         read_end = ReadEnd(server=self._server.identity, coordinates=end, gtids=position.snapshot_gtids)
         for request in self._queue.requests("blocking"):
-            self._queue.set_read_end(request.table, read_end.encode())
+            own = replace(read_end, exact=(exact or {}).get(request.table))
+            self._queue.set_read_end(request.table, own.encode())
 
     def read_blocking(self, position: Position) -> Iterator[bool]:
         """Serve the blocking requests within the current transaction. Yield after each batch."""
@@ -285,6 +289,8 @@ class Snapshots:
         return scan if has_rows else None
 
     def _begin(self, scan: Scan, source: Row) -> None:
+        if scan.schema.key_schema is None:
+            self._queue.check_keyless_selection(scan.request, is_overridden=str(scan.request.table) in self._overrides)
         if scan.request.is_whole_table:
             self._capture.events.truncate_keyless(scan.schema, source)
 

@@ -1,4 +1,4 @@
-"""Opens the transaction of the first snapshot at a known position, with the least wait for the application.
+"""Opens the transaction of a snapshot at a known position, with the least wait for the application.
 
 MariaDB reports the position of a snapshot. MySQL does not, so writes are locked out while the transaction starts. If
 that would be harmful, the stream begins a little earlier instead: it then repeats some changes, and each key still
@@ -9,6 +9,7 @@ import time
 from contextlib import ExitStack, suppress
 from typing import Final
 
+from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.mysql.capture import Capture
 from ottla.connect.connectors.mysql.connection import ACCESS_DENIED, Connection, RefusedError, identifier
 from ottla.connect.connectors.mysql.position import Position
@@ -36,6 +37,38 @@ def begin_first_snapshot(capture: Capture, locks: ExitStack) -> Position:
             return position
         _lock_tables(capture, connection)
         return capture.server.begin_snapshot()
+
+
+def begin_later_snapshot(capture: Capture) -> tuple[Position, list[TableId]]:
+    """Start the transaction. Return its position, and the tables without a key for which that is exact."""
+    tables = [
+        request.table
+        for request in capture.queue.requests("blocking")
+        if request.is_whole_table and _replaces_copies(capture, request.table)
+    ]
+    if not tables or capture.connection.is_mariadb:
+        return capture.server.begin_snapshot(), tables
+    if capture.options.locking == "none":
+        return capture.server.begin_snapshot(), []
+    with capture.connect() as connection:
+        connection.query(f"SET lock_wait_timeout = {_LOCK_WAIT_SECONDS}")
+        try:
+            connection.query(_read_locks(tables))
+        except RefusedError:
+            if not _lock_server(connection, capture.options.lock_timeout_seconds):
+                tables = []
+        return capture.server.begin_snapshot(), tables
+
+
+def _replaces_copies(capture: Capture, table: TableId) -> bool:
+    if capture.queue.truncates_copies(table):
+        with suppress(RefusedError, ValueError):  # The snapshot reports it.
+            return capture.snapshot_schema(table, capture.server.describe(table)[1]).key_schema is None
+    return False
+
+
+def _read_locks(tables: list[TableId]) -> str:
+    return "LOCK TABLES " + ", ".join(f"{identifier(*table)} READ" for table in tables)
 
 
 def _lock_server(connection: Connection, seconds: float) -> bool:
@@ -93,7 +126,7 @@ def _begin_early(capture: Capture) -> Position | None:
 def _lock_tables(capture: Capture, connection: Connection) -> None:
     try:
         if tables := capture.captured():
-            connection.query("LOCK TABLES " + ", ".join(f"{identifier(*table)} READ" for table in tables))
+            connection.query(_read_locks(tables))
     except RefusedError as error:
         raise SetupError(
             f"the snapshot cannot lock the tables ({error}): it needs RELOAD or LOCK TABLES and a moment without "

@@ -296,9 +296,7 @@ class Stream:
                 continue
             if operation == "c" and table.name in self._options.signal_tables:
                 self._signal(table, values)
-            if table.is_captured:
-                if table.schema.key_schema is None:
-                    self._capture.queue.check_keyless_change(table.schema.id, self._is_before)
+            if table.is_captured and not (table.schema.key_schema is None and self._is_in_snapshot(table.schema.id)):
                 self._announce(transaction, event)
                 try:
                     self._change(table.schema, operation, values, new_values, source | {"row": index})
@@ -307,13 +305,25 @@ class Stream:
             if len(self._events.records) >= self._batch_size:
                 yield True
 
+    def _is_in_snapshot(self, table: TableId) -> bool:
+        """Without a key, a change that a snapshot's rows reflect cannot be applied a second time.
+
+        Return True if that is known to be the case. Where it is only possible, the status says so.
+        """
+        assert self._transaction is not None
+        # The rows of an XA transaction are logged before its commit.
+        if self._transaction.xa is None and self._capture.is_in_snapshot(table, self._transaction.coordinates):
+            return True
+        self._capture.queue.check_keyless_change(table, self._is_before)
+        return False
+
     def _is_before(self, read_end: str) -> bool:
         """Return True if the current transaction is before an encoded ``ReadEnd``."""
         assert self._transaction is not None
         end = ReadEnd.decode(read_end)
         if end.server != self._capture.server.identity:
             return self._position.lacks(end.gtids)
-        return self._transaction.coordinates.order < end.coordinates.order
+        return self._transaction.coordinates.order < (end.exact or end.coordinates).order
 
     def _signal(self, table: _Table, values: list[Any]) -> None:
         if len(values) < _SIGNAL_COLUMNS:
@@ -331,7 +341,7 @@ class Stream:
             self._events.transaction_id = transaction.id
 
     def _change(self, table: TableSchema, operation: str, values: list[Any], new: list[Any], source: Row) -> None:
-        key, row = table.decode(values, partial=True)  # A zero date is None also in a required column.
+        key, row = table.decode(values, partial=True)
         new_key = key
         if operation == "c":
             self._events.create(table, key, row, source)

@@ -8,20 +8,22 @@ from ottla.connect.connectors.debezium.temporal_types import DAY_MICROSECONDS, d
 from ottla.connect.connectors.debezium.value_types import with_scale
 from ottla.connect.connectors.mysql.ddl.model import BINARIES, GEOMETRIES, INTEGER_BYTES, ColumnDefinition
 
+ZERO_DATE: Final = "zero date"
+"""Stands for a date that is not in the calendar, such as 0000-00-00 or 2020-02-00."""
 _DATE: Final = re.compile(rb"(\d{4})\D?(\d\d?)\D?(\d\d?)(?:[ T](.+))?")
 
 
-def valid_days(year: int, month: int, day: int) -> int | None:
-    """Return the days since 1970, or None for a zero date or another one that is not in the calendar."""
+def valid_days(year: int, month: int, day: int) -> int | str:
+    """Return the days since 1970, or ``ZERO_DATE``."""
     try:
         return days_since_epoch(year, month, day)
     except ValueError:
-        return None
+        return ZERO_DATE
 
 
-def valid_micros(year: int, month: int, day: int, micros: int) -> int | None:
+def valid_micros(year: int, month: int, day: int, micros: int) -> int | str:
     days = valid_days(year, month, day)
-    return None if days is None else days * DAY_MICROSECONDS + micros
+    return days if isinstance(days, str) else days * DAY_MICROSECONDS + micros
 
 
 def text_parser(column: ColumnDefinition) -> Callable[[bytes], Any]:
@@ -43,7 +45,8 @@ def default_value(column: ColumnDefinition) -> Any:
     if column.type in (*INTEGER_BYTES, "bit", "decimal"):
         rounded = with_scale(number, column.scale or 0)
         return rounded if column.type == "decimal" else int(rounded)
-    return text_parser(column)(text.ljust(column.length or 0, b"\0") if column.type == "binary" else text)
+    parsed = text_parser(column)(text.ljust(column.length or 0, b"\0") if column.type == "binary" else text)
+    return None if parsed is ZERO_DATE else parsed
 
 
 def _time(text: bytes) -> int:
@@ -53,17 +56,17 @@ def _time(text: bytes) -> int:
     return -micros if text.startswith(b"-") else micros
 
 
-def _datetime(text: bytes) -> int | None:
+def _datetime(text: bytes) -> int | str:
     if text == b"0":
-        return None
+        return ZERO_DATE
     if (match := _DATE.fullmatch(text)) is None:
         raise ValueError(f"{text.decode()!r} is not a date")
     return valid_micros(int(match[1]), int(match[2]), int(match[3]), _time(match[4]) if match[4] else 0)
 
 
-def _date(text: bytes) -> int | None:
+def _date(text: bytes) -> int | str:
     micros = _datetime(text)
-    return None if micros is None else micros // DAY_MICROSECONDS
+    return micros if isinstance(micros, str) else micros // DAY_MICROSECONDS
 
 
 _PARSERS: Final[dict[str, Callable[[bytes], Any]]] = {

@@ -27,6 +27,7 @@ from ottla.connect.connectors.postgres import literals
 from ottla.connect.connectors.postgres.catalog import Attribute, SqlType
 from ottla.connect.connectors.postgres.settings import Options
 from ottla.connect.connectors.postgres.spatial_types import SPATIAL_TYPES
+from ottla.formats.types.debezium import POSTGRES_LITERAL
 
 _UNLIMITED: Final = 2**31 - 1
 _RANGES: Final = ("int4range", "int8range", "numrange", "daterange", "tsrange", "tstzrange")
@@ -107,6 +108,8 @@ class ColumnTypes:
         binary = binary_type(config["binary.handling.mode"])
         unknown = text_type() if options.unknown_mode == "string" else binary.after(str.encode)
         self._unknown = unknown if config["include.unknown.datatypes"] else None
+        self._has_literal_numerics = options.numeric_mode == "literal" and self._decimals == "precise"
+        self._has_literal_arrays = options.array_mode == "literal"
         scale = options.money_scale
         self._types = _FIXED | {
             "bytea": binary.after(literals.parse_bytea),
@@ -151,6 +154,8 @@ class ColumnTypes:
         match sql_type.base:
             case _ if sql_type.labels is not None:
                 return enum_type(sql_type.labels)
+            case "numeric" if self._has_literal_numerics:
+                return _literal("numeric", zero="0")
             case "numeric":
                 return decimal_type(self._decimals, length, scale)
             case "time":
@@ -171,6 +176,8 @@ class ColumnTypes:
         item = self._scalar(element, modifier) if is_known or element.labels is not None else self._unknown
         if item is None:
             return None
+        if self._has_literal_arrays and element.base != "box":  # Only boxes are separated by semicolons.
+            return _literal(f"{element.base or 'text'}[]", zero="{}")
         convert: Callable[[str], Any] = item.convert or str
 
         def convert_array(text: str) -> list[Any]:
@@ -188,6 +195,10 @@ def notation(column: Column) -> str:
     schema = column.type.schema.items or column.type.schema
     name = (schema.name or schema.kind).rpartition(".")[2]
     return f"{name}({column.scale})" if name == "ZonedTimestamp" else name
+
+
+def _literal(type_name: str, *, zero: str) -> ValueType:
+    return ValueType(DataType("string", name=POSTGRES_LITERAL, parameters=(("type", type_name),)), zero=zero)
 
 
 def _hstore(mode: str) -> ValueType:

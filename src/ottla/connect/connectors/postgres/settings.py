@@ -85,6 +85,8 @@ class Options(Struct, frozen=True, kw_only=True):
     interval_mode: str
     timetz_mode: str
     unknown_mode: str
+    numeric_mode: str
+    array_mode: str
     money_scale: int
     placeholder: str
     """What stands for an unchanged TOAST value."""
@@ -115,6 +117,8 @@ class Options(Struct, frozen=True, kw_only=True):
             interval_mode=config["interval.handling.mode"],
             timetz_mode=config["timetz.handling.mode"],
             unknown_mode=config["unknown.handling.mode"],
+            numeric_mode=config["numeric.handling.mode"],
+            array_mode=config["array.handling.mode"],
             money_scale=config["money.fraction.digits"],
             placeholder=config["unavailable.value.placeholder"],
             is_reselected=reselected_columns(config),
@@ -283,6 +287,18 @@ _CAPTURE: Final = group(
         "With `include.unknown.datatypes`: the text of such a value is binary data as in Debezium, or a string. "
         "So are then `box`, `circle`, `line`, `lseg`, `path` and `polygon`.",
         *("binary", "string"),
+    ),
+    choice(
+        "numeric.handling.mode",
+        "With `decimal.handling.mode=precise`: a `numeric` is a decimal as in Debezium, or PostgreSQL's text, which "
+        "keeps NaN, infinity and trailing zeros. The JDBC sink makes a `numeric` of it again.",
+        *("decimal", "literal"),
+    ),
+    choice(
+        "array.handling.mode",
+        "An array is a list as in Debezium, or PostgreSQL's text, which keeps dimensions and bounds. "
+        "The JDBC sink makes an array of it again.",
+        *("list", "literal"),
     ),
     Setting("money.fraction.digits", Type.SHORT, "The scale of `money`.", 2, minimum=0, maximum=20),
     Setting(

@@ -274,6 +274,8 @@ class Snapshots:
         return None
 
     def _begin(self, request: Request, scan: Scan, source: Row) -> None:
+        if scan.schema.key_schema is None:
+            self._queue.check_keyless_selection(request, is_overridden=str(request.table) in self._overrides)
         if request.is_whole_table:
             self._database.events.truncate_keyless(scan.schema, source)
 

@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any
-from uuid import uuid4
 
 from ottla.client import KafkaError
 from ottla.connect.api import DataType
@@ -14,7 +13,6 @@ from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.table_reader import TableReader
 from ottla.connect.copies.tables import captured_tables
 from ottla.connect.tasks.error_policy import ErrorPolicy
-from ottla.connect.tasks.messages import RECAPTURE_PARTITION, Recapture, RecapturedTable
 from ottla.connect.tasks.pipeline import Pipeline
 from ottla.connect.verify.control import Control, NotCaughtUp
 from ottla.connect.verify.copy.table import Event
@@ -105,16 +103,6 @@ class CopyPipeline:
                 field = record.value_schema and record.value_schema.field("after")
                 if field:
                     yield _logical(record.value["before"], field.type), _logical(record.value["after"], field.type)
-
-    def recapture(self, table: TableId) -> None:
-        """Have the source emit all rows of a table again, and delete the stale keys."""
-        request = Recapture(str(uuid4()), RecapturedTable(table.namespace, table.name))
-        accepted = {"partition": RECAPTURE_PARTITION, "offset": {"id": request.id}}
-        self._control.owner.recapture(request)
-        self._control.wait_until(
-            lambda state: None if accepted in state.offsets else "the source has not accepted the repair",
-            of_source=True,
-        )
 
 
 def _with_status(reason: str, error: NotCaughtUp) -> str:

@@ -12,9 +12,10 @@ from msgspec import Struct
 
 from ottla.connect.connectors.databases.model import Column, Dialect, double_quoted
 
-_BUCKETS: Final = 65_521
+_BUCKETS: Final = 16_381
 """A prime, because many keys are multiples of a power of two."""
 _NUMBERS: Final = ("integer", "decimal")
+_ASCII_FAMILIES: Final = (*_NUMBERS, "float", "date", "time", "timestamp", "instant")
 _PORTABLE_FAMILIES: Final = ("boolean", "text", "binary", "date", "timestamp", "instant")
 
 
@@ -52,15 +53,21 @@ def has_same_buckets(source: Selection, copy: Selection) -> bool:
 
 
 def checksums_query(selection: Selection) -> str:
-    """Return the query for each bucket with its rows, those of them that have a hash, and the sum of the hashes."""
-    positions = range(len(selection.columns))
-    digest = _digest(selection, positions, digits=15)
-    if selection.is_all_postgres:
-        digest = f'hashtextextended(({_joined(selection, positions)}) COLLATE "C", 0)'
-    # MySQL's text is null above max_allowed_packet. OFFSET keeps PostgreSQL from computing the hash twice.
-    fence = " OFFSET 0" if selection.dialect == "postgres" else ""
-    rows = f"SELECT {_bucket(selection)} AS bucket, {digest} AS digest FROM {selection.table}{fence}"
-    return f"SELECT bucket, count(*), count(digest), sum(digest) FROM ({rows}) AS hashed GROUP BY bucket"
+    """Return the query for each bucket with the number of its rows, and the sum of their hashes."""
+    joined = _joined(selection, range(len(selection.columns)))
+    rows = selection.table
+    bucket = _bucket(selection)
+    if selection.dialect == "mysql":
+        # The text is null above max_allowed_packet. Such a row gets a random hash, and so a closer look.
+        digest = _number("mysql", f"COALESCE(SHA2({joined}, 256), SHA2(UUID(), 256))", digits=14)
+    elif selection.is_all_postgres:
+        digest = _postgres_hash(joined)
+    else:
+        # Adding up bytes is faster than parsing digits. OFFSET keeps the hash from being computed for each byte.
+        rows = f"(SELECT {bucket} AS bucket, {_postgres_sha256(joined)} AS hash FROM {rows} OFFSET 0) AS hashed"
+        bucket = "bucket"
+        digest = " + ".join(f"(get_byte(hash, {index})::bigint << {48 - 8 * index})" for index in range(7))
+    return f"SELECT {bucket}, count(*), sum({digest}) FROM {rows} GROUP BY 1"
 
 
 def rows_query(selection: Selection, buckets: Collection[int] | None) -> str:
@@ -97,29 +104,53 @@ def _bucket(selection: Selection) -> str:
     if selection.has_integer_key and key is not None and key.family in _NUMBERS:
         remainder = f"abs(mod({_quoted(selection.dialect, key.name)}, {_BUCKETS}))"
         return f"{remainder}::int" if selection.dialect == "postgres" else f"CAST({remainder} AS SIGNED)"
-    return _digest(selection, selection.key, digits=4)
+    joined = _joined(selection, selection.key)
+    if selection.is_all_postgres:
+        return f"abs(mod({_postgres_hash(joined)}, {_BUCKETS}))::int"
+    # MySQL 9.6 has no MD5.
+    hexadecimal = (
+        f"SHA2({joined}, 256)" if selection.dialect == "mysql" else f"encode({_postgres_sha256(joined)}, 'hex')"
+    )
+    return f"mod({_number(selection.dialect, hexadecimal, digits=6)}, {_BUCKETS})"
 
 
-def _digest(selection: Selection, positions: Sequence[int], *, digits: int) -> str:
-    """Return the first hexadecimal digits of the hash of some columns, as a number. MySQL 9.6 has no MD5."""
-    joined = _joined(selection, positions)
-    if selection.dialect == "postgres":
-        hexadecimal = f"left(encode(sha256(convert_to({joined}, 'UTF8')), 'hex'), {digits})"
-        return f"('x' || {hexadecimal})::bit({4 * digits})::bigint"
-    return f"CAST(CONV(LEFT(SHA2({joined}, 256), {digits}), 16, 10) AS UNSIGNED)"
+def _postgres_hash(text: str) -> str:
+    return f'hashtextextended(({text}) COLLATE "C", 0)'
+
+
+def _postgres_sha256(text: str) -> str:
+    return f"sha256(textsend({text}))"  # That is the client's encoding, UTF-8.
+
+
+def _number(dialect: Dialect, hexadecimal: str, *, digits: int) -> str:
+    """Return the first digits of a hexadecimal text as a number."""
+    if dialect == "postgres":
+        return f"('x' || left({hexadecimal}, {digits}))::bit({4 * digits})::bigint"
+    return f"CAST(CONV(LEFT({hexadecimal}, {digits}), 16, 10) AS UNSIGNED)"
 
 
 def _joined(selection: Selection, positions: Sequence[int]) -> str:
     """Return the texts of some columns. ASCII's unit separator is between them, and its record separator is null."""
+    is_postgres = selection.dialect == "postgres"
+    null = "chr(30)" if is_postgres else "_utf8mb4 X'1E'"
     texts = []
     for position in positions:
         column = selection.columns[position]
         text = "NULL" if column is None else _text(selection.dialect, column)
-        texts.append(f"rtrim({text})" if position in selection.padded else text)
-    if selection.dialect == "postgres":
-        return f"array_to_string(ARRAY[{', '.join(texts)}]::text[], chr(31), chr(30))"
-    filled = ", ".join(f"COALESCE(CONVERT({text} USING utf8mb4), _utf8mb4 X'1E')" for text in texts)
-    return f"CONCAT_WS(_utf8mb4 X'1F', {filled})"
+        if position in selection.padded:
+            text = f"rtrim({text})"
+        if not is_postgres and column is not None and column.family not in _ASCII_FAMILIES:
+            text = f"CONVERT({text} USING utf8mb4)"
+        texts.append(f"COALESCE({text}, {null})")
+    return _concatenated(texts) if is_postgres else f"CONCAT_WS(_utf8mb4 X'1F', {', '.join(texts)})"
+
+
+def _concatenated(texts: Sequence[str]) -> str:
+    """The operator is faster than PostgreSQL's functions. In a balanced tree it copies each text only a few times."""
+    if len(texts) == 1:
+        return texts[0]
+    middle = len(texts) // 2
+    return f"({_concatenated(texts[:middle])} || chr(31) || {_concatenated(texts[middle:])})"
 
 
 def _text(dialect: Dialect, column: Column) -> str:
@@ -135,7 +166,7 @@ def _text(dialect: Dialect, column: Column) -> str:
         case "boolean":
             return f"{name}::int::text"
         case "decimal":
-            return f"CASE WHEN scale({name}) > 0 THEN rtrim(rtrim({name}::text, '0'), '.') ELSE {name}::text END"
+            return f"trim_scale({name})::text"
         case "float":
             return f"{name}::float8::text"
         case "binary":

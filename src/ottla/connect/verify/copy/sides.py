@@ -1,14 +1,14 @@
 """The two databases of a comparison, read through their drivers."""
 
-from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Collection, Generator, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, Final, Protocol
 
 from ottla.connect.connectors.databases.model import Column, Database, Dialect
 from ottla.connect.verify.control import CannotTell
 from ottla.connect.verify.copy.queries import Selection, checksums_query, rows_query
 
-Rows = Iterator[Sequence[Sequence[Any]]]
+Rows = Generator[Sequence[Sequence[Any]], None, None]
 """Batches of rows, each of which is its bucket and then its values."""
 
 _FETCH_ROWS: Final = 500
@@ -17,6 +17,7 @@ _SESSIONS: Final = {
     "postgres": (
         "SET default_transaction_read_only = on; SET row_security = off",
         "SET statement_timeout = 0; SET lock_timeout = '5s'",
+        "SET jit = off",  # Compiling the long expressions of a checksum takes longer than it saves.
     ),
     "mysql": (
         "SET SESSION TRANSACTION READ ONLY",
@@ -24,7 +25,6 @@ _SESSIONS: Final = {
     ),
     "sqlite": (),
 }
-_LOCK_TIMEOUTS: Final = ("55P03", 1205)
 
 
 class Side(Protocol):
@@ -50,15 +50,15 @@ class Side(Protocol):
 class DatabaseSide:
     """Implements ``Side``."""
 
-    def __init__(self, database: Database) -> None:
-        self.dialect = database.dialect
-        self._database = database
-        for statement in _SESSIONS[database.dialect]:
-            database.execute(statement)
-        if database.dialect == "mysql":
-            for limit in ("max_execution_time", "max_statement_time"):  # MySQL's, and MariaDB's.
-                with suppress(CannotTell), self._about_table():
-                    database.execute(f"SET {limit} = 0")
+    def __init__(self, connect: Callable[[], Database]) -> None:
+        self._connect = connect
+        self._connection: Database | None = None
+        self.dialect = self._database.dialect
+
+    def close(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
 
     def columns(self, table: Sequence[str]) -> Sequence[Column]:
         with self._about_table():
@@ -76,25 +76,40 @@ class DatabaseSide:
             return name
         # A table that inherits from this one has its own copy. The rows of a partitioned table are in its partitions.
         query = f"SELECT 1 FROM pg_class WHERE oid = to_regclass({self._database.literal(name)}) AND relkind = 'r'"  # noqa: S608
-        return f"ONLY {name}" if self._database.execute(query) else name
+        with self._about_table():
+            return f"ONLY {name}" if self._database.execute(query) else name
 
     def checksums(self, selection: Selection) -> dict[int, tuple[int, int]]:
         with self._about_table():
             rows = self._database.execute(checksums_query(selection))
-        if any(count != hashed for _, count, hashed, _ in rows):
-            raise CannotTell("a row is too large for a checksum")
-        return {bucket: (count, int(total)) for bucket, count, _, total in rows}
+        if any(bucket is None for bucket, _, _ in rows):
+            raise CannotTell("a key is too large for a checksum")
+        return {bucket: (count, int(total)) for bucket, count, total in rows}
 
     def rows(self, selection: Selection, buckets: Collection[int] | None) -> Rows:
         with self._about_table():
             yield from self._database.stream(rows_query(selection, buckets), _FETCH_ROWS)
 
+    @property
+    def _database(self) -> Database:
+        if self._connection is None:
+            self._connection = database = self._connect()
+            for statement in _SESSIONS[database.dialect]:
+                database.execute(statement)
+            if database.dialect == "mysql":
+                limits = "SHOW VARIABLES WHERE variable_name IN ('max_execution_time', 'max_statement_time')"
+                for limit, _ in database.execute(limits):  # MySQL's, or MariaDB's.
+                    database.execute(f"SET {limit} = 0")
+        return self._connection
+
     @contextmanager
     def _about_table(self) -> Iterator[None]:
+        """The next table gets a new connection: this one may be lost, or in the middle of a result."""
+        database = self._database
         try:
             yield
-        except Exception as error:
-            code = getattr(error, "sqlstate", None) or next(iter(error.args), None)
-            if self._database.fault(error) not in ("table", "row") and code not in _LOCK_TIMEOUTS:
-                raise
-            raise CannotTell(f"it cannot be read: {error}".partition("\n")[0]) from error
+        except BaseException as error:
+            self.close()
+            if isinstance(error, Exception) and database.fault(error) is not None:
+                raise CannotTell(f"it cannot be read: {error}".partition("\n")[0]) from error
+            raise

@@ -8,7 +8,7 @@ takes a moment to notice DDL, and the events of a running snapshot would excuse 
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from hashlib import blake2b
 from typing import Any, Final, Literal
 
@@ -123,10 +123,11 @@ class TableCheck:
 
     def _load(self, name: Literal["source", "copy"], side: Side, selection: Selection) -> int:
         count = 0
-        for batch in side.rows(selection, self._buckets):
-            self._differences.add(name, ((row[0], *self._shape.canonical(row[1:])) for row in batch))
-            count += len(batch)
-            self._control.progress = Progress(f"reading {self.pair.name} in the {name}", count)
+        with closing(side.rows(selection, self._buckets)) as batches:
+            for batch in batches:
+                self._differences.add(name, ((row[0], *self._shape.canonical(row[1:])) for row in batch))
+                count += len(batch)
+                self._control.progress = Progress(f"reading {self.pair.name} in the {name}", count)
         return count
 
     def _new_findings(self) -> Findings:

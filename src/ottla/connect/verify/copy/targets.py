@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from functools import partial
 from typing import Final
 
 from ottla.connect.config.connector_config import ConnectorConfig
@@ -26,34 +27,33 @@ WHERE pubname = {publication} AND coalesce(to_jsonb(member) ->> 'prqual', to_jso
 """
 
 
-def is_plain_copy(source: ConnectorConfig, sink: ConnectorConfig) -> bool:
-    """Return True if the settings ask for the source's rows as they are. Otherwise only the topics can tell."""
-    values = source.values
-    has_all_rows = (
-        not any(values[name] for name in _SELECTIVE_SOURCE_SETTINGS)
-        and snapshot_mode(values) not in ("no_data", "initial_only")
-        and set(values["skipped.operations"]).isdisjoint("cud")
-        and values["binary.handling.mode"] == "bytes"
-    )
+def indirect_reason(source: ConnectorConfig, sink: ConnectorConfig) -> str | None:
+    """Return why only the topics can tell what a sink's tables should have, or None for a plain copy."""
+    if source.errors:
+        return "the source's configuration is not valid"
+    if (setting := _selective_setting(source)) is not None:
+        return f"the source changes or leaves out rows with {setting}"
     # Without a schema, a date is a number to the sink.
-    has_schemas = sink.text.get("value.converter.schemas.enable", "true").strip().lower() != "false"
-    is_plain_sink = isinstance(sink.connector, CopySink) and sink.connector.is_plain_copy(sink.values, sink.text)
-    return has_all_rows and has_schemas and is_plain_sink and not _has_selective_publication(source)
+    if sink.text.get("value.converter.schemas.enable", "true").strip().lower() == "false":
+        return "the records have no schemas"
+    if not (isinstance(sink.connector, CopySink) and sink.connector.is_plain_copy(sink.values, sink.text)):
+        return "the sink's settings do not ask for all rows as they are"
+    return "the source's publication leaves out rows or columns" if _has_selective_publication(source) else None
 
 
 @contextmanager
 def source_side(source: ConnectorConfig) -> Iterator[DatabaseSide]:
     """Connect as the connector does."""
-    with _connected(source, _capture(source)) as database:
-        yield DatabaseSide(database)
+    with closing(DatabaseSide(partial(_connect, source, _capture(source)))) as side:
+        yield side
 
 
 @contextmanager
 def copy_side(sink: ConnectorConfig) -> Iterator[Side]:
     """Connect as the connector does."""
     if isinstance(sink.connector, DatabaseSink):
-        with _connected(sink, sink.connector) as database:
-            yield DatabaseSide(database)
+        with closing(DatabaseSide(partial(_connect, sink, sink.connector))) as side:
+            yield side
         return
     from ottla.connect.verify.copy.iceberg import IcebergSide  # noqa: PLC0415 - needs the extra
 
@@ -83,19 +83,29 @@ def pair_of(source: ConnectorConfig, sink: ConnectorConfig, table: TableId) -> P
     )
 
 
+def _selective_setting(source: ConnectorConfig) -> str | None:
+    values = source.values
+    is_selective = {name: bool(values[name]) for name in _SELECTIVE_SOURCE_SETTINGS} | {
+        "snapshot.mode": snapshot_mode(values) in ("no_data", "initial_only"),
+        "skipped.operations": not set(values["skipped.operations"]).isdisjoint("cud"),
+        "binary.handling.mode": values["binary.handling.mode"] != "bytes",
+    }
+    return next((name for name in is_selective if is_selective[name]), None)
+
+
 def _has_selective_publication(source: ConnectorConfig) -> bool:
     """Return True if the publication has a row filter or a column list, as it can from PostgreSQL 15."""
     publication = _capture(source).publication(source.values)
     if publication is None:
         return False
-    with _connected(source, _capture(source)) as database:
+    with closing(_connect(source, _capture(source))) as database:
         name = database.literal(publication)
         return bool(database.execute(_SELECTIVE_MEMBERS.format(publication=name)))
 
 
-def _connected(config: ConnectorConfig, connector: CaptureConnector | DatabaseSink) -> closing[Database]:
+def _connect(config: ConnectorConfig, connector: CaptureConnector | DatabaseSink) -> Database:
     address = connector.address(config.values)
-    return closing(connect(address, config.restrictions.directories, is_confined=config.is_confined))
+    return connect(address, config.restrictions.directories, is_confined=config.is_confined)
 
 
 def _capture(source: ConnectorConfig) -> CaptureConnector:

@@ -33,6 +33,8 @@ _ISO_INTERVAL: Final = re.compile(
     r"(?:T(?:(?P<hours>-?\d+)H)?(?:(?P<minutes>-?\d+)M)?(?:(?P<seconds>-?[\d.]+)S)?)?"
 )
 _OFFSET: Final = re.compile(r"(.*?)(?:Z|([+-])(\d\d)(?::(\d\d))?(?::(\d\d))?)?")
+_ARRAY_LITERAL: Final = re.compile(r"(?:[-\d\[\]:]+=)?(\{.*)", re.DOTALL)
+_ARRAY_TOKEN: Final = re.compile(r'"((?:[^"\\]|\\.)*)"|([^{},]+)|([{}])', re.DOTALL)
 _decode_json: Final = msgspec.json.Decoder(float_hook=Decimal).decode
 
 
@@ -150,7 +152,7 @@ def _documents(value: Any) -> str:
         except ValueError:  # It is a JSON string, which has been decoded with the array.
             return repr(element)
 
-    return ",".join(map(document, _decode_json(value) if isinstance(value, str) else value))
+    return ",".join(map(document, _elements(value)))
 
 
 def _array(element: Canonical) -> Canonical:
@@ -159,7 +161,24 @@ def _array(element: Canonical) -> Canonical:
             return "[" + ",".join(map(nested, value)) + "]"
         return "null" if value is None else repr(element(value))
 
-    return lambda value: nested(_decode_json(value) if isinstance(value, str) else value)
+    return lambda value: nested(_elements(value))
+
+
+def _elements(array: Any) -> Any:
+    """Return the nested lists of an array. Queries have it in JSON, and events may have PostgreSQL's literal."""
+    if not isinstance(array, str):
+        return array
+    if (literal := _ARRAY_LITERAL.fullmatch(array)) is None:
+        return _decode_json(array)
+
+    def as_json(token: re.Match[str]) -> str:
+        quoted, bare, brace = token.groups()
+        if brace:
+            return "[" if brace == "{" else "]"
+        text = bare or re.sub(r"(?s)\\(.)", r"\1", quoted)
+        return "null" if bare == "NULL" else msgspec.json.encode(text).decode()
+
+    return _decode_json(_ARRAY_TOKEN.sub(as_json, literal[1]))
 
 
 _BY_FAMILY: Final[Mapping[str, Canonical]] = {

@@ -15,7 +15,7 @@ from ottla.connect.connectors.table_sinks import CopySink, DatabaseSink
 from ottla.connect.copies.tables import reads
 from ottla.connect.tasks.contexts import SourceTaskContext
 from ottla.connect.tasks.error_policy import ErrorPolicy
-from ottla.connect.tasks.messages import TaskSpecification
+from ottla.connect.tasks.messages import RecapturedTable, TaskSpecification
 from ottla.connect.tasks.offsets import sink_group
 from ottla.connect.verify.control import CannotTell, Control, NotCaughtUp
 from ottla.connect.verify.copy.pipeline import CopyPipeline
@@ -26,6 +26,7 @@ from ottla.connect.verify.findings import Findings
 from ottla.connect.verify.reports import TableReport
 from ottla.connect.verify.sink.verification import verify_sink
 from ottla.connect.verify.topics import open_topics
+from ottla.services.errors import describe
 
 ROUND_SECONDS_MIN: Final = 2.0
 """A PostgreSQL source looks for DDL every second."""
@@ -37,11 +38,15 @@ def verify_copy(
 ) -> list[TableReport]:
     """Return a report for each selected table of a plain copy. ``task`` is the sink's. Raises ``CannotTell``."""
     assert isinstance(source.connector, CaptureConnector)
-    control.state()
+    # A table that equals its source needs neither connector, so a failed one only concerns the others.
+    states = [control.owner.state(of_source=of_source) for of_source in (False, True)]
+    for state in states:
+        if state.halted is not None and not state.has_failed:
+            raise NotCaughtUp(state.halted)
     consumer = task.clients.overridden(sink.values).consumer
     context = SourceTaskContext(source, ErrorPolicy(source, 0), {}, 0, 1)
     context.dry_run = True
-    context.restore((entry["partition"], entry["offset"]) for entry in control.state(of_source=True).offsets)
+    context.restore((entry["partition"], entry["offset"]) for entry in states[-1].offsets)
     with (
         closing(source.connector.table_reader(source.values, context)) as reader,
         open_topics(consumer, control) as topics,
@@ -56,7 +61,7 @@ def verify_copy(
         reports |= {table: _report(pairs[table], result) for table, result in comparison.run(selected).items()}
         differing = {table: pairs[table] for table, report in reports.items() if report.verdict == "different"}
         if control.request.repair and differing:
-            repaired = _repair(comparison, pipeline, differing, lambda names: _replay(task, sink, control, names))
+            repaired = _repair(comparison, control, differing, lambda names: _replay(task, sink, control, names))
             reports |= {table: _repair_report(reports[table], result) for table, result in repaired.items()}
         return list(reports.values())
 
@@ -81,8 +86,8 @@ class _Comparison:
             for table, pair in pairs.items():
                 try:
                     check = TableCheck(pair, self._source, self._copy, self._control)
-                except CannotTell as error:
-                    self._results[table] = str(error)
+                except Exception as error:
+                    self._results[table] = _reason(error)
                 else:
                     self._open[table] = checks.enter_context(closing(check))
             self.keyless |= {table for table, check in self._open.items() if not check.has_key}
@@ -130,8 +135,8 @@ class _Comparison:
         for table, check in list(self._open.items()):
             try:
                 step(check)
-            except CannotTell as error:
-                self._give_up({table: str(error)})
+            except Exception as error:
+                self._give_up({table: _reason(error)})
                 continue
             if check.is_settled:
                 self._results[table] = self._open.pop(table).findings
@@ -141,6 +146,11 @@ class _Comparison:
         for table, reason in reasons.items():
             del self._open[table]
             self._results[table] = reason
+
+
+def _reason(error: Exception) -> str:
+    """Whatever goes wrong with one table, the others get their answers."""
+    return str(error) if isinstance(error, CannotTell) else f"it cannot be compared: {describe(error)}"
 
 
 def _select(pairs: Mapping[TableId, Pair], control: Control) -> tuple[dict[TableId, Pair], dict[TableId, TableReport]]:
@@ -161,7 +171,7 @@ def _select(pairs: Mapping[TableId, Pair], control: Control) -> tuple[dict[Table
 
 def _repair(
     comparison: _Comparison,
-    pipeline: CopyPipeline,
+    control: Control,
     pairs: Mapping[TableId, Pair],
     replay: Callable[[list[str]], None],
 ) -> dict[TableId, Findings | str]:
@@ -173,7 +183,7 @@ def _repair(
     }
     try:
         for table in remaining:
-            pipeline.recapture(table)
+            control.recapture(RecapturedTable(table.namespace, table.name))
     except NotCaughtUp as error:
         return results | dict.fromkeys(remaining, str(error))
     return results | comparison.run(remaining)

@@ -11,7 +11,13 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ottla.connect.api import ConfigError, DataType, Field, SinkRecord, TopicPartition, struct_of
-from ottla.connect.connectors.changes.events import ChangeEvent, are_plain_rows, is_captured, read_event
+from ottla.connect.connectors.changes.events import (
+    ChangeEvent,
+    are_plain_rows,
+    is_captured,
+    is_keyless_truncate,
+    read_event,
+)
 from ottla.connect.connectors.databases.writes import Action, Change, Layout
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.formats.types.debezium import TIME, VARIABLE_SCALE_DECIMAL
@@ -126,7 +132,12 @@ class ChangeReader:
     def _skips(self, action: Action, record: SinkRecord) -> bool:
         options = self._options
         topic = record.topic_partition.topic
-        if action == "truncate" and not options.truncates and options.copies_keyless:
+        if (
+            action == "truncate"
+            and options.copies_keyless
+            and options.key_mode != "none"
+            and is_keyless_truncate(record)
+        ):
             return True  # It is from before the table got its key.
         if action == "truncate" and not options.truncates:
             reason = "set truncate.enabled=true"

@@ -7,7 +7,7 @@ from typing import Any, Final
 from ottla.connect.api import DataType
 from ottla.connect.connectors.databases.model import Column, Dialect, Family, double_quoted
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import BITS, GEOMETRY, kind_of
-from ottla.formats.types.debezium import TIME, logical_type
+from ottla.formats.types.debezium import POSTGRES_LITERAL, TIME, logical_type
 
 _DIALECTS: Final[tuple[Dialect, ...]] = ("postgres", "mysql", "sqlite")
 _TYPES: Final[Mapping[str | None, tuple[str, str, str]]] = {
@@ -38,6 +38,19 @@ _TYPES: Final[Mapping[str | None, tuple[str, str, str]]] = {
     f"{GEOMETRY}Geography": ("geography", "GEOMETRY", "TEXT"),
 }
 """By kind or semantic name, for each of the dialects."""
+_LITERAL_TYPES: Final = {
+    **{name: name.upper() for name in ("numeric", "bytea", "uuid", "jsonb", "date", "interval")},
+    **{name: name.upper() for name in ("time", "timetz", "timestamp", "timestamptz")},
+    "bool": "BOOLEAN",
+    "int2": "SMALLINT",
+    "int4": "INTEGER",
+    "int8": "BIGINT",
+    "oid": "BIGINT",
+    "float4": "REAL",
+    "float8": "DOUBLE PRECISION",
+    "json": "JSONB",
+}
+"""By the name in a record, which must not get into SQL itself. Any other type becomes text."""
 _MYSQL_KEYS: Final = {"LONGTEXT": "VARCHAR(255)", "LONGBLOB": "VARBINARY(255)"}
 """A key needs a length."""
 _FAMILIES: Final[Mapping[str, Family]] = {
@@ -65,6 +78,9 @@ def column_type(field: DataType, dialect: Dialect, *, is_key: bool, postgis_sche
     if field.name in _TYPES:
         name = _named(field.name, dialect)
         name = f"{double_quoted(postgis_schema)}.{name}" if postgis_schema and name.islower() else name
+    elif field.name == POSTGRES_LITERAL and dialect == "postgres":
+        element, brackets, _ = dict(field.parameters).get("type", "").partition("[]")
+        name = _LITERAL_TYPES.get(element, "TEXT") + brackets
     elif field.name == BITS:
         name = _bits(field, dialect)
     elif logical.kind == "decimal":

@@ -2,28 +2,29 @@
 
 Such a table is a multiset: an event adds a row, or removes one that equals its `before`. Applying one twice would be
 wrong, so each transaction also stores the topic's offset in the target. The source begins every snapshot with a
-truncate event. Whenever a copy cannot follow, it is therefore enough to skip events until the next one.
+truncate event. Whenever a copy cannot follow, it is therefore enough to skip events until the next one, and to store
+the cause for the status. Because that event empties the whole copy, a copy has only one source table.
 """
 # ruff: noqa: S608 - names are quoted, and values are the driver's literals
 
-from collections import Counter
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from itertools import groupby
 from operator import attrgetter
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from ottla.connect.api import SinkContext, SinkRecord, TopicPartition
-from ottla.connect.connectors.changes.events import is_envelope
-from ottla.connect.connectors.databases.model import Column, Database, find_column
+from ottla.connect.connectors.changes.events import is_envelope, is_keyless_truncate
+from ottla.connect.connectors.databases.model import Database, find_column
 from ottla.connect.connectors.databases.writes import Change, Layout, Table, TableError
 from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration, postgres_comment
 from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
 from ottla.connect.connectors.jdbc.sink.column_types import column_type
-from ottla.connect.connectors.jdbc.sink.encoding.fitting import MisfitError
 from ottla.connect.connectors.jdbc.sink.errors import about_table
 from ottla.connect.connectors.jdbc.sink.evolution import comment_for, differ, family_of, is_own, source_family
+from ottla.connect.connectors.jdbc.sink.keyless_rows import create_index, delete_rows, drop_index
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.connect.connectors.jdbc.sink.rebuilding.requests import digest
 from ottla.connect.connectors.jdbc.sink.session import Session
@@ -31,17 +32,25 @@ from ottla.connect.connectors.jdbc.sink.transactions import Transactions
 from ottla.connect.connectors.jdbc.sink.waiting.store import WaitingStore
 
 OFFSETS_TABLE: Final = "_ottla_offsets"
-_WITHOUT_EQUALITY: Final = ("json", "xml")
-"""PostgreSQL's types that keep their text, and cannot be compared otherwise."""
+_OFFSETS_COLUMNS: Final = (
+    "id CHAR(12) PRIMARY KEY, table_name TEXT, "
+    "topic VARCHAR(249), origin TEXT, topic_id VARCHAR(40), next_offset BIGINT, has_table SMALLINT, problem TEXT"
+)
 
 
 class _Position(NamedTuple):
     """How far a table is in its topic."""
 
-    topic_id: str
-    offset: int
-    has_table: bool
+    topic: str
+    origin: str
+    """The source's table. A transform can send the events of several to one topic."""
+    topic_id: str = ""
+    """Empty while events are skipped until the next truncate event."""
+    offset: int = 0
+    has_table: bool = False
     """False until the first row, for which the table is created."""
+    problem: str = ""
+    """Why the table differs from its source."""
 
 
 class KeylessTables:
@@ -54,6 +63,13 @@ class KeylessTables:
         self._reader = ChangeReader(self._options)
         self._topic_ids: dict[str, str] = {}
         self._problems: dict[str, str] = {}
+        self._topics: set[str] = set()
+        self._is_loaded = True
+
+    @property
+    def needs_database(self) -> bool:
+        """Return True if ``refresh`` is due."""
+        return bool(self._problems) or not self._is_loaded
 
     @property
     def lines(self) -> list[str]:
@@ -63,64 +79,121 @@ class KeylessTables:
             for table, cause in sorted(self._problems.items())
         ]
 
-    def release(self, partitions: Collection[TopicPartition]) -> None:
-        """Forget the topics that may have been created again."""
+    def assigned(self, partitions: Collection[TopicPartition]) -> None:
+        """Take note of the task's topics, which may have been created again."""
         for partition in partitions:
+            self._topics.add(partition.topic)
             self._topic_ids.pop(partition.topic, None)
+        self._is_loaded = not self._options.copies_keyless
 
-    def write(self, database: Database, records: Sequence[SinkRecord]) -> bool:
-        """Apply the keyless events of one partition. Return False if their table has a key. Raises ``TableError``."""
-        name = self._read(records[0], "after" if records[0].value["after"] else "before").table
+    def refresh(self, database: Database) -> None:
+        """Read the stored problems. That of a table ends when it is rebuilt with a key."""
+        query = f"SELECT table_name, topic, problem FROM {OFFSETS_TABLE} WHERE problem <> ''"
+        rows = database.execute(query) if database.columns(OFFSETS_TABLE) else ()
         session = Session(database, self._options, self._store)
-        with about_table(database, name):
-            if database.columns(*(parts := session.destinations.parts(name))):
-                keys = database.constraints(*parts).unique_keys
-                if keys:
-                    return False
-            if self._context.partition_counts.get(records[0].topic_partition.topic, 1) > 1:
-                raise TableError(name, "it has no key, so its events are in order only in a topic with one partition")
-            # Each run of one schema is a transaction, so that a column can change its type in between.
-            for _, run in groupby(records, attrgetter("value_schema")):
-                self._write_run(session, name, list(run))
-        return True
+        self._problems = {
+            name: problem for name, topic, problem in rows if topic in self._topics and not _has_key(session, name)
+        }
+        self._is_loaded = True
+
+    def write(self, database: Database, records: Sequence[SinkRecord]) -> list[SinkRecord]:
+        """Apply the keyless events of one partition. Return those whose table has a key. Raises ``TableError``."""
+        session = Session(database, self._options, self._store)
+        by_origin: dict[tuple[str, str], list[SinkRecord]] = {}
+        for record in records:
+            by_origin.setdefault((record.topic, _origin_of(record)), []).append(record)
+        others = []
+        for events in by_origin.values():
+            name = self._read(events[0], "after" if events[0].value["after"] else "before").table
+            with about_table(database, name):
+                if _has_key(session, name):
+                    others += events
+                    continue
+                if self._context.partition_counts.get(events[0].topic_partition.topic, 1) > 1:
+                    reason = "it has no key, so its events are in order only in a topic with one partition"
+                    raise TableError(name, reason)
+                # Each run of one schema is a transaction, so that a column can change its type in between.
+                for _, run in groupby(events, attrgetter("value_schema")):
+                    self._write_run(session, name, list(run))
+        return others
+
+    def prepare_rebuild(self, session: Session, name: str) -> None:
+        """Keep the index for deletes from being carried over to a table with a key. Raises ``TableError``."""
+        if self._options.copies_keyless and (table := session.destinations.find(name)) is not None:
+            with about_table(session.database, name):
+                drop_index(session.database, table)
 
     def _write_run(self, session: Session, name: str, records: list[SinkRecord]) -> None:
         database = session.database
-        topic_id = self._topic_id(records[0].topic_partition.topic)
-        stored = self._position(database, name)
+        table = session.destinations.find(name)
+        start = _Position(records[0].topic_partition.topic, _origin_of(records[0]))
+        topic_id = self._topic_id(start.topic)
         end = records[-1].offset + 1
+        stored = self._own_position(database, name, table, start)
         if stored is not None and stored.topic_id == topic_id:
             records = [record for record in records if record.offset >= stored.offset]
         if not records:
             return
-        truncates = [index for index, record in enumerate(records) if record.value["op"] == "t"]
-        table = session.destinations.find(name)
-        if truncates:
-            self._empty(database, name, table, is_known=stored is not None)
+        if truncates := [index for index, record in enumerate(records) if record.value["op"] == "t"]:
+            if table is not None and stored is None and not is_own(table) and _has_rows(database, table):
+                raise TableError(name, "it has no key, and rows that the sink has not written: empty or rename it")
+            self._empty(database, name, table, start)
+            stored = start
             records = records[truncates[-1] + 1 :]
         elif stored is None or stored.topic_id != topic_id or (stored.has_table and table is None):
-            self._problems.setdefault(name, "it lacks the beginning of its snapshot")
+            problem = (stored and stored.problem) or "it lacks the beginning of its snapshot"
+            self._store_position(database, name, start._replace(problem=problem))
             return
         added = [self._read(record, "after") for record in records if record.value["after"] is not None]
         removed = [self._read(record, "before") for record in records if record.value["before"] is not None]
         if table is not None and (added or removed) and not self._retype(database, table, (added or removed)[0].layout):
-            self._store_position(database, name, None)
-            self._problems[name] = "a column has another type, and no snapshot has followed"
+            problem = "a column has another type, and no snapshot has followed"
+            self._store_position(database, name, start._replace(problem=problem))
             return
-        position = _Position(topic_id, end, has_table=table is not None or bool(added))
-        self._apply(database, name, added, removed, position)
+        position = stored._replace(topic_id=topic_id, offset=end, has_table=table is not None or bool(added))
+        try:
+            self._apply(database, name, added, removed, position)
+        except TableError as error:
+            # A column may need a type that the index cannot have.
+            if error.is_busy or (table := session.destinations.find(name)) is None or not drop_index(database, table):
+                raise
+            self._apply(database, name, added, removed, position, may_index=False)
+
+    def _own_position(self, database: Database, name: str, table: Table | None, start: _Position) -> _Position | None:
+        """Return the stored position, unless it is another source table's. Raises ``TableError`` if that has rows."""
+        stored = self._position(database, name)
+        if stored is None or (stored.topic, stored.origin) == (start.topic, start.origin):
+            return stored
+        if table is not None and _has_rows(database, table):
+            raise TableError(
+                name,
+                f"it has no key, so it can copy only one table, and has the rows of {stored.origin} "
+                f"from {stored.topic}: write {start.origin} to another table, or empty or rename this one",
+            )
+        return None
 
     def _apply(
-        self, database: Database, name: str, added: list[Change], removed: list[Change], position: _Position
+        self,
+        database: Database,
+        name: str,
+        added: list[Change],
+        removed: list[Change],
+        position: _Position,
+        *,
+        may_index: bool = True,
     ) -> None:
         def finish(_: Database) -> None:
             # The inserts go first. In a multiset that gives the same result, and each delete finds its row.
-            if removed and not _delete(session, removed):
-                self._problems.setdefault(name, "a row that the source has deleted was not found")
-            self._store_position(database, name, position)
+            problem = position.problem
+            if removed and not (position.has_table and delete_rows(session, removed)):
+                problem = problem or "a row that the source has deleted was not found"
+            self._store_position(database, name, position._replace(problem=problem))
 
         session = Session(database, self._options, self._store, before_commit=finish)
-        session.prepare(removed)
+        table = session.prepare(removed if position.has_table else []).get(name)
+        if table is not None and may_index:
+            with suppress(TableError), about_table(database, name):  # The deletes work without it.
+                create_index(database, table, removed[0])
         if added:
             session.write(added, self._context.report)
         else:
@@ -136,14 +209,12 @@ class KeylessTables:
         assert change is not None
         return change
 
-    def _empty(self, database: Database, name: str, table: Table | None, *, is_known: bool) -> None:
+    def _empty(self, database: Database, name: str, table: Table | None, start: _Position) -> None:
         """The position goes first, so that after a crash the truncate event is applied again."""
-        if table is not None and not (is_known or is_own(table)) and _has_rows(database, table):
-            raise TableError(name, "it has no key, and rows that the sink has not written: empty or rename it")
-        self._store_position(database, name, _Position("", 0, has_table=False))
+        self._store_position(database, name, start)
         if table is not None:
+            drop_index(database, table)
             database.execute(f"DELETE FROM {table.sql}")
-        self._problems.pop(name, None)
 
     def _retype(self, database: Database, table: Table, layout: Layout) -> bool:
         """Give the columns of an empty table the source's types. Return False if a table with rows needs that."""
@@ -157,6 +228,7 @@ class KeylessTables:
                 continue
             if _has_rows(database, table):
                 return False
+            drop_index(database, table)
             new_type = column_type(field.type, database.dialect, is_key=False)
             comment = comment_for(field.type)
             statements = alteration(database, table, column, new_type, comment)
@@ -177,73 +249,38 @@ class KeylessTables:
 
     def _position(self, database: Database, name: str) -> _Position | None:
         if not database.columns(OFFSETS_TABLE):
-            columns = "id CHAR(12) PRIMARY KEY, topic_id VARCHAR(40), next_offset BIGINT, has_table SMALLINT"
-            database.execute(f"CREATE TABLE IF NOT EXISTS {OFFSETS_TABLE} ({columns})")
-        rows = database.execute(
-            f"SELECT topic_id, next_offset, has_table FROM {OFFSETS_TABLE} WHERE id = '{digest(name)}'"
-        )
-        return next((_Position(topic_id, offset, bool(has_table)) for topic_id, offset, has_table in rows), None)
+            charset = " CHARACTER SET utf8mb4" if database.dialect == "mysql" else ""
+            database.execute(f"CREATE TABLE IF NOT EXISTS {OFFSETS_TABLE} ({_OFFSETS_COLUMNS}){charset}")
+        columns = "topic, origin, topic_id, next_offset, has_table, problem"
+        rows = database.execute(f"SELECT {columns} FROM {OFFSETS_TABLE} WHERE id = '{digest(name)}'")
+        return _Position(*rows[0]) if rows else None
 
-    def _store_position(self, database: Database, name: str, position: _Position | None) -> None:
+    def _store_position(self, database: Database, name: str, position: _Position) -> None:
+        values = (int(value) if isinstance(value, bool) else value for value in (digest(name), name, *position))
         database.execute(f"DELETE FROM {OFFSETS_TABLE} WHERE id = '{digest(name)}'")
-        if position is not None:
-            values = f"'{digest(name)}', {database.literal(position.topic_id)}, {position.offset}"
-            database.execute(f"INSERT INTO {OFFSETS_TABLE} VALUES ({values}, {int(position.has_table)})")
+        database.execute(f"INSERT INTO {OFFSETS_TABLE} VALUES ({', '.join(map(database.literal, values))})")
+        if position.problem:
+            self._problems[name] = position.problem
 
 
 def is_keyless_event(record: SinkRecord) -> bool:
+    """Return True for an event of a table without a key. No truncate event has a key, so a header tells for those."""
     value = record.value
-    return (
-        record.key is None and isinstance(value, dict) and "after" in value and is_envelope(value, record.value_schema)
-    )
+    if record.key is not None or not isinstance(value, dict) or "after" not in value:
+        return False
+    return is_envelope(value, record.value_schema) and (value["op"] != "t" or is_keyless_truncate(record))
+
+
+def _origin_of(record: SinkRecord) -> str:
+    source = record.value.get("source")
+    parts = [source.get(part) for part in ("db", "schema", "table")] if isinstance(source, dict) else []
+    return ".".join(str(part) for part in parts if part) or record.topic_partition.topic
+
+
+def _has_key(session: Session, name: str) -> bool:
+    parts = session.destinations.parts(name)
+    return bool(session.database.columns(*parts) and session.database.constraints(*parts).unique_keys)
 
 
 def _has_rows(database: Database, table: Table) -> bool:
     return bool(database.execute(f"SELECT 1 FROM {table.sql} LIMIT 1"))
-
-
-def _delete(session: Session, changes: Sequence[Change]) -> bool:
-    """Delete one equal row for each change. Return False if some were not found."""
-    database = session.database
-    table = session.destinations.find(changes[0].table)
-    assert table is not None
-    encoder = session.destinations.encoder(table, changes[0].layout, "insert")
-    conditions: Counter[str] = Counter()
-    is_complete = True
-    for change in changes:
-        try:
-            row = encoder.encode(change)
-        except (MisfitError, ValueError):  # The table cannot have such a row.
-            is_complete = False
-            continue
-        pairs = zip(row.statement.columns, row.values, strict=True)
-        conditions[" AND ".join(_equals(database, column, value) for column, value in pairs)] += 1
-    for condition, count in conditions.items():
-        if database.dialect == "mysql":
-            database.execute(f"DELETE FROM {table.sql} WHERE {condition} LIMIT {count}")
-            ((deleted,),) = database.execute("SELECT row_count()")
-        else:
-            place = "(tableoid, ctid)" if database.dialect == "postgres" else "rowid"
-            found = f"SELECT {place.strip('()')} FROM {table.sql} WHERE {condition} LIMIT {count}"
-            deleted = len(database.execute(f"DELETE FROM {table.sql} WHERE {place} IN ({found}) RETURNING 1"))
-        is_complete &= deleted == count
-    return is_complete
-
-
-def _equals(database: Database, column: Column, value: Any) -> str:
-    """Return a condition that is exact: a collation may ignore case, and 1 month equals 30 days."""
-    name = database.quote(column.name)
-    if value is None:
-        return f"{name} IS NULL"
-    if database.dialect == "postgres":
-        # A literal without a type takes that of the column.
-        literal = database.literal(value if isinstance(value, bytes) else str(value))
-        if column.type in _WITHOUT_EQUALITY or column.family in ("interval", "geometry"):
-            return f"{name}::text = (CASE WHEN false THEN {name} ELSE {literal} END)::text"
-        return f"{name} = {literal}"
-    literal = database.literal(value)
-    if database.dialect == "mysql" and column.family == "json":
-        return f"{name} = CAST({literal} AS JSON)"
-    if database.dialect == "mysql" and column.family in ("text", "geometry"):
-        return f"CAST({name} AS BINARY) = CAST({literal} AS BINARY)"
-    return f"{name} = {literal}"

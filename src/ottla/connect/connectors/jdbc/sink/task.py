@@ -98,7 +98,7 @@ class JdbcSinkTask(SinkTask):
                 self._rebuilds.forget(session.database, dict.fromkeys(recreated, math.inf))
         self._partitions.update(offsets)
         self._keyless.release(offsets)
-        self._keyless_tables.release(offsets)
+        self._keyless_tables.assigned(offsets)
         self._holds.release(offsets)
         for partition in offsets:
             self._store.release(partition)
@@ -130,6 +130,9 @@ class JdbcSinkTask(SinkTask):
                     with suppress(RequestsChangedError):  # The next flush continues.
                         self._resolve(session)
                 self._rebuilds.forget(session.database, self._holds.written(offsets))
+        if self._keyless_tables.needs_database and not closing:
+            with self._connected() as session:
+                self._keyless_tables.refresh(session.database)
         if not (self._holds.held or self._rebuilds.pending):
             self._context.input.release()
         self._is_idle = True
@@ -194,19 +197,19 @@ class JdbcSinkTask(SinkTask):
         by_partition: dict[TopicPartition, list[SinkRecord]] = {}
         for record in filter(is_keyless_event, records):
             by_partition.setdefault(record.topic_partition, []).append(record)
-        for partition, events in list(by_partition.items()):
-            try:
-                if not self._holds.covers(events[0]) and not self._keyless_tables.write(session.database, events):
-                    del by_partition[partition]
-                elif any(event.value["op"] == "t" for event in events):
-                    self._holds.missed.pop(partition, None)
-            except TableError as error:
-                self._hold({partition: events[0].offset}, error)
         if not by_partition:
             return records
-        return [
-            record for record in records if not (is_keyless_event(record) and record.topic_partition in by_partition)
-        ]
+        of_keyed_tables: set[int] = set()
+        for partition, events in by_partition.items():
+            try:
+                if not self._holds.covers(events[0]):
+                    of_keyed_tables.update(map(id, self._keyless_tables.write(session.database, events)))
+            except TableError as error:
+                self._hold({partition: events[0].offset}, error)
+            else:
+                if any(event.value["op"] == "t" and id(event) not in of_keyed_tables for event in events):
+                    self._holds.missed.pop(partition, None)
+        return [record for record in records if not is_keyless_event(record) or id(record) in of_keyed_tables]
 
     def _write(self, session: Session, records: Sequence[SinkRecord]) -> None:
         """Write records, and hold the partitions of those whose tables do not take them."""
@@ -253,6 +256,7 @@ class JdbcSinkTask(SinkTask):
         if isinstance(error, RebuildNeededError):
             topics = tuple(self._routes.known_topics_of(error.table))
             try:
+                self._keyless_tables.prepare_rebuild(session, error.table)
                 self._rebuilds.request(session.database, Request(table=error.table, reason=error.reason, topics=topics))
             except TableError as refusal:
                 error = refusal

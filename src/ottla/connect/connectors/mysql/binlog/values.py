@@ -8,7 +8,7 @@ import zlib
 from collections.abc import Callable
 from typing import Any, Final
 
-from ottla.connect.connectors.mysql.text_values import valid_days, valid_micros
+from ottla.connect.connectors.mysql.text_values import ZERO_DATE, valid_days, valid_micros
 
 Reader = Callable[[bytes, int], tuple[Any, int]]
 
@@ -84,7 +84,7 @@ def read_year(data: bytes, at: int) -> tuple[int, int]:
     return data[at] and 1900 + data[at], at + 1
 
 
-def read_date(data: bytes, at: int) -> tuple[int | None, int]:
+def read_date(data: bytes, at: int) -> tuple[int | str, int]:
     fields = int.from_bytes(data[at : at + 3], "little")
     return valid_days(fields >> 9, fields >> 5 & 15, fields & 31), at + 3
 
@@ -106,7 +106,7 @@ def datetime_reader(precision: int) -> Reader:
     fraction_bytes = (precision + 1) // 2
     size, unit = 5 + fraction_bytes, _FRACTION_MICROS[fraction_bytes]
 
-    def read(data: bytes, at: int) -> tuple[int | None, int]:
+    def read(data: bytes, at: int) -> tuple[int | str, int]:
         fields = int.from_bytes(data[at : at + 5]) - (1 << 39)
         year, month = divmod(fields >> 22, 13)
         micros = _seconds(fields >> 12 & 31, fields) * 10**6 + int.from_bytes(data[at + 5 : at + size]) * unit
@@ -119,9 +119,9 @@ def timestamp_reader(precision: int) -> Reader:
     fraction_bytes = (precision + 1) // 2
     size, unit = 4 + fraction_bytes, _FRACTION_MICROS[fraction_bytes]
 
-    def read(data: bytes, at: int) -> tuple[int | None, int]:
+    def read(data: bytes, at: int) -> tuple[int | str, int]:
         micros = int.from_bytes(data[at : at + 4]) * 10**6 + int.from_bytes(data[at + 4 : at + size]) * unit
-        return micros or None, at + size
+        return micros or ZERO_DATE, at + size
 
     return read
 

@@ -155,7 +155,7 @@ class Statement:
 
     def _truncate(self, table: TableId) -> None:
         capture = self._capture
-        if not capture.is_captured(table):
+        if not capture.is_captured(table) or capture.is_in_snapshot(table, self._where):
             return
         definition = self._history.tables.get(table)
         if definition is None and table in capture.server.tables():

@@ -19,7 +19,7 @@ from ottla.connect.connectors.changes.evolution import common_type
 from ottla.connect.connectors.databases.model import Column, Dialect
 from ottla.connect.connectors.jdbc.sink.column_types import column_type
 from ottla.formats.types.conversion import Convert
-from ottla.formats.types.debezium import VARIABLE_SCALE_DECIMAL, logical_type
+from ottla.formats.types.debezium import POSTGRES_LITERAL, VARIABLE_SCALE_DECIMAL, logical_type
 from ottla.formats.types.model import INTEGER_BITS
 from ottla.formats.values.decimals import abbreviated, decimal_text, is_exact_double, to_decimal
 
@@ -32,6 +32,12 @@ _COLUMN_BITS: Final[Mapping[str, int]] = {
     "mediumint": 24,
     **dict.fromkeys(("int", "int4"), 32),
     **dict.fromkeys(("bigint", "int8"), 64),
+}
+_NARROWER_TYPES: Final = {
+    "int4": ("int2",),
+    "int8": ("int2", "int4"),
+    "numeric": ("int2", "int4", "int8"),
+    "float8": ("float4",),
 }
 _MYSQL_LENGTHS: Final = (255, 512, 768, 2048)
 """768 characters are the most that an index takes."""
@@ -79,6 +85,12 @@ class Fitting(Struct, frozen=True, kw_only=True):
     def check(self, encode: Convert | None) -> Check | None:
         """Return the check, or None if the database either stores each value exactly or rejects it."""
         column = self.column
+        if self.field.name == POSTGRES_LITERAL and self.dialect == "postgres":
+            element = dict(self.field.parameters).get("type", "").removesuffix("[]")
+            if column.type in _NARROWER_TYPES.get(element, ()):
+                return self._require_own_type
+            if column.type == element and column.precision is None and column.length is None:
+                return None
         if column.is_array:
             return None if self.field.kind != "array" else self._array_check()
         if column.family in ("integer", "decimal", "float"):
@@ -88,6 +100,10 @@ class Fitting(Struct, frozen=True, kw_only=True):
         if encode is not None and self._may_round_time():
             return lambda value: self._check_time(str(encode(value)))
         return None
+
+    def _require_own_type(self, _: Any) -> None:
+        """PostgreSQL does not even read the literal 1.0 as an integer."""
+        raise self._misfit("the source's values", column_type(self.field, self.dialect, is_key=False))
 
     def _array_check(self) -> Check | None:
         item_column = replace(self.column, is_array=False)

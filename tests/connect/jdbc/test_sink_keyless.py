@@ -1,0 +1,98 @@
+"""The sink's copies of tables without a key."""
+
+from collections import Counter
+from typing import Any
+
+import pytest
+
+from harness.jdbc_databases import DEBEZIUM_SINK, Db
+from ottla.connect.api import DataType, Header, SinkRecord, struct_of
+from ottla.connect.connectors.databases.writes import TableError
+
+COPY = {
+    "insert.mode": "upsert",
+    "primary.key.mode": "record_key",
+    "delete.enabled": "true",
+    "schema.evolution": "basic",
+    "keyless.table.handling.mode": "copy",
+    "collection.name.format": "t",
+}
+TEXT = DataType("string", optional=True)
+ROW = struct_of([("note", TEXT), ("n", DataType("int32", optional=True))], name="t.Value", optional=True)
+ENVELOPE = struct_of(
+    [("before", ROW), ("after", ROW), ("source", struct_of([("table", TEXT)])), ("op", TEXT)], name="t.Envelope"
+)
+KEY = struct_of([("n", DataType("int32"))], name="t.Key")
+
+
+@pytest.fixture(params=["pg", "mysql", "sqlite"])
+def target(request: pytest.FixtureRequest) -> Db:
+    db: Db = request.getfixturevalue(request.param)
+    return db
+
+
+class Events:
+    """Makes change events at the next offsets of their topics."""
+
+    def __init__(self) -> None:
+        self._ends: Counter[str] = Counter()
+
+    def event(self, operation: str, *values: Any, topic: str = "t", table: str = "t", **fields: Any) -> SinkRecord:
+        row = dict(zip(("note", "n"), values, strict=False)) or None
+        before, after = (row, None) if operation == "d" else (None, row)
+        value = {"before": before, "after": after, "source": {"table": table}, "op": operation}
+        self._ends[topic] += 1
+        return SinkRecord(topic=topic, offset=self._ends[topic] - 1, value=value, value_schema=ENVELOPE, **fields)
+
+    def snapshot(self, *rows: tuple[Any, ...], **place: str) -> list[SinkRecord]:
+        truncate = self.event("t", headers=(Header("__ottla.keyless", "true"),), **place)
+        return [truncate, *(self.event("r", *row, **place) for row in rows)]
+
+
+def test_a_delete_finds_one_equal_row_through_an_index(target: Db) -> None:
+    events = Events()
+    long = "".join(map(str, range(3000)))
+    with target.sink(COPY, DEBEZIUM_SINK) as sink:
+        sink.put(events.snapshot(("a", 1), ("a", 1), ("A", 1), (None, 2), (long, 3)))
+        sink.put([events.event("d", *row) for row in (("a", 1), (None, 2), (long, 3))])
+        assert sink.waiting is None
+    assert sorted(target.rows()) == [("A", 1), ("a", 1)]
+    if target.dialect == "postgres":
+        target.run("SET enable_seqscan = off")
+    condition = "hashtext(note) = 1" if target.dialect == "postgres" else "note = 'A'"
+    explain = "EXPLAIN QUERY PLAN" if target.dialect == "sqlite" else "EXPLAIN"
+    assert "_ottla_rows_" in str(target.run(f"{explain} SELECT * FROM t WHERE {condition} AND n = 1"))
+
+
+def test_a_difference_is_in_the_status_after_a_restart_and_until_a_snapshot(target: Db) -> None:
+    events = Events()
+    with target.sink(COPY, DEBEZIUM_SINK) as sink:
+        sink.put([*events.snapshot(("a", 1)), events.event("d", "b", 2)])
+        sink.restart()
+        sink.put([events.event("c", "c", 3)])
+        assert "a row that the source has deleted was not found" in str(sink.waiting)
+        sink.put(events.snapshot(("a", 1)))
+        assert sink.waiting is None
+
+
+@pytest.mark.parametrize("other", [{"topic": "u"}, {"table": "u"}])
+def test_a_second_table_does_not_empty_the_copy_of_the_first(sqlite: Db, other: dict[str, str]) -> None:
+    events = Events()
+    with sqlite.sink(COPY | {"topics": "t,u"}, DEBEZIUM_SINK) as sink:
+        sink.put(events.snapshot(("a", 1)))
+        try:
+            sink.put(events.snapshot(("b", 2), **other))
+            problem = str(sink.waiting)
+        except TableError as error:  # The task has no other partition to go on with.
+            problem = str(error)
+    assert "it can copy only one table" in problem
+    assert sqlite.rows() == [("a", 1)]
+
+
+@pytest.mark.parametrize("truncates", [True, False])
+def test_the_truncate_of_a_table_with_a_key_is_applied_or_reported(sqlite: Db, truncates: bool) -> None:
+    events = Events()
+    with sqlite.sink(COPY | {"truncate.enabled": str(truncates)}, DEBEZIUM_SINK) as sink:
+        sink.put([events.event("c", "a", 1, key={"n": 1}, key_schema=KEY), events.event("t")])
+        assert ("a truncate in t was skipped" in str(sink.waiting)) != truncates
+    assert len(sqlite.rows()) == (0 if truncates else 1)
