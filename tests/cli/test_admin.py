@@ -155,7 +155,7 @@ def test_groups(ottla: Ottla, unique: Callable[[str], str]) -> None:
     assert not {group, other} & {row["group"] for row in ottla.json("group", "list")}
 
 
-def test_clearing_the_metadata_of_offsets_keeps_the_cursor_of_a_repartition_topic(
+def test_a_seek_to_the_same_group_drops_only_the_checkpoints_of_a_streams_application(
     ottla: Ottla, unique: Callable[[str], str]
 ) -> None:
     partition, group = TopicPartition(ottla.topic(), 0), unique("group")
@@ -166,7 +166,7 @@ def test_clearing_the_metadata_of_offsets_keeps_the_cursor_of_a_repartition_topi
         assert admin.alter_group_offsets(group, {partition: OffsetAndMetadata(0, metadata)}) == {partition: None}
         ottla("group", "seek", group, "--to-group", group, "--yes")
         kept = admin.group_offsets(group)[partition].metadata
-    assert (checkpoints.decode_processor_metadata([kept]), checkpoints.decode(kept, "changelog")) == (cursor, None)
+    assert kept == checkpoints.encode({}, {"stream-time": 70, **cursor}, 1)
 
 
 def test_transactions(ottla: Ottla, unique: Callable[[str], str]) -> None:

@@ -1,6 +1,6 @@
 """Moving the offsets of a group: the plan, and its execution."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Self
 
 import msgspec
@@ -92,25 +92,19 @@ async def plan(admin: "Admin", name: str, goal: ResetTarget, chosen: Chosen, war
     return [seek_row(name, partition, before.get(partition), after[partition]) for partition in sorted(after)]
 
 
-async def carry_out(
-    admin: "Admin", name: str, rows: Sequence[SeekRow], kept_metadata: Callable[[str], str] | None = None
-) -> None:
-    """Commit the planned offsets. Those that do not move keep the part of their metadata that a function selects.
-
-    Those that move forward keep the loss counts of a streams application: nothing is computed again.
-    """
+async def carry_out(admin: "Admin", name: str, rows: Sequence[SeekRow]) -> None:
+    """Commit the planned offsets. Those of a streams application keep the part of their metadata that stays true."""
     from ottla.client import OffsetAndMetadata
-    from ottla.operations.applications.loss_counts import only_losses
+    from ottla.operations.applications.seek_metadata import after_seek
 
     offsets = {
         TopicPartition(row.topic, row.partition): OffsetAndMetadata(row.after) for row in rows if row.after is not None
     }
     for partition, old in (await admin.group_offsets(name, offsets)).items():
-        offset = offsets[partition].offset
-        if not isinstance(old, OffsetAndMetadata) or offset < old.offset:
-            continue
-        keep = kept_metadata if kept_metadata is not None and offset == old.offset else only_losses
-        offsets[partition] = OffsetAndMetadata(offset, keep(old.metadata))
+        if isinstance(old, OffsetAndMetadata):
+            offset = offsets[partition].offset
+            metadata = after_seek(old.metadata, old_offset=old.offset, new_offset=offset)
+            offsets[partition] = OffsetAndMetadata(offset, metadata)
     raise_first(await admin.alter_group_offsets(name, offsets))
 
 

@@ -173,7 +173,8 @@ def seek(
 
     Shows a preview and asks for confirmation. The group must have no active members. Without --topic, all partitions
     with a committed offset are reset (with --to-group and --to-file: all partitions of that source). A reset drops the
-    offset's metadata; --to-group NAME clears the metadata and keeps the offsets.
+    offset's metadata; --to-group NAME clears the metadata and keeps the offsets. A streams application or SQL query
+    keeps the part that describes its state.
 
     A share group gets new start offsets, and receives all later records again, even those that it has accepted.
     """
@@ -197,16 +198,10 @@ def seek(
         say("nothing was changed" + ("" if changed else ": all offsets are already at the target"))
         return
     confirm(f"Reset {count_text(len(changed), 'offset')} of {name}?", (), yes=yes)
-    kept_metadata = None
-    if to_group == name:
-        from ottla.streams.runtime.checkpoints import only_progress
-
-        # For a repartition topic of a streams application, a part of the position is in the metadata.
-        kept_metadata = only_progress
     if is_share:
         run_client(with_admin(connection, lambda admin: offset_reset.restart_share_group(admin, name, changed)))
     else:
-        run_client(with_admin(connection, lambda admin: offset_reset.carry_out(admin, name, changed, kept_metadata)))
+        run_client(with_admin(connection, lambda admin: offset_reset.carry_out(admin, name, changed)))
     say(f"reset {count_text(len(changed), 'offset')} of {name}")
 
 

@@ -11,7 +11,7 @@ task. Only the entries of an offset's own topic count. Nothing of a record's con
 """
 
 import struct
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Final
@@ -21,7 +21,7 @@ from msgspec import Struct
 
 from ottla.model import TopicPartition
 from ottla.model.counts import count_text
-from ottla.operations.applications.processor_metadata import pack_processor_metadata, unpack_processor_metadata
+from ottla.operations.applications.processor_metadata import unpack_processor_metadata
 
 UNREADABLE: Final = "unreadable"
 FAILED: Final = "failed"
@@ -127,12 +127,6 @@ def is_committed_by_task(metadata: str) -> bool:
     """Return True if an offset's metadata is that of Ottla's streams. Kafka Streams adds nothing to its entries."""
     entries, rest = _unpack(metadata)
     return bool(rest) or any(map(is_loss_key, entries))
-
-
-def only_losses(metadata: str) -> str:
-    """Return an offset's metadata without anything but its loss counts; "" if it has none."""
-    entries = {name: value for name, value in _unpack(metadata)[0].items() if is_loss_key(name)}
-    return b64encode(pack_processor_metadata(entries)).decode() if entries else ""
 
 
 def _total(parts: list[LossCounts]) -> LossCounts | None:

@@ -7,7 +7,8 @@ The term and the format are those of Kafka Streams, so that either library can c
 It holds what operators need for a restart besides their stores. For example, ``{"stream-time": 70, "sales": 60}`` says
 that the task has reached the time 70, and that the aggregation in the store ``sales`` has emitted its windows up to 60.
 Kafka Streams keeps the close time of an ``onWindowClose`` aggregation under the same key, and ignores any bytes that
-follow. A value never decreases, so the highest among a task's inputs is the current one.
+follow. A value never decreases, so the highest among a task's inputs is the current one. A new key needs a scope in
+``seek_metadata``.
 """
 
 import struct
@@ -16,6 +17,11 @@ from typing import Final
 
 STREAM_TIME: Final = "stream-time"
 """The key of the partition time."""
+SHAPE_PREFIX: Final = "~"
+"""Begins the keys that describe the topology (``streams/runtime/compatibility/shapes``)."""
+CHECKPOINT: Final = struct.Struct(">I16sqq?")
+"""Any number of these follow the entries (``streams/runtime/checkpoints``): the CRC-32 of a changelog's name, which may
+have 249 characters, and the fields of its checkpoint."""
 
 _VERSION: Final = 2
 _UNKNOWN_TIME: Final = -1

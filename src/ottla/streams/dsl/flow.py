@@ -22,7 +22,7 @@ from ottla.streams.operators.sinks import TopicWriter
 from ottla.streams.operators.stateless import transform
 from ottla.streams.registry_formats import input_serde
 from ottla.streams.stores import StoreSpec
-from ottla.streams.stores.history import HistorySpec
+from ottla.streams.stores.history import HistorySpec, VersionsSpec
 from ottla.streams.topology import Node, Sink, Source, Topology
 from ottla.streams.values.stored import repartition_key, stored, stored_as_read, written_as_read
 
@@ -131,7 +131,8 @@ def add_history(
 
     The table is then up to ``grace_ms`` ahead of the stream, and an event up to ``grace_ms`` behind that.
     """
-    versions = key_value_store(topology, f"{rows.name}-versions", BYTES, BYTES)
+    versions = VersionsSpec(name=f"{rows.name}-versions", key=BYTES, value=BYTES, rows=rows.name)
+    topology.claim(versions.name, "store")
     changes.writes += (versions,)
     changes.lead_ms = grace_ms
     return HistorySpec(

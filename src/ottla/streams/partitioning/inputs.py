@@ -19,6 +19,7 @@ from ottla.streams.batch import Batch, Input, Output
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.origins import with_origins
 from ottla.streams.partitioning.placement import Placement
+from ottla.streams.partitioning.state_keys import KeyedStore, keyed_stores
 from ottla.streams.topology import Sink, Source, Topology, input_repartition, walk
 
 
@@ -28,6 +29,8 @@ class KeyedPart(Struct, frozen=True, kw_only=True, eq=False):
     sources: Mapping[str, Source]
     """By input topic."""
     changelogs: tuple[str, ...]
+    keyed_stores: Mapping[str, KeyedStore]
+    """By changelog."""
     targets: tuple[str, ...]
     """The repartition topics of the inputs, which need not exist."""
     repartitions: tuple[Sink, ...]
@@ -52,7 +55,15 @@ def keyed_parts(topology: Topology) -> list[KeyedPart]:
             # A response goes to the partition that has subscribed, whatever its key.
             met = [sinks[topic] for topic in part.topics if topic in sinks and sinks[topic].exchange != "response"]
             targets = tuple(input_repartition(topology.name, topic) for topic in sources)
-            parts.append(KeyedPart(sources=sources, changelogs=changelogs, targets=targets, repartitions=tuple(met)))
+            parts.append(
+                KeyedPart(
+                    sources=sources,
+                    changelogs=changelogs,
+                    targets=targets,
+                    repartitions=tuple(met),
+                    keyed_stores=keyed_stores(topology, sources.values()),
+                )
+            )
     return parts
 
 

@@ -21,7 +21,11 @@ from msgspec import Struct
 
 from ottla.client import TopicPartition
 from ottla.operations.applications.loss_counts import is_loss_key
-from ottla.operations.applications.processor_metadata import pack_processor_metadata, unpack_processor_metadata
+from ottla.operations.applications.processor_metadata import (
+    CHECKPOINT,
+    pack_processor_metadata,
+    unpack_processor_metadata,
+)
 from ottla.streams.event_time.reorder import is_cursor_key
 from ottla.streams.stores import StateError
 
@@ -32,8 +36,6 @@ DELETED: Final = "the topic was deleted"
 _PREFIX: Final = "ottla-changelogs-1:"
 _KAFKA_STREAMS: Final = re.compile(r"(?:A[Qg]A|A[fv]/)[A-Za-z0-9+/]{9,}={0,2}")
 """Base64 of the version 1 or 2 and a partition time."""
-_ENTRY: Final = struct.Struct(">I16sqq?")
-"""The CRC-32 of the topic's name, which may have 249 characters, and the fields of ``Checkpoint``."""
 _SUBTOPOLOGY: Final = struct.Struct(">H")
 _PAYLOAD_BYTES_MAX: Final = METADATA_BYTES_MAX // 4 * 3 - _SUBTOPOLOGY.size
 
@@ -68,13 +70,13 @@ def encode(
 ) -> str:
     """Return the metadata for a task's offsets: the checkpoints of its changelogs, and its processor metadata."""
     entries = [
-        _ENTRY.pack(crc32(topic.encode()), entry.topic_id, entry.start_offset, entry.end_offset, entry.lost)
+        CHECKPOINT.pack(crc32(topic.encode()), entry.topic_id, entry.start_offset, entry.end_offset, entry.lost)
         for topic, entry in checkpoints.items()
     ]
     if not entries and not processor_metadata and subtopology is None:
         return ""
     packed = pack_processor_metadata(processor_metadata or {})
-    fitting = max(0, _PAYLOAD_BYTES_MAX - len(packed)) // _ENTRY.size
+    fitting = max(0, _PAYLOAD_BYTES_MAX - len(packed)) // CHECKPOINT.size
     trailer = b"" if subtopology is None else _SUBTOPOLOGY.pack(subtopology)
     return b64encode(packed + b"".join(entries[:fitting]) + trailer).decode()
 
@@ -98,12 +100,6 @@ def decode_task_metadata(metadata: Mapping[str, str]) -> dict[str, int]:
             name: value for name, value in _parse(text).processor_metadata.items() if is_cursor_key(name, topic)
         }
     return processor_metadata
-
-
-def only_progress(metadata: str) -> str:
-    """Return the part of an offset's metadata that tells which records were processed, and how many were dropped."""
-    entries = _parse(metadata).processor_metadata
-    return encode({}, {name: value for name, value in entries.items() if is_cursor_key(name) or is_loss_key(name)})
 
 
 def decode(metadata: str, topic: str) -> Checkpoint | None:
@@ -132,7 +128,7 @@ def has_checkpoints(metadata: str) -> bool:
 
 def is_full(metadata: str) -> bool:
     """Return True if the metadata had no room for another checkpoint, so that some may be missing."""
-    return len(metadata) // 4 * 3 + _ENTRY.size > _PAYLOAD_BYTES_MAX
+    return len(metadata) // 4 * 3 + CHECKPOINT.size > _PAYLOAD_BYTES_MAX
 
 
 def decode_subtopology(metadata: str) -> int | None:
@@ -177,8 +173,8 @@ def _parse(metadata: str) -> _Metadata:
     try:
         data = b64decode(metadata.removeprefix(_PREFIX))
         processor_metadata, data = ({}, data) if metadata.startswith(_PREFIX) else unpack_processor_metadata(data)
-        end = len(data) - len(data) % _ENTRY.size
+        end = len(data) - len(data) % CHECKPOINT.size
         subtopology = _SUBTOPOLOGY.unpack(data[end:])[0] if data[end:] else None
-        return _Metadata(processor_metadata, list(_ENTRY.iter_unpack(data[:end])), subtopology)
+        return _Metadata(processor_metadata, list(CHECKPOINT.iter_unpack(data[:end])), subtopology)
     except (ValueError, struct.error):
         return _Metadata()

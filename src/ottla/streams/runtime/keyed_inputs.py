@@ -192,7 +192,12 @@ class KeyedInputs:
             history = {place: range(starts[place], positions[place]) for place in committed}
             if not any(history.values()):  # The offsets were moved back, or those records are deleted.
                 history = {place: range(starts[place], ends[place]) for place in committed}
-            await self._check_history(part, direct, history, is_split=handover.SPLIT_KEYS in entries)
+            sample = KeySample()
+            is_moved = not any(found.metadata for found in committed.values())  # By a tool that keeps no metadata.
+            if is_moved:
+                await self._check_state(admin, part, direct, sample, existing)
+            if not is_moved or direct.sample is not None or len(sample) < HISTORY_KEYS_MIN:
+                await self._check_history(part, direct, history, sample, is_split=handover.SPLIT_KEYS in entries)
             if direct.sample is not None:
                 return False
         backlog = {place: range(max(starts[place], positions[place]), ends[place]) for place in inputs}
@@ -205,11 +210,33 @@ class KeyedInputs:
                     return True
         return False
 
+    async def _check_state(
+        self, admin: Admin, part: KeyedPart, direct: _DirectPart, sample: KeySample, existing: Mapping[str, int]
+    ) -> None:
+        """Add the keys of the state to a sample. Give the part that sample, unless they are in place."""
+        changelogs = _partitions_of(part.keyed_stores, existing)
+        starts, ends = await extents_of(admin, changelogs) if changelogs else ({}, {})
+        ranges = {place: range(starts[place], ends[place]) for place in changelogs}
+        async with aclosing(_read_keys(self._settings, ranges, HISTORY_RECORDS_MAX)) as batches:
+            async for place, changelog_keys in batches:
+                store = part.keyed_stores[place.topic]
+                placement = direct.placements[store.source.topics[0]]
+                keys = store.input_keys(changelog_keys)
+                if placement.has_misplaced(place.partition, keys):
+                    direct.sample = sample
+                if sample.is_split(place.partition, placement.distinct_keys(keys)):
+                    self._warn(direct)
+
     async def _check_history(
-        self, part: KeyedPart, direct: _DirectPart, history: Mapping[TopicPartition, range], *, is_split: bool
+        self,
+        part: KeyedPart,
+        direct: _DirectPart,
+        history: Mapping[TopicPartition, range],
+        sample: KeySample,
+        *,
+        is_split: bool,
     ) -> None:
         """Give the part a sample, unless the records that have built its state were in place."""
-        sample = KeySample()
         has_misplaced = False
         async with aclosing(_read_keys(self._settings, history, HISTORY_RECORDS_MAX)) as batches:
             async for place, keys in batches:

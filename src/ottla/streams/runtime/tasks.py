@@ -28,6 +28,7 @@ from ottla.streams.runtime.settings import Program, Settings
 from ottla.streams.runtime.standbys import Standbys
 from ottla.streams.runtime.writer import ProducerPartitioning
 from ottla.streams.stores import Store
+from ottla.streams.stores.history import recover_histories
 from ottla.streams.task import Task, refuse, wall_clock_ms
 from ottla.streams.timestamps import FutureTimestamps
 
@@ -180,10 +181,9 @@ class AssignedTasks:
             {topic: found.offset for topic, found in offsets.items()},
         )
         processor_metadata = await self._handed_over(task_id, offsets.keys(), processor_metadata)
-        for name in self.stores[task_id]:
-            processor_metadata |= self._restorer.recovered_metadata.pop(self._changelog(name, task_id), {})
+        processor_metadata = await self._recovered(task_id, offsets.values(), processor_metadata)
         ordering = self.ordering.for_start(self._parts[task_id[0]], processor_metadata)
-        # A seek leaves offsets without metadata. Only from offset 0 is everything written again, in order.
+        # A seek may leave offsets without metadata. Only from offset 0 is everything written again, in order.
         has_progress = any(found.offset or found.metadata for found in offsets.values())
         resumes = has_progress or any(store.backend.offset for store in self.stores[task_id].values())
         processor_metadata |= initial_flags(ordering, processor_metadata, resumes=resumes)
@@ -232,6 +232,21 @@ class AssignedTasks:
                 for name, value in handover.for_stateful_task(entries).items():
                     processor_metadata[name] = max(value, processor_metadata.get(name, value))
         return processor_metadata | self._keyed_inputs.metadata_for(topics)
+
+    async def _recovered(
+        self, task_id: TaskId, offsets: Collection[OffsetAndMetadata], processor_metadata: dict[str, int]
+    ) -> dict[str, int]:
+        """Add what a task's stores tell about themselves, if its offsets have expired or another tool has set them."""
+        stores = self.stores[task_id]
+        for name in stores:
+            processor_metadata |= self._restorer.recovered_metadata.pop(self._changelog(name, task_id), {})
+        foreign = [found for found in offsets if checkpoints.decode_subtopology(found.metadata) is None]
+        if stores and (foreign or not offsets):
+            replays = not any(found.offset for found in offsets)
+            recovered = await self._processing.call(partial(recover_histories, stores, replays=replays))
+            for name, value in recovered.items():
+                processor_metadata[name] = max(value, processor_metadata.get(name, value))
+        return processor_metadata
 
     def _check_state(self, task_id: TaskId, offsets: Mapping[str, OffsetAndMetadata]) -> None:
         empty = {name for name, store in self.stores[task_id].items() if store.backend.offset == 0}

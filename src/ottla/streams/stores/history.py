@@ -17,8 +17,8 @@ from ottla.streams.stores.backend import NO_CHANGE, Change, Entry
 from ottla.streams.stores.spec import StoreSpec, event_time_key
 from ottla.streams.stores.store import Store
 from ottla.streams.stores.versioned import (
+    Pruning,
     VersionedLayout,
-    by_key,
     key_of,
     key_prefix,
     value_of,
@@ -26,15 +26,22 @@ from ottla.streams.stores.versioned import (
     versions_from,
 )
 
-_PRUNED_PER_VERSION: Final = 2
 _PRUNED_AT_ONCE: Final = 256
+_STREAM_TIME: Final = ".stream-time"
+_END: Final = ".end"
+
+
+class VersionsSpec(StoreSpec, frozen=True, kw_only=True):
+    """The store of the earlier versions of the rows in the store that is named ``rows``."""
+
+    rows: str
 
 
 class HistorySpec(Struct, frozen=True, kw_only=True):
     """The history reaches ``history_ms`` back from the highest timestamp of the table."""
 
     rows: StoreSpec
-    versions: StoreSpec
+    versions: VersionsSpec
     history_ms: int
     has_undated_deletions: bool = False
     """Whether the timestamp of a deletion may not be comparable with those of its row. The order of arrival then
@@ -56,11 +63,10 @@ class History:
         self._versions = stores[spec.versions.name]
         self._layout = VersionedLayout(spec.history_ms)
         self._processor_metadata = processor_metadata
-        self._time_key = f"{spec.versions.name}.stream-time"
-        self._end_key = f"{spec.versions.name}.end"
+        self._time_key = spec.versions.name + _STREAM_TIME
+        self._end_key = spec.versions.name + _END
         self._event_time_key = event_time_key(spec.versions.name)
-        self._prune_from = b""
-        self._prune_credit = 0
+        self._pruning = Pruning(self._versions)
 
     @property
     def stream_time(self) -> int:
@@ -83,8 +89,8 @@ class History:
 
         A correction never replaces a newer change.
         """
-        if self._prune_credit >= _PRUNED_AT_ONCE:
-            self._prune()
+        if self._pruning.credit >= _PRUNED_AT_ONCE:
+            self._remove_expired()
         if timestamp > self.stream_time:
             self._processor_metadata[self._time_key] = timestamp
         latest, latest_at = self._rows.read(key)
@@ -161,31 +167,38 @@ class History:
         self._versions.write(*self._layout.to_local(key, value, timestamp), timestamp)
         if until > self.end:
             self._processor_metadata[self._end_key] = until
-        self._prune_credit += _PRUNED_PER_VERSION
+        self._pruning.count_version()
 
     def _forget_after(self, key: bytes, timestamp: int) -> None:
         for local_key, _, _ in list(self._versions.scan(key_prefix(key), versions_from(key, timestamp))):
             self._versions.delete(local_key, timestamp)
 
-    def _prune(self) -> None:
-        """Remove the expired versions of the next few keys. It reads versions faster than ``write`` adds them."""
+    def _remove_expired(self) -> None:
         start = self.start
-        expired: list[bytes] = []
-        for prefix, versions in by_key(self._versions.scan(self._prune_from)):
-            if self._prune_credit <= 0:
-                self._prune_from = prefix
-                break
-            valid_to = None
-            for local_key, value, timestamp in versions:
-                if valid_to is None:
-                    current, current_at = self._rows.read(key_of(local_key))
-                    valid_to = timestamp if current is None else current_at
-                if valid_to <= start or (value_of(value) is None and timestamp <= start):
-                    expired.append(local_key)
-                valid_to = timestamp
-                self._prune_credit -= 1
-        else:
-            self._prune_from = b""
-            self._prune_credit = min(self._prune_credit, 0)
-        for local_key in expired:
+        for local_key in self._pruning.next_expired(start, self._superseded_at):
             self._versions.delete(local_key, max(start, 0))
+
+    def _superseded_at(self, key: bytes, timestamp: int) -> int:
+        """Return until when the newest of a key's earlier versions is valid."""
+        current, current_at = self._rows.read(key)
+        return timestamp if current is None else current_at
+
+
+def recover_histories(stores: Mapping[str, Store], *, replays: bool) -> dict[str, int]:
+    """Return the processor metadata of a task's histories, for offsets that lack it. It reads each table once.
+
+    ``replays``: the task reads its inputs again from their start, so the stream time of a table begins again.
+    """
+    recovered = {}
+    for name, versions in stores.items():
+        if not isinstance(versions.spec, VersionsSpec):
+            continue
+        rows = stores[versions.spec.rows]
+        end = -1
+        for local_key, _, timestamp in versions.scan():
+            _, current_at = rows.read(key_of(local_key))
+            end = max(end, timestamp, current_at)
+        recovered[name + _END] = end
+        if not replays:
+            recovered[name + _STREAM_TIME] = max(end, max((timestamp for _, _, timestamp in rows.scan()), default=-1))
+    return {key: time for key, time in recovered.items() if time >= 0}

@@ -5,7 +5,7 @@ version is an entry of its own, a tombstone too, and the newest version of a key
 retention, so no result depends on when expired versions are removed.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import groupby
 from typing import Any, Final
 
@@ -26,7 +26,7 @@ _KEY_END: Final = b"\x00\x00"
 _ESCAPED_ZERO: Final = b"\x00\xff"
 _AFTER_VERSIONS: Final = b"\x80"
 """Sorts after every encoded timestamp."""
-_PRUNED_PER_PUT: Final = 2
+_PRUNED_PER_VERSION: Final = 2
 
 
 class VersionedLayout(Struct, frozen=True):
@@ -64,8 +64,7 @@ class Versions:
         self._processor_metadata = processor_metadata
         self._time_key = f"{store.spec.name}.stream-time"
         self._event_time_key = event_time_key(store.spec.name)
-        self._prune_from = b""
-        self._prune_credit = 0
+        self._pruning = Pruning(store)
 
     @property
     def newest(self) -> int:
@@ -104,9 +103,11 @@ class Versions:
         """Add a version; None is a tombstone. Return False, and add nothing, if it is older than the history."""
         if timestamp < self.history_start():
             return False
-        if not self.store.buffered_bytes:
-            self._prune()
-        self._prune_credit += _PRUNED_PER_PUT
+        if self._pruning.credit > 0 and not self.store.buffered_bytes:  # All versions are logged then.
+            start = self.history_start()
+            for local_key in self._pruning.next_expired(start):
+                self.store.write(local_key, None, start)
+        self._pruning.count_version()
         self.store.write(*self._layout.to_local(key, value, timestamp), timestamp)
         if timestamp >= self._processor_metadata.get(self._time_key, -1):
             self._processor_metadata[self._time_key] = timestamp
@@ -123,26 +124,42 @@ class Versions:
     def _version(self, prefix: bytes, as_of: int) -> Entry | None:
         return next(self.store.scan(prefix + _inverted(as_of), prefix + _AFTER_VERSIONS), None)
 
-    def _prune(self) -> None:
-        """Remove the expired versions of the next few keys. The buffer must be empty: all versions are logged then."""
-        if self._prune_credit <= 0:
-            return
-        history_start, expired = self.history_start(), []
-        for prefix, versions in by_key(self.store.scan(self._prune_from)):
-            if self._prune_credit <= 0:
-                self._prune_from = prefix
-                break
+
+class Pruning:
+    """Finds the expired versions in a store, a few keys at a time. It reads versions faster than they are added."""
+
+    def __init__(self, store: Store) -> None:
+        self.credit = 0
+        """How many versions are due to be read."""
+        self._store = store
+        self._next_prefix = b""
+
+    def count_version(self) -> None:
+        self.credit += _PRUNED_PER_VERSION
+
+    def next_expired(
+        self, start: int, superseded_at: Callable[[bytes, int], int] = lambda _key, _timestamp: TIMESTAMP_MAX
+    ) -> list[bytes]:
+        """Return the local keys of the next versions that no read from the time ``start`` on needs.
+
+        ``superseded_at`` tells until when the newest version of a key is valid, given its timestamp.
+        """
+        expired: list[bytes] = []
+        for prefix, versions in by_key(self._store.scan(self._next_prefix)):
+            if self.credit <= 0:
+                self._next_prefix = prefix
+                return expired
             valid_to = None
             for local_key, value, timestamp in versions:
-                is_superseded = valid_to is not None and valid_to <= history_start
-                if is_superseded or (value == _TOMBSTONE and timestamp < history_start):
+                if valid_to is None:
+                    valid_to = superseded_at(key_of(local_key), timestamp)
+                if valid_to <= start or (value == _TOMBSTONE and timestamp < start):
                     expired.append(local_key)
                 valid_to = timestamp
-                self._prune_credit -= 1
-        else:
-            self._prune_from, self._prune_credit = b"", min(self._prune_credit, 0)
-        for local_key in expired:
-            self.store.write(local_key, None, history_start)
+                self.credit -= 1
+        self._next_prefix = b""
+        self.credit = min(self.credit, 0)
+        return expired
 
 
 def latest_items(store: Store) -> Iterator[tuple[Any, Any]]:

@@ -104,3 +104,13 @@ def test_idle_input_releases_the_waiting_rows_and_their_hold_but_makes_no_newer_
     query.send(("a", 2, 11))
     query.wait(1_000)
     assert query.written == {"O": [{"V": 1}, {"V": 3}]}
+
+
+def test_equal_rows_keep_their_ranks_when_the_offsets_have_lost_their_metadata() -> None:
+    ranked = "SELECT k, n, ROW_NUMBER() OVER (ORDER BY n) AS r FROM s"
+    query = Query(f"CREATE TABLE o AS SELECT r, k FROM ({ranked}) WHERE r <= 2")
+    query.send(("a", 1, 0), ("b", 1, 1))
+    for task in list(query.run.tasks):
+        query.run.start_task(task.topology, task.partition, dict(task.stores), {})
+    query.send(("c", 1, 2), ("d", 0, 3))
+    assert [row["K"] for row in query.written["O"]] == ["a", "b", "d", "a"]

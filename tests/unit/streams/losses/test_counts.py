@@ -18,7 +18,6 @@ from ottla.operations.applications.loss_counts import (
     FAILED_EXPRESSION,
     committed_losses,
     is_committed_by_task,
-    only_losses,
 )
 from ottla.streams import App, Tumbling
 from ottla.streams.losses.ledger import LossLedger
@@ -94,7 +93,7 @@ def test_the_next_owner_continues_the_counts_even_if_its_clock_is_behind() -> No
     assert not second.uncommitted
     second.add("", FAILED_EXPRESSION, 1, -1)
     second.place("left")
-    losses = committed_losses({TopicPartition("left", 1): only_losses(metadata_of(second, "left"))})
+    losses = committed_losses({TopicPartition("left", 1): metadata_of(second, "left")})
     assert losses is not None
     assert (losses.by_reason, losses.first_ms, losses.last_ms) == ({"late": 2, FAILED_EXPRESSION: 1}, 50, 50)
     assert str(losses.last).startswith("left-1, offset 17: the record is late")
@@ -103,4 +102,4 @@ def test_the_next_owner_continues_the_counts_even_if_its_clock_is_behind() -> No
 @pytest.mark.parametrize("metadata", ["", "my note", "AgAAAAAAAAAB", "Ag==", "AgAAAAAAAAAB/////w==", "größe"])
 def test_the_metadata_of_other_consumers_has_no_losses(metadata: str) -> None:
     assert committed_losses({TopicPartition("left", 0): metadata}) is None
-    assert (is_committed_by_task(metadata), only_losses(metadata)) == (False, "")
+    assert not is_committed_by_task(metadata)

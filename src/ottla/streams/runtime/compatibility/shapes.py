@@ -9,10 +9,11 @@ from collections.abc import Mapping
 from typing import Final
 from zlib import crc32
 
+from ottla.operations.applications.processor_metadata import SHAPE_PREFIX
 from ottla.streams.stores import StoreSpec
 from ottla.streams.topology import Sink, SubTopology, walk
 
-RECORDED: Final = "~"
+RECORDED: Final = SHAPE_PREFIX
 """The key that says that the other entries are complete. Earlier releases and a reset do not commit it."""
 SHAPES_MAX: Final = 32
 
