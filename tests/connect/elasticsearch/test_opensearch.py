@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from typing import Any
 
 import pytest
 
+from harness.change_pipeline import Pipeline, rename_key
 from harness.opensearch import OpenSearch, opensearch_server, prefix
+from harness.rebuild_cases import CASES, remove_time_limits
 from ottla.connect.api import DataType, Default, SinkRecord, array_of, map_of, struct_of
-from ottla.connect.connectors.elasticsearch import incomplete
+from ottla.connect.connectors.elasticsearch import copies, incomplete, task
 from ottla.connect.connectors.elasticsearch.cluster import RequestError
 from ottla.connect.testing import SinkTester
 
@@ -41,6 +44,15 @@ def test_sinks_against_opensearch(server: OpenSearch, monkeypatch: pytest.Monkey
     monkeypatch.setattr(incomplete, "CHECK_SECONDS", 0)
     incomplete_documents_are_named_until_they_are_replaced(server)
     only_bad_documents_are_dead_letters(server)
+    monkeypatch.setattr(copies, "CHECK_SECONDS", 0)
+    monkeypatch.setattr(task, "RETRY_SECONDS", 0)
+    remove_time_limits(monkeypatch)
+    for case in (*CASES, aliases_settings_and_mappings_are_carried_over):
+        store = Indexes(server)
+        case(store)
+        assert len(store.versions("t")) == 1, case.__name__
+        for table in ("t", "other"):
+            store.drop(table)
     data_streams_store_each_record_once(server)
 
 
@@ -191,6 +203,46 @@ def semantic_types_follow_the_index(server: OpenSearch) -> None:
     assert server.documents("newer") == {"1": {"at": "1970-01-01T00:00:00.000001", "price": 1.5}}
     assert server.documents("older") == {"1": {"at": 1, "price": 1.5}}
     assert server.call("POST", "/newer/_count", {"query": {"range": {"at": {"lt": "1971-01-01"}}}})["count"] == 1
+
+
+class Indexes:
+    def __init__(self, server: OpenSearch) -> None:
+        self.server = server
+        self.settings = COPY | {"connector.class": "ElasticsearchSink", "topics": "t", "connection.url": server.url}
+
+    def rows(self, table: str) -> list[dict[str, Any]]:
+        return list(self.server.documents(f"shop.{table}").values())
+
+    def versions(self, table: str) -> dict[str, Any]:
+        """Return the definition of each index that exists for a table, also hidden ones."""
+        found = self.server.call("GET", "/shop.*?expand_wildcards=all")
+        return {name: index for name, index in found.items() if name.partition("-")[0] == f"shop.{table}"}
+
+    def drop(self, table: str) -> None:
+        for name in self.versions(table):
+            self.server.call("DELETE", f"/{name}")
+
+    def add_row(self, table: str, key: int) -> None:
+        self.server.call("PUT", f"/shop.{table}/_doc/{key}", {"id": key})
+
+    def create(self, table: str) -> None:
+        self.server.call("PUT", f"/shop.{table}", {"mappings": {"properties": {"n": {"type": "boolean"}}}})
+
+
+def aliases_settings_and_mappings_are_carried_over(store: Indexes) -> None:
+    with Pipeline(store.settings) as copy:
+        copy.write(id=1, n=0)
+        copy.settle()
+        store.server.call("PUT", "/shop.t/_alias/positive", {"filter": {"range": {"n": {"gt": 0}}}})
+        store.server.call("PUT", "/shop.t/_settings", {"refresh_interval": "7s"})
+        store.server.call("PUT", "/shop.t/_mapping", {"properties": {"place": {"type": "geo_point"}}})
+        rename_key(copy, [0, 1])
+        copy.settle()
+    assert store.server.documents("positive") == {"1": {"nr": 1, "n": 1}}
+    (index,) = store.versions("t").values()
+    assert index["settings"]["index"]["refresh_interval"] == "7s"
+    assert index["mappings"]["properties"]["place"] == {"type": "geo_point"}
+    assert len(store.server.documents("shop.t*")) == 2
 
 
 def only_bad_documents_are_dead_letters(server: OpenSearch) -> None:

@@ -34,9 +34,11 @@ def test_every_copy_equals_its_table(release: Release, servers: Servers, clock: 
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("release", ["postgresql-15", "mariadb"])
-def test_a_database_copy_follows_new_keys_and_types(release: Release, servers: Servers, clock: SkippingClock) -> None:
+def test_a_copy_follows_new_keys_and_types(release: Release, servers: Servers, clock: SkippingClock) -> None:
     histories = [generate(release, seed, ["change_key", "retype", "kill_task"]) for seed in seeds.several(2)]
-    assert_no_counterexample([run(history, servers, clock, ["postgresql", "mysql"]) for history in histories])
+    assert_no_counterexample(
+        [run(history, servers, clock, ["postgresql", "mysql", "iceberg"]) for history in histories]
+    )
 
 
 def assert_no_counterexample(outcomes: list[Outcome]) -> None:

@@ -1,5 +1,6 @@
 """A table that gets change events equals its source table, or the task says why not."""
 
+import re
 from collections import Counter
 from contextlib import suppress
 from datetime import date, datetime
@@ -247,12 +248,17 @@ def test_each_table_gets_its_own_key_and_one_without_blocks_no_other(lake: Lake)
             deliver(sink, log.records + orders.records + rates.records)
         assert "cannot write lake.log" in str(sink.waiting)
         assert "primary key" in str(sink.waiting)
-        orders.columns["line"] = INT
-        orders.key = ("id", "line")
-        orders.emit("c", id=1, line=2)
+        log.key = ("line",)
+        log.emit("r", line="x")
+        deliver(sink, log.records)
+        sink.flush()
+        assert sink.waiting is None
+        orders.key = ()
+        orders.emit("c", id=1)
         deliver(sink, orders.records)
-        assert "has changed from (id) to (id, line)" in str(sink.waiting)
+        assert "cannot write lake.orders: its records have no key anymore" in str(sink.waiting)
     assert lake.table("lake.orders").schema().identifier_field_names() == {"id"}
+    assert copy_of(lake, log, "lake.log") == [{"line": "x"}]
     assert copy_of(lake, rates, "lake.rates") == [{"rate": 0.1, "n": 1}]
 
 
@@ -319,8 +325,8 @@ def test_a_changed_column_needs_evolution_and_says_so(
         source.columns = {"id": INT, "v": column, "z": INT} if column else {"id": INT, "z": INT}
         source.emit("c", id=number, v=given, z=0)
     with lake.recipe(FIXED_SCHEMA) as sink:
-        with pytest.raises(BadRecordError, match=r"(field|column) v.*evolve-schema-enabled=true"):
-            deliver(sink, source.records)
+        deliver(sink, source.records)
+        assert re.search(r"at offset \d .*(field|column) v.*evolve-schema-enabled=true", str(sink.waiting))
         sink.restart(EVOLVING)
         deliver(sink, source.records)
     assert [row["v"] for row in lake.rows("lake.t")] == expected

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
-from itertools import count
 from typing import Any
 
 import pytest
 
+from harness.change_pipeline import Json, Pipeline, Time, rename_key
 from harness.jdbc_databases import DEBEZIUM_SINK, TOLERANT, Db, dead_letters
-from ottla.client import ProducerRecord, TopicPartition
-from ottla.connect.connectors.databases.writes import TableError
+from ottla.connect.connectors.changes.errors import TableError
+from ottla.connect.connectors.changes.rebuilding import plan
 from ottla.connect.connectors.jdbc.sink import task as task_module
-from ottla.connect.connectors.jdbc.sink.rebuilding import plan
 from ottla.connect.connectors.jdbc.sink.session import Session
 from ottla.connect.connectors.jdbc.sink.task import JdbcSinkTask
 from ottla.connect.tasks.contexts import owner_of
-from ottla.connect.testing import MemoryTopics, SinkTester
 
 SETTINGS = {
     "connector.class": DEBEZIUM_SINK,
@@ -33,87 +28,8 @@ SETTINGS = {
 UNAVAILABLE = "__debezium_unavailable_value"
 
 
-class Json(str):
-    __slots__ = ()
-
-
-class Time(int):
-    __slots__ = ()
-
-
-SCHEMAS: dict[type, dict[str, str]] = {
-    int: {"type": "int32"},
-    float: {"type": "double"},
-    str: {"type": "string"},
-    Json: {"type": "string", "name": "io.debezium.data.Json"},
-    Time: {"type": "int64", "name": "io.debezium.time.MicroTime"},
-}
-
-
-class Pipeline:
-    """Topics of change events whose schemas follow the types of their values, and the tasks of a sink for them."""
-
-    def __init__(self, db: Db, *, partitions: int = 1, task_count: int = 1, settings: dict[str, str]) -> None:
-        self.topics = MemoryTopics(partitions)
-        self.settings = SETTINGS | {"connection.url": db.url} | settings
-        self.tasks = [
-            SinkTester(self.settings, topics=self.topics, task=task, task_count=task_count)
-            for task in range(task_count)
-        ]
-        self._timestamps = count(1)
-
-    @property
-    def status(self) -> str:
-        return "; ".join(task.waiting for task in self.tasks if task.waiting)
-
-    def write(self, key: str = "id", table: str = "t", **row: Any) -> None:
-        names = key.split()
-        after = {"field": "after", **_struct(row, f"{table}.Value")}
-        source = {"field": "source", **_struct({"table": table}, "Source")}
-        schema = {"type": "struct", "name": "Envelope", "fields": [after, source, {"field": "op", "type": "string"}]}
-        value = {"schema": schema, "payload": {"after": row, "source": {"table": table}, "op": "u"}}
-        self._append(table, {name: row[name] for name in names}, json.dumps(value).encode())
-
-    def delete(self, table: str = "t", **key: Any) -> None:
-        """Write only the tombstone, which is what compaction leaves of a delete."""
-        self._append(table, key, None)
-
-    def run(self, rounds: int = 4) -> None:
-        for _ in range(rounds):
-            for number in range(len(self.tasks)):
-                self.step(number)
-
-    def step(self, number: int) -> None:
-        records = [record for topic in self.topics.names for record in self.topics.records(topic)]
-        own = [record for record in records if owner_of(record.topic, record.partition, len(self.tasks)) == number]
-        self.tasks[number].consume(own)
-        self.tasks[number].flush()
-
-    def settle(self) -> None:
-        self.run()
-        assert self.status == ""
-        committed = {partition: offset for task in self.tasks for partition, offset in task.offsets.items()}
-        for topic in self.topics.names:
-            for record in self.topics.records(topic):
-                assert committed[TopicPartition(topic, record.partition)] > record.offset
-
-    def _append(self, table: str, key: dict[str, Any], value: bytes | None) -> None:
-        encoded = json.dumps({"schema": _struct(key, f"{table}.Key"), "payload": key}).encode()
-        self.topics.append(ProducerRecord(f"shop.{table}", value, encoded, timestamp_ms=next(self._timestamps)))
-
-
-def _struct(row: dict[str, Any], name: str) -> dict[str, Any]:
-    fields = [{"field": field, "optional": True, **SCHEMAS[type(value)]} for field, value in row.items()]
-    return {"type": "struct", "name": name, "fields": fields}
-
-
-@contextmanager
-def pipeline(db: Db, settings: dict[str, str] | None = None, **options: int) -> Iterator[Pipeline]:
-    with ExitStack() as stack:
-        started = Pipeline(db, settings=settings or {}, **options)
-        for task in started.tasks:
-            stack.enter_context(task)
-        yield started
+def pipeline(db: Db, settings: dict[str, str] | None = None, **options: int) -> Pipeline:
+    return Pipeline(SETTINGS | {"connection.url": db.url} | (settings or {}), **options)
 
 
 @pytest.fixture
@@ -137,14 +53,6 @@ def tables(db: Db) -> list[str]:
         "sqlite": "SELECT name FROM sqlite_master WHERE type = 'table'",
     }
     return sorted(name for (name,) in db.run(query[db.dialect]))
-
-
-def rename_key(copy: Pipeline, keys: Sequence[int]) -> None:
-    """Emit the backfill after `id` has become `nr`."""
-    for key in keys:
-        copy.write("nr", nr=key, n=key)
-    for key in keys:
-        copy.delete(id=key)
 
 
 def test_a_column_becomes_text_in_place_and_a_number_again_by_a_rebuild(db: Db) -> None:
@@ -249,7 +157,7 @@ def test_without_a_backfill_rows_get_the_new_key_from_their_values(db: Db) -> No
 
 @pytest.mark.usefixtures("no_snapshot")
 def test_a_value_without_a_conversion_waits_for_a_snapshot(pg: Db, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ottla.connect.connectors.jdbc.sink.rebuilding.rebuild._LOAD_SHARE", float("inf"))
+    monkeypatch.setattr("ottla.connect.connectors.changes.rebuilding.rebuild._LOAD_SHARE", float("inf"))
     with pipeline(pg, TOLERANT) as copy:
         copy.write(id=1, n="one")
         copy.settle()
@@ -316,6 +224,19 @@ def test_views_and_indexes_are_carried_over_and_a_users_column_is_named(db: Db) 
     assert db.rows("v") == [(1,)]
     with pytest.raises(Exception, match=r"(?i)unique|duplicate"):
         db.run("INSERT INTO t VALUES (2, 1)")
+
+
+@pytest.mark.parametrize("dialect", ["pg", "mysql"])
+def test_defaults_are_carried_over(dialect: str, request: pytest.FixtureRequest) -> None:
+    db: Db = request.getfixturevalue(dialect)
+    with pipeline(db) as copy:
+        copy.write(id=1, n=0)
+        copy.settle()
+        db.run("ALTER TABLE t ALTER COLUMN n SET DEFAULT 7")
+        rename_key(copy, [1])
+        copy.settle()
+    db.run("INSERT INTO t (nr) VALUES (2)")
+    assert db.rows(columns="nr, n") == [(1, 1), (2, 7)]
 
 
 def test_postgres_keeps_grants_and_names_what_it_cannot_keep(pg: Db) -> None:

@@ -266,6 +266,19 @@ def test_a_copy_in_iceberg_is_verified(verifier: Verifier, postgres: Postgres, t
             catalog.load_table("public.plans").delete("id = 11")
             assert differences(verifier.report(name)) == {"public.plans": [({"id": 11}, "missing")]}
 
+            def keys(column: str) -> set[int]:
+                return {row.get(column) for row in catalog.load_table("public.plans").scan().to_arrow().to_pylist()}
+
+            table = catalog.load_table("public.plans")
+            rows = table.scan().to_arrow()
+            table.append(rows.from_pylist([rows.to_pylist()[0] | {"id": 9999}], table.schema().as_arrow()))
+            wanted = {key for (key,) in shop.run("SELECT id FROM public.plans")}
+            ottla(verifier, "resync", name, "public.plans")
+            wait_until(lambda: keys("id") == wanted, seconds=90, what="the rebuild")
+            shop.run("ALTER TABLE public.plans RENAME id TO nr")
+            wait_until(lambda: keys("nr") == wanted, seconds=90, what="the new key")
+            assert verdicts(verifier.report(name)) == {"audit.plans": "equal", "public.plans": "equal"}
+
 
 @pytest.mark.soak
 @pytest.mark.parametrize("target", ["postgres", "mysql", "sqlite"])

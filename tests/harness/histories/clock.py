@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-PACKAGES = ("debezium", "postgres", "mysql", "jdbc", "iceberg", "elasticsearch")
+PACKAGES = ("changes", "debezium", "postgres", "mysql", "jdbc", "iceberg", "elasticsearch")
 IDLE_SECONDS = 0.005
 """How long a task waits for its database before it reports an empty poll."""
 

@@ -33,14 +33,6 @@ EXCUSES = {
 }
 """The kinds of steps that are not ordinary. After one, the source may fail or name a table in its status, with a
 message that matches the pattern."""
-SINK_EXCUSES = {
-    "iceberg": {
-        "retype": r"table lake\.\w+: column \w+: |column \w+ needs the type",
-        "change_key": r"the key of its records has changed|table lake\.\w+: column (id|key_\d+): ",
-    },
-    "elasticsearch": {"retype": "failed to parse|cannot hold all values", "change_key": "cannot hold all values"},
-}
-"""The same by target, for the sinks that do not follow a new key or a new family of types. A JDBC sink has none."""
 KEYLESS_EXCUSES = {"keyless_table": "key|replica identity"}
 """The topic of a table without a key cannot always converge."""
 TYPE_CHANGES = frozenset({"widen", "widen_key", "rewrite", "rename_column", "retype", "change_key"})

@@ -17,7 +17,7 @@ from harness.histories.comparison import difference
 from harness.histories.constraints import create_constrained_tables
 from harness.histories.databases import DRIVER_ERRORS, Database, SourceTable, new_database
 from harness.histories.decoding import decode, fold
-from harness.histories.history import EXCUSES, KEYLESS_EXCUSES, SINK_EXCUSES, TYPE_CHANGES, History, Step
+from harness.histories.history import EXCUSES, KEYLESS_EXCUSES, TYPE_CHANGES, History, Step
 from harness.histories.outcome import CounterexampleError, Outcome, generalized
 from harness.histories.servers import Servers, database_server
 from harness.histories.sinks import Sink
@@ -70,7 +70,6 @@ class Trial:
         self._second: Source | None = None
         self._application = ThreadPoolExecutor(1)
         self._markers = itertools.count(1)
-        self._with_moved_keys: set[str] = set()
         database.prepare(history.setup)
 
     def close(self) -> None:
@@ -254,8 +253,7 @@ class Trial:
         if found is not None and not _names(status, table.name):
             raise CounterexampleError(f"the topic {found.kind}", f"{found.details}; status: {status!r}")
         if found is None and "change_key" in self._history.kinds and f".{table.name} {MOVED_KEYS}" in status:
-            # The JDBC sink tells the old key from the new one, so it is judged all the same.
-            self._with_moved_keys.add(table.name)
+            # The sinks tell the old key from the new one, so they are judged all the same.
             self.causes.append(f"the source reports: the topic {MOVED_KEYS}")
             return True
         entries = "; ".join(entry for entry in status.split("; ") if _names(entry, table.name))
@@ -274,17 +272,14 @@ class Trial:
             is_prepared = self._history.kinds.isdisjoint(("change_key", "retype"))
             if target.database is not None and is_prepared:
                 create_constrained_tables(target.database, tables, Random(f"{self._history.seed} {name} tables"))
-            task_count = 1 if target.database is None or is_prepared else rng.randint(1, 3)
+            task_count = 1 if is_prepared else rng.randint(1, 3)
             config = {**target.config, "name": name, "topics.regex": ".*", **converters(self._registry_url)}
             problem = Sink(config, self._topics, subscribed, rng, task_count).consume(self._clock, batch_sizes, place)
             if problem is not None:
-                self._excuse(f"{place} failed", problem, SINK_EXCUSES.get(name, {}))
-                return
-            is_jdbc = target.database is not None
+                raise CounterexampleError(f"{place} failed: {generalized(problem)}", problem or "its status is empty")
+            is_typed = name != "elasticsearch"
             for table in tables:
-                if not is_jdbc and table.name in self._with_moved_keys:
-                    continue
-                if (found := difference(table, target.rows(table.name), is_typed=is_jdbc)) is not None:
+                if (found := difference(table, target.rows(table.name), is_typed=is_typed)) is not None:
                     raise CounterexampleError(f"the {name} target {found.kind}", found.details)
 
     def _excuse(self, event: str, cause: str, excuses: Mapping[str, str]) -> None:

@@ -22,7 +22,7 @@ from ottla.client import Admin, Consumer, ConsumerRecord, OffsetAndMetadata, Pro
 from ottla.client._internal import skipped_offsets, take_skipped_ranges
 from ottla.connect.api.connector import SinkConnector, SinkTask
 from ottla.connect.api.records import SinkRecord
-from ottla.connect.connectors.databases.writes import TableError
+from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.tasks.background import BackgroundWrite
 from ottla.connect.tasks.contexts import SinkTaskContext
 from ottla.connect.tasks.input import TaskInput

@@ -15,6 +15,8 @@ from msgspec.structs import replace
 from ottla.connect.api import DataType, SinkRecord, Values
 from ottla.connect.connectors.changes.case_conflicts import CaseConflicts
 from ottla.connect.connectors.changes.events import ChangeEvent, is_captured, is_envelope, read_event
+from ottla.connect.connectors.changes.rebuilding.records import row_of, struct_for
+from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.elasticsearch.mappings import document_writer
 from ottla.connect.connectors.elasticsearch.semantic_fields import converted_fields
@@ -69,6 +71,8 @@ class Action(Struct, frozen=True, gc=False):
     """The document is a row of a captured table."""
     envelope: SinkRecord | None = None
     """The change event from which the row was taken."""
+    is_rebuildable: bool = False
+    """The record has schemas for its key and its row, and an index can be built anew from such records alone."""
 
     def with_logical_values(self, names: Collection[str]) -> "Action":
         """Return the action with dates and numbers in these semantic fields."""
@@ -151,11 +155,32 @@ class Actions:
             unchanged=unchanged if is_copy else (),
             is_captured=captured,
             envelope=envelope,
+            is_rebuildable=captured and applies and self._is_rebuildable(record),
         )
+
+    def for_rebuild(self, change: Change, index: str) -> Action:
+        """Return the action that writes a change to a new index. Raises ``ValueError``."""
+        layout = change.layout
+        row = row_of(change)
+        key = {field.name: row[field.name] for field in layout.fields[: layout.key_size]}
+        schema = None if change.action == "delete" else struct_for(layout)
+        record = replace(change.record, key=key, value=None if schema is None else row, value_schema=schema)
+        # Under its new key, an outdated row may get its next record from a partition with lower offsets.
+        version = 0 if layout.is_outdated else record.offset
+        target = {"_index": index, "_id": id_of(record), "version": version, "version_type": "external_gte"}
+        lines = [{"delete": target}] if schema is None else [{"index": target}, self._document(record, (), mapped=True)]
+        encoded = b"".join([encode_decimals(line) + b"\n" for line in lines])
+        return Action(record, index, id_of(record), encoded, schema, is_ordered=False, is_captured=True)
 
     def ids(self, topic: str) -> IdStrategy:
         """Return how the documents of a topic are identified."""
         return self._layout.ids_without_key if self._ignores("key", topic) else self._layout.ids
+
+    def _is_rebuildable(self, record: SinkRecord) -> bool:
+        if self._layout.is_external or self._config["external.version.header"] or self._ignores("schema", record.topic):
+            return False
+        has_key_schema = record.key_schema is not None and bool(record.key_schema.fields)
+        return has_key_schema and (record.value is None or record.value_schema is not None)
 
     def _name_whole_event(self, record: SinkRecord) -> None:
         if isinstance(record.value, dict) and is_envelope(record.value, record.value_schema):
@@ -237,6 +262,11 @@ def check_name(name: str) -> None:
     """Raise ``ValueError`` unless this can be the name of one index or data stream."""
     if _INVALID_NAME.search(name):
         raise ValueError(f"{name!r} is not a valid index name")
+
+
+def id_of(record: SinkRecord) -> str:
+    """Return the ID of the document for a record's key. Raises ``ValueError``."""
+    return str(_document_id(record, "record.key"))
 
 
 def _document_id(record: SinkRecord, ids: IdStrategy) -> str | None:

@@ -3,7 +3,8 @@
 import gzip
 import re
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Generator, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final, Literal
 from urllib.parse import quote
 
@@ -17,6 +18,7 @@ Outcome = Literal["written", "conflict", "malformed", "retriable", "failed"]
 _MALFORMED: Final = re.compile(r"pars(e|ing)_exception|mapp(er|ing)_exception|illegal_argument|request_validation")
 _MISCONFIGURED: Final = re.compile(r"no write index|op_type of create|pipeline with id|maximum .*shards open")
 """The server reports these as illegal arguments too, but they would fail every document."""
+_IDS_PER_PAGE: Final = 5000
 _REJECTED_FIELD: Final = re.compile(r"failed to parse field \[(.+?)\] of type \[")
 
 
@@ -127,8 +129,41 @@ class Cluster:
     def put_mapping(self, index: str, mapping: dict[str, Any]) -> None:
         self._put(f"/{_segment(index)}/_mapping", mapping, f"create the mapping of {index}")
 
-    def create_index(self, index: str) -> None:
-        self._put(f"/{_segment(index)}", None, f"create the index {index}")
+    def create_index(self, index: str, definition: dict[str, Any] | None = None) -> None:
+        self._put(f"/{_segment(index)}", definition, f"create the index {index}")
+
+    def definitions(self, pattern: str) -> dict[str, dict[str, Any]]:
+        """Return the aliases, mappings and settings of the indexes that a name or a pattern stands for."""
+        response = self._request("GET", f"/{_segment(pattern)}?expand_wildcards=all")
+        return {} if response.status == 404 else dict(_decode(response, dict, f"read the definition of {pattern}"))
+
+    def document_ids(self, index: str) -> Generator[list[str], None, None]:
+        """Yield the IDs of all documents of an index, in batches."""
+        self.refresh(index)
+        purpose = f"read the IDs of {index}"
+        query = {"size": _IDS_PER_PAGE, "_source": False, "sort": ["_doc"]}
+        page = self._post(f"/{_segment(index)}/_search?scroll=10m&allow_partial_search_results=false", query, purpose)
+        try:
+            while hits := page["hits"]["hits"]:
+                yield [hit["_id"] for hit in hits]
+                page = self._post("/_search/scroll", {"scroll": "10m", "scroll_id": page["_scroll_id"]}, purpose)
+        finally:
+            with suppress(UnavailableError, RequestError):  # It expires in any case.
+                self._request("DELETE", "/_search/scroll", msgspec.json.encode({"scroll_id": page["_scroll_id"]}))
+
+    def refresh(self, index: str) -> None:
+        self._post(f"/{_segment(index)}/_refresh", None, f"refresh {index}")
+
+    def put_settings(self, index: str, settings: dict[str, Any]) -> None:
+        self._put(f"/{_segment(index)}/_settings", settings, f"change the settings of {index}")
+
+    def replace_index(self, old: str, new: str, aliases: Mapping[str, dict[str, Any]]) -> None:
+        """Delete an index and give another one these aliases, in one step. That fails if the old one is gone."""
+        added = [{"add": {**options, "index": new, "alias": alias}} for alias, options in aliases.items()]
+        self._post("/_aliases", {"actions": [*added, {"remove_index": {"index": old}}]}, f"replace the index {old}")
+
+    def delete_index(self, index: str) -> None:
+        _decode(self._request("DELETE", f"/{_segment(index)}?ignore_unavailable=true"), dict, f"delete {index}")
 
     def create_data_stream(self, name: str, streams: DataStreams) -> None:
         if streams.template is not None:
@@ -142,6 +177,11 @@ class Cluster:
     def close(self) -> None:
         for node in self._nodes:
             node.close()
+
+    def _post(self, path: str, content: object, purpose: str) -> Any:
+        return _decode(
+            self._request("POST", path, None if content is None else msgspec.json.encode(content)), dict, purpose
+        )
 
     def _put(self, path: str, content: object, purpose: str) -> None:
         response = self._request("PUT", path, None if content is None else msgspec.json.encode(content))

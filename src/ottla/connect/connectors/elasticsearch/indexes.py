@@ -2,7 +2,7 @@
 
 The type of a mapped field never changes. So a column is mapped from its schema, with the widest type of its family. A
 field that is too narrow nevertheless gets ``ignore_malformed``: documents then have every value, and the status says
-that searches miss some.
+that searches miss some. An index that the sink has created for a copy is rebuilt instead (``copies``).
 """
 
 from contextlib import suppress
@@ -19,7 +19,7 @@ from ottla.formats.types.debezium import logical_type
 _SCHEMAS_MAX: Final = 1000
 _INTEGERS: Final = frozenset({"byte", "short", "integer", "long", "unsigned_long"})
 _NUMBERS: Final = _INTEGERS | {"half_float", "scaled_float", "float", "double"}
-_RELAXED: Final = {"ottla": "too narrow"}
+RELAXED: Final = {"ottla": "too narrow"}
 """The metadata of a field whose ``ignore_malformed`` is the sink's, and not a choice of the index's owner."""
 
 
@@ -52,16 +52,28 @@ class Indexes:
         if mapping is None:
             self._create(index)
             mapping = self._cluster.mapping(index) or {}
-        if not mapping and schema is not None and schema.kind == "struct":
-            self._cluster.put_mapping(index, {"properties": self._fields(schema, is_captured=action.is_captured)})
+        if not mapping.keys() - {"_meta"} and schema is not None and schema.kind == "struct":
+            self._cluster.put_mapping(index, {"properties": self.fields(schema, is_captured=action.is_captured)})
         fields: dict[str, Any] = mapping.get("properties", {})
         if "op" in fields and "connector" in fields.get("source", {}).get("properties", ()):
             self.with_whole_events.add(index)
         for name, field in fields.items():
-            if field.get("meta") == _RELAXED:
+            if field.get("meta") == RELAXED:
                 self._name_narrow_field(index, name, field)
         self._prepared.add((index, schema is not None))
         return fields
+
+    def fields(self, schema: DataType, *, is_captured: bool) -> dict[str, Any]:
+        """Return the mapping that the sink gives each field of a struct."""
+        return index_mapping(schema, compact_maps=self._compact_maps, is_captured=is_captured)
+
+    def forget(self, index: str) -> None:
+        """Forget what is known of an index that has been replaced."""
+        self.narrow_fields = {field: line for field, line in self.narrow_fields.items() if field[0] != index}
+        self.with_whole_events.discard(index)
+        self._prepared -= {(index, True), (index, False)}
+        self._relaxed = {field for field in self._relaxed if field[0] != index}
+        self._logical_fields.cache_clear()
 
     def fitted(self, action: Action) -> Action:
         """Map the new fields of an action, and return it with its values in the form that the index has."""
@@ -77,7 +89,7 @@ class Indexes:
         field = (self._cluster.mapping(index) or {}).get("properties", {}).get(name, {})
         if field.get("type") not in (*_NUMBERS, "date"):
             return False
-        relaxed = {**field, "ignore_malformed": True, "meta": field.get("meta", _RELAXED)}
+        relaxed = {**field, "ignore_malformed": True, "meta": field.get("meta", RELAXED)}
         try:
             self._cluster.put_mapping(index, {"properties": {name: relaxed}})
         except RequestError:
@@ -94,9 +106,6 @@ class Indexes:
         else:
             self._cluster.create_data_stream(index, self._layout.data_streams)
 
-    def _fields(self, schema: DataType, *, is_captured: bool) -> dict[str, Any]:
-        return index_mapping(schema, compact_maps=self._compact_maps, is_captured=is_captured)
-
     def _map_new_fields(self, index: str, schema: DataType, is_captured: bool) -> list[str]:
         """Map the fields that an index lacks, and return the semantic fields that it has as dates and numbers."""
         semantic = semantic_fields(schema)
@@ -104,8 +113,8 @@ class Indexes:
             return []
         mapping = self._cluster.mapping(index) or {}
         # Dynamic mapping guesses from the first value: a text that looks like a date, or a decimal without a fraction.
-        if is_captured and not _has_own_rules(mapping):
-            wanted = self._fields(schema, is_captured=True)
+        if is_captured and not has_own_rules(mapping):
+            wanted = self.fields(schema, is_captured=True)
         else:
             wanted = {name: field.mapping for name, field in semantic.items()}
         if new := {name: field for name, field in wanted.items() if name not in mapping.get("properties", {})}:
@@ -127,7 +136,7 @@ class Indexes:
         )
 
 
-def _has_own_rules(mapping: dict[str, Any]) -> bool:
+def has_own_rules(mapping: dict[str, Any]) -> bool:
     """Return True if the owner of an index has said how new fields are mapped."""
     return bool(mapping.get("dynamic_templates")) or mapping.get("dynamic", True) not in (True, "true")
 

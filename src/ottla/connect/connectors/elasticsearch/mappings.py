@@ -10,7 +10,7 @@ from ottla.formats.types.temporal import epoch_days
 
 _DAY_MS: Final = 86_400_000
 _STYLE: Final = JsonStyle(decimals_as_numbers=True)
-_TEXT: Final = {"type": "text", "fields": {"keyword": {"type": "keyword", "ignore_above": 256}}}
+TEXT: Final = {"type": "text", "fields": {"keyword": {"type": "keyword", "ignore_above": 256}}}
 _PRIMITIVES: Final[dict[Kind, str]] = {
     "boolean": "boolean",
     "int8": "byte",
@@ -39,7 +39,7 @@ def mapping_of(schema: DataType, *, compact_maps: bool, is_captured: bool) -> di
     """Return the mapping of a type, or None if it is left to dynamic mapping."""
     match schema.kind:
         case "string" | "enum":
-            return _TEXT
+            return TEXT
         case "array":
             return mapping_of(schema.item, compact_maps=compact_maps, is_captured=is_captured)
         case "map" if not (compact_maps and is_object(schema)):

@@ -1,7 +1,10 @@
 """Writes actions in bulk requests, and settles the result of each one."""
 
 import math
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from ottla.connect.api import (
@@ -13,11 +16,19 @@ from ottla.connect.api import (
     TopicPartition,
     Values,
 )
+from ottla.connect.connectors.changes.errors import TableError, describe_record
 from ottla.connect.connectors.changes.keyless import KeylessEvents
+from ottla.connect.connectors.changes.rebuilding.held_tables import HeldTables
+from ottla.connect.connectors.changes.rebuilding.rebuild import Input
+from ottla.connect.connectors.changes.rebuilding.records import change_of
+from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.elasticsearch.actions import Action, Actions, Layout
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, Item, RequestError, UnavailableError
+from ottla.connect.connectors.elasticsearch.copies import Copies
 from ottla.connect.connectors.elasticsearch.incomplete import MARKER, IncompleteDocuments
 from ottla.connect.connectors.elasticsearch.indexes import Indexes
+from ottla.connect.connectors.elasticsearch.ownership import state_in
+from ottla.connect.connectors.elasticsearch.rebuilding import IndexTarget, Tools
 from ottla.connect.connectors.http_sinks.resumable import ResumableTask
 from ottla.model.backoff import backoff_delay
 from ottla.runtime.logging import get_logger
@@ -25,6 +36,8 @@ from ottla.runtime.logging import get_logger
 log = get_logger(__name__)
 
 _BACKOFF_MS_MAX: Final = 60_000
+RETRY_SECONDS: Final = 5.0
+"""How long a held index waits before its records are tried again."""
 _REQUESTS_PER_PUT: Final = 8
 _READS_MAX: Final = 100
 """The documents of a batch whose unchanged values are read. Those values are large."""
@@ -39,19 +52,34 @@ class BulkTask(ResumableTask[Action]):
         self._config = config
         self._cluster = cluster
         self._actions = Actions(config, layout, context.partition_counts)
-        self._indexes = Indexes(cluster, layout, compact_maps=config["compact.map.entries"])
+        new_indexes = partial(Indexes, cluster, layout, compact_maps=config["compact.map.entries"])
+        self._indexes = new_indexes()
+        self._tools = Tools(context=context, cluster=cluster, actions=self._actions, new_indexes=new_indexes)
+        placeholder = config["unavailable.value.placeholder"]
+        self._held = HeldTables(
+            self, Input(context=context, read=self._changes, placeholder=placeholder, backoff_seconds=RETRY_SECONDS)
+        )
+        self._copies = Copies(context, cluster, self._indexes, self._held)
         skips_bad_records = config["drop.invalid.message"] or config["errors.tolerance"] == "all"
         self._keyless = KeylessEvents(lambda topic: self._actions.ids(topic) == "record.key" and not skips_bad_records)
         can_replay = config["behavior.on.version.conflict"] in ("ignore", "warn")
         self._incomplete = IncompleteDocuments(cluster, can_replay=can_replay)
+        self._can_replay = can_replay
 
     def assigned(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
         self._incomplete.notices.release(offsets)
         self._keyless.release(offsets)
+        self._held.assigned(offsets)
+        self._copies.forget()
         return offsets
+
+    def missed(self, partition: TopicPartition, offsets: range) -> None:
+        if self._config["behavior.on.null.values"] == "delete" and self._can_replay:
+            self._held.missed(partition, offsets)
 
     def plan(self, records: Sequence[SinkRecord]) -> Iterator[Action]:
         on_null = self._config["behavior.on.null.values"]
+        self._held.note_records(records)
         for record in self._keyless.others(records):
             if record.value is None and on_null != "delete":
                 if on_null == "fail":
@@ -68,8 +96,11 @@ class BulkTask(ResumableTask[Action]):
                     yield action
 
     def step(self) -> None:
-        batch, items = self._next_batch(), []
+        batch: list[Action] = []
+        items: list[Item] = []
         try:
+            if not (batch := self._admitted(self._next_batch())):
+                return
             for action in batch:
                 if MARKER in self._indexes.prepare(action):
                     self._incomplete.watch(action.index)
@@ -77,6 +108,7 @@ class BulkTask(ResumableTask[Action]):
                 batch = [self._in_form_of_index(action) for action in batch]
             completed = self._incomplete.completed([self._indexes.fitted(action) for action in batch])
             items = self._cluster.bulk([action.lines for action in completed])
+            self._copies.confirm(batch)
             self._settle(batch, items)
         except (BadRecordError, RequestError) as error:
             if any(action.id is None and item.error is None for action, item in zip(batch, items, strict=False)):
@@ -89,15 +121,66 @@ class BulkTask(ResumableTask[Action]):
             raise RetriableError(str(error), backoff_ms=backoff_ms) from None
 
     def flush(self, offsets: Mapping[TopicPartition, int], *, closing: bool) -> Mapping[TopicPartition, int]:
-        del closing
+        if not (closing or self.pending):
+            self._held.recover(offsets)
         self._incomplete.check()
         notices = self._incomplete.notices
         lines = [*notices.lines, *self._indexes.narrow_fields.values(), *self._actions.unapplied.values()]
-        self.context.waiting("; ".join(lines + self._keyless.lines) or None)
-        return self._keyless.committable(notices.committable(offsets))
+        status = "; ".join(self._held.lines + lines + self._keyless.lines)
+        self.context.waiting(status or None, kind="stalled" if self._held.is_stalled else "warning")
+        return self._keyless.committable(notices.committable(self._held.committable(offsets)))
+
+    def rebuild(self, topic: str) -> None:
+        """Begin to replace a topic's index by the rows that it has. Raises ``TableError`` if the sink may not."""
+        for index in self._held.force_rebuild(topic):
+            self._copies.forget(index)
 
     def close(self) -> None:
+        self._held.close()
         self._cluster.close()
+
+    def can_rebuild(self, table: str) -> bool:
+        mapping = self._cluster.mapping(table)
+        return mapping is None or state_in(mapping) is not None
+
+    def open_target(self, table: str, reason: str) -> IndexTarget:
+        return IndexTarget(table, reason, self._copies.generation(table), self._tools)
+
+    def forget(self, table: str) -> None:
+        self._copies.forget(table)
+
+    def write_again(self, table: str, records: Sequence[SinkRecord]) -> None:
+        self.pending = deque(action for action in self._valid_actions(records) if action.index == table)
+        try:
+            while self.pending:
+                self.step()
+        finally:
+            self.pending.clear()
+
+    def _valid_actions(self, records: Sequence[SinkRecord]) -> Iterator[Action]:
+        """Yield the actions of records that are read again. The others were reported the first time."""
+        deletes = self._config["behavior.on.null.values"] == "delete"
+        for record in records:
+            with suppress(ValueError, TypeError, LookupError):
+                if (record.value is not None or deletes) and (action := self._actions.of(record)) is not None:
+                    yield action
+
+    def _changes(self, records: Sequence[SinkRecord]) -> tuple[list[Change], int]:
+        changes = [
+            change_of(action.envelope or action.record, action.index, action.record.value, action.schema)
+            for action in self._valid_actions(records)
+            if action.is_rebuildable
+        ]
+        return changes, len(records) - len(changes)
+
+    def _admitted(self, batch: list[Action]) -> list[Action]:
+        """Return the actions of a batch that are to be written now, and remove the others from the pending ones."""
+        admitted = list(filter(self._copies.admits, batch))
+        if len(admitted) < len(batch):
+            for _ in batch:
+                self.pending.popleft()
+            self.pending.extendleft(reversed(admitted))
+        return admitted
 
     def _next_batch(self) -> list[Action]:
         room = math.inf if self._config["bulk.size.bytes"] < 0 else self._config["bulk.size.bytes"]
@@ -145,6 +228,8 @@ class BulkTask(ResumableTask[Action]):
                 again.append(action)  # The retry of an earlier action would overwrite it.
             elif outcome == "conflict" and self._config["behavior.on.version.conflict"] == "ignore":
                 conflicts += 1
+            elif outcome == "malformed" and self._holds_index(action):
+                self._hold(action, item)
             elif outcome != "written":
                 setting = "behavior.on.version.conflict" if outcome == "conflict" else "behavior.on.malformed.documents"
                 self._reject(action.record, ValueError(f"{action.index}: {item.error}"), self._config[setting])
@@ -155,6 +240,20 @@ class BulkTask(ResumableTask[Action]):
             if len(again) < len(batch):
                 self.retries = 0  # A cluster that accepts a part of each request is slow, not unavailable.
             raise UnavailableError(cause)
+
+    def _holds_index(self, action: Action) -> bool:
+        """Return True if a rejected document stops its index, instead of being skipped or failing the task."""
+        is_fatal = (
+            self._config["behavior.on.malformed.documents"] == "fail" and self._config["errors.tolerance"] != "all"
+        )
+        return is_fatal and action.is_captured and action.id is not None and self._can_replay
+
+    def _hold(self, action: Action, item: Item) -> None:
+        problem = f"{describe_record(action.record)} cannot be written: {item.error}"
+        if action.is_rebuildable:
+            problem += ": delete the index, and the sink builds a new one"
+        problem += " (errors.tolerance=all would skip the record)"
+        self._held.hold(TableError(action.index, problem), action.record)
 
     def _relax_fields(self, batch: list[Action], items: list[Item]) -> set[tuple[str, str]]:
         """Return the fields, with their indexes, that have rejected a captured row and accept it now."""

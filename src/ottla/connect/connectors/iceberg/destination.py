@@ -16,12 +16,13 @@ from pyiceberg.exceptions import (
     TableAlreadyExistsError,
     ValidationError,
 )
-from pyiceberg.schema import index_name_by_id
+from pyiceberg.schema import Schema, index_name_by_id
 from pyiceberg.table import Table
 from pyiceberg.types import NestedField, StructType
 
+from ottla.connect.connectors.changes.errors import RebuildNeededError, TableError
 from ottla.connect.connectors.changes.unchanged import UNCHANGED
-from ottla.connect.connectors.iceberg import schemas
+from ottla.connect.connectors.iceberg import ownership, schemas
 from ottla.connect.connectors.iceberg.retyping import check_retypable, retype
 from ottla.connect.connectors.iceberg.routing import Change, Operation, UnfitRecordError
 from ottla.connect.connectors.iceberg.rows import MissingColumnError, row_converter
@@ -32,14 +33,13 @@ from ottla.formats.types.model import DataType
 from ottla.runtime.backoff import Backoff
 
 Row = dict[str, Any]
+REPLACE_REMEDY: Final = "rename or drop the table, and the sink builds a new one"
 COMMIT_ATTEMPTS: Final = 10
 _CONVERTERS_MAX: Final = 256
 _DEFAULTS: Final = {"commit.manifest-merge.enabled": "true"}
 """Java's default. Without merging, each commit adds a manifest that every reader has to open."""
 _OVERRIDES: Final = {"commit.retry.num-retries": "0", "write.format.default": "parquet"}
 """pyiceberg would repeat a commit on top of a concurrent one, without another look at the offsets."""
-_KEY_FIELDS: Final = "ottla.connect.key-fields"
-"""The table property with the fields of the record key from which a table got its identifier fields."""
 
 
 class RewindError(Exception):
@@ -50,10 +50,17 @@ class MissingTableError(Exception):
     """The table does not exist, and is not to be created."""
 
 
-class Destination:
-    """Its methods raise ``RewindError``, ``UnfitRecordError``, or any other error if the table cannot be written."""
+class KeylessError(ValueError):
+    """A record has no key from which a table could get its ID."""
 
-    def __init__(self, catalog: Catalog, name: str, options: TableOptions, connector: str) -> None:
+
+class Destination:
+    """Its methods raise ``RewindError``, ``UnfitRecordError``, ``TableError`` if the table has to be held, or any other
+    error if it cannot be written."""
+
+    def __init__(
+        self, catalog: Catalog, name: str, options: TableOptions, connector: str, is_merged: Callable[[str], bool]
+    ) -> None:
         self.keys: list[NestedField] = []
         """The ID columns, once a row with an ID has been converted."""
         self._table: Table | None = None
@@ -61,6 +68,9 @@ class Destination:
         self._name = name
         self._options = options
         self._connector = connector
+        self._is_merged = is_merged
+        self._checked: set[tuple[DataType | None, DataType | None]] = set()
+        """The schemas of keys and rows that need no rebuild."""
         self._key_fields: set[str] | None = None
         """The fields that each record's key must have, if the ID columns came from a key."""
         self._converters: dict[tuple[DataType | None, bool], Convert] = {}
@@ -74,6 +84,11 @@ class Destination:
         """The version to whose schema rows are converted."""
         assert self._table is not None
         return self._table
+
+    @property
+    def is_own(self) -> bool:
+        """The sink may rebuild the table."""
+        return ownership.may_rebuild(self._options) and ownership.is_own(self.table.schema())
 
     def open(self, change: Change) -> Table | None:
         """Load the table or create it. Return None if the change would only remove rows from a new table."""
@@ -94,19 +109,22 @@ class Destination:
         self.keys = []
         self._table = None
         self._key_fields = None
+        self._checked.clear()
         self._converters.clear()
 
     def row(self, change: Change, before_evolving: Callable[[], None]) -> Row | None:
         """Return the row of a change; for a delete only its ID, or None if an optional tombstone has none."""
         if change.is_optional and not self.keys and change.key is None:
             return None
+        if change.key is None and change.is_captured and self.is_own:
+            raise KeylessError("its records have no key anymore: give the source table a primary key")
         if self._options.replaces_rows and not self.keys:
             self._find_keys(change)
         if self._key_fields is not None and isinstance(change.key, dict) and change.key.keys() != self._key_fields:
-            raise ValueError(
-                f"the key of its records has changed from ({', '.join(sorted(self._key_fields))}) to "
-                f"({', '.join(sorted(change.key))}): set its id-columns, or drop it and snapshot the source table again"
-            )
+            raise self._key_error(change, self._key_fields)
+        row_schema = None if change.operation is Operation.DELETE else change.schema
+        if self.keys and (change.key_schema, row_schema) not in self._checked:
+            self._require_families(change.key_schema, row_schema)
         if change.value is None:
             return self._key_row(change)
         source = _struct_or_none(change.schema)
@@ -126,6 +144,7 @@ class Destination:
         new = self._load()
         if (
             new.metadata.table_uuid != old.metadata.table_uuid
+            or new.properties.get(ownership.GENERATION) != old.properties.get(ownership.GENERATION)
             or new.spec().spec_id != old.spec().spec_id
             or not index_name_by_id(old.schema()).items() <= index_name_by_id(new.schema()).items()
         ):
@@ -133,19 +152,15 @@ class Destination:
         return new
 
     def _load(self) -> Table:
-        table = self._catalog.load_table(self._name)
-        properties = {**_DEFAULTS, **table.properties, **self._options.write_properties, **_OVERRIDES}
-        table.metadata = table.metadata.model_copy(update={"properties": properties})
-        return table
+        return load_table(self._catalog, self._name, self._options)
 
     def _create(self, change: Change, value: Row) -> None:
         options = self._options
-        properties = dict(options.create_properties)
-        id_columns: Sequence[str] = options.id_columns
-        if options.replaces_rows and not id_columns:
-            id_columns = self._key_names(change, list(value))
-            properties[_KEY_FIELDS] = msgspec.json.encode(id_columns).decode()
+        key_names = self._key_names(change, list(value)) if options.replaces_rows and not options.id_columns else []
+        id_columns = key_names or options.id_columns
         source = _struct_or_none(change.schema)
+        if source is not None and is_rebuildable(change, options):
+            source = ownership.with_families(source)
         with _blaming_the_record():
             struct = source or schemas.infer(value)
             if struct is None or not struct.fields:
@@ -155,21 +170,36 @@ class Destination:
                 row_converter(schemas.Columns(schema, options), source)(value)
         for name in id_columns:
             schemas.find_column(schema, name, options)
-        spec = schemas.partition_spec(schema, options)
-        namespace = tuple(self._name.split(".")[:-1])
-        for depth in range(1, len(namespace) + 1):
-            # The right to create tables in a namespace does not include any on its parents.
-            with suppress(NamespaceAlreadyExistsError, ForbiddenError):
-                if not self._catalog.namespace_exists(namespace[:depth]):
-                    self._catalog.create_namespace(namespace[:depth])
-        with suppress(TableAlreadyExistsError):
-            self._catalog.create_table(self._name, schema, partition_spec=spec, properties=properties)
+        create_table(self._catalog, self._name, schema, options, key_names)
+
+    def _key_error(self, change: Change, old: set[str]) -> Exception:
+        reason = (
+            f"the key of its records has changed from ({', '.join(sorted(old))}) to ({', '.join(sorted(change.key))})"
+        )
+        if self.is_own and change.key_schema is not None:
+            return RebuildNeededError(self._name, reason)
+        if change.key_schema is not None and ownership.may_rebuild(self._options) and change.is_captured:
+            return TableError(self._name, f"{reason}: {REPLACE_REMEDY}")
+        return ValueError(f"{reason}: set its id-columns, or drop it and snapshot the source table again")
+
+    def _require_families(self, key: DataType | None, row: DataType | None) -> None:
+        """Raise ``RebuildNeededError`` if the sink's own table is for other types."""
+        if self.is_own and key is not None:
+            columns = self._columns(self.table)
+            reason = ownership.other_family(columns, key.fields, is_key=True)
+            if reason is None and row is not None:
+                reason = ownership.other_family(columns, row.fields, is_key=False)
+            if reason is not None and not self._is_merged(self._name):
+                raise RebuildNeededError(self._name, reason)
+        if len(self._checked) >= _CONVERTERS_MAX:
+            self._checked.clear()
+        self._checked.add((key, row))
 
     def _find_keys(self, change: Change) -> None:
         """Choose the ID columns, from the settings, the table or else a record's key."""
         schema = self.table.schema()
         names: Sequence[str] = self._options.id_columns
-        if not names and (created_from := self.table.properties.get(_KEY_FIELDS)):
+        if not names and (created_from := self.table.properties.get(ownership.KEY_FIELDS)):
             self._key_fields = set(msgspec.json.decode(created_from, type=list[str]))
         if not names and schema.identifier_field_ids:
             keys = [schema.find_field(field_id) for field_id in schema.identifier_field_ids]
@@ -183,7 +213,7 @@ class Destination:
     def _key_names(self, change: Change, columns: Sequence[str]) -> list[str]:
         """Return the fields of a record's key, as ID columns."""
         if not isinstance(change.key, dict) or not change.key:
-            raise ValueError(
+            raise KeylessError(
                 "updates and deletes need ID columns, and the record has no key with fields: set id-columns, or give "
                 "the source table a primary key"
             )
@@ -277,7 +307,10 @@ class Destination:
             columns = self._columns(latest)
             wanted = schemas.retyped_columns(columns, source)
             check_retypable(latest, wanted, self._options.branch)
-            retype(latest, columns, wanted, self._connector)
+            docs = (
+                {field.name: field.type.doc for field in ownership.with_families(source).fields} if self.is_own else {}
+            )
+            retype(latest, columns, wanted, docs, self._connector)
 
         retry_conflicts(attempt)
         raise RewindError(f"{self._name} was rewritten with wider columns; restarting to convert its records again")
@@ -290,6 +323,7 @@ class Destination:
         retry_conflicts(lambda: self._try_evolve(value, source))
         self._table = self.reload()
         self.keys = [self.table.schema().find_field(key.field_id) for key in self.keys]
+        self._checked.clear()
         self._converters.clear()
         return True
 
@@ -306,10 +340,42 @@ class Destination:
     def _changes(self, table: Table, value: Row, source: DataType | None) -> list[schemas.Change]:
         with _blaming_the_record():
             struct = source or schemas.infer(value)
+            if source is not None and self.is_own:
+                struct = ownership.with_families(source)
             return schemas.changes(self._columns(table), struct, inferred=source is None) if struct else []
 
     def _columns(self, table: Table) -> schemas.Columns:
         return schemas.Columns(table.schema(), self._options, table.name_mapping())
+
+
+def is_rebuildable(change: Change, options: TableOptions) -> bool:
+    """Return True if the sink would create a table for this change as its own copy."""
+    has_schemas = _struct_or_none(change.schema) is not None and _struct_or_none(change.key_schema) is not None
+    return change.is_captured and has_schemas and ownership.may_rebuild(options)
+
+
+def load_table(catalog: Catalog, name: str, options: TableOptions) -> Table:
+    """Return a table with the properties that the sink writes with."""
+    table = catalog.load_table(name)
+    properties = {**_DEFAULTS, **table.properties, **options.write_properties, **_OVERRIDES}
+    table.metadata = table.metadata.model_copy(update={"properties": properties})
+    return table
+
+
+def create_table(catalog: Catalog, name: str, schema: Schema, options: TableOptions, key_names: Sequence[str]) -> None:
+    """Create a table unless it exists. ``key_names`` are the fields of the record key, if its ID came from that."""
+    properties = dict(options.create_properties)
+    if key_names:
+        properties[ownership.KEY_FIELDS] = msgspec.json.encode(key_names).decode()
+    spec = schemas.partition_spec(schema, options)
+    namespace = tuple(name.split(".")[:-1])
+    for depth in range(1, len(namespace) + 1):
+        # The right to create tables in a namespace does not include any on its parents.
+        with suppress(NamespaceAlreadyExistsError, ForbiddenError):
+            if not catalog.namespace_exists(namespace[:depth]):
+                catalog.create_namespace(namespace[:depth])
+    with suppress(TableAlreadyExistsError):
+        catalog.create_table(name, schema, partition_spec=spec, properties=properties)
 
 
 @contextmanager

@@ -36,13 +36,15 @@ def check_retypable(table: Table, wanted: Mapping[str, IcebergType], branch: str
             )
 
 
-def retype(table: Table, columns: Columns, wanted: Mapping[str, IcebergType], connector: str) -> None:
-    """Replace top-level columns, and commit."""
+def retype(
+    table: Table, columns: Columns, wanted: Mapping[str, IcebergType], docs: Mapping[str, str | None], connector: str
+) -> None:
+    """Replace top-level columns, and commit. Those that are not in ``docs`` keep their docs."""
     if not wanted:
         return
     offsets = encode(stored_offsets(table.metadata, connector, MAIN))
     with table.transaction() as transaction:
-        _replace_columns(transaction, wanted)
+        _replace_columns(transaction, wanted, docs)
         retyped = copy(table)
         retyped.metadata = transaction.table_metadata
         new_columns = replace(columns, schema=retyped.schema())
@@ -54,13 +56,16 @@ def retype(table: Table, columns: Columns, wanted: Mapping[str, IcebergType], co
         add_snapshot(transaction, table, files, branch=MAIN, summary={summary_key(connector): offsets})
 
 
-def _replace_columns(transaction: Transaction, wanted: Mapping[str, IcebergType]) -> None:
+def _replace_columns(
+    transaction: Transaction, wanted: Mapping[str, IcebergType], docs: Mapping[str, str | None]
+) -> None:
     old = transaction.table_metadata.schema()
     with transaction.update_schema(allow_incompatible_changes=True) as update:
         for column in old.fields:
             if column.name in wanted:
                 update.delete_column((column.name,))
-                update.add_column((column.name,), wanted[column.name], column.doc, required=column.required)
+                doc = docs.get(column.name, column.doc)
+                update.add_column((column.name,), wanted[column.name], doc, required=column.required)
     # In the same update, the names would still refer to the deleted columns.
     with transaction.update_schema() as update:
         for column in reversed(old.fields):

@@ -78,9 +78,11 @@ class Router:
         self._replaces_rows = replaces_rows(config)
         self._deletes_are_tombstones = unwraps_deletes_to_tombstones(config)
         self._placeholders = Placeholders(config["unavailable.value.placeholder"])
+        self._captured_tables: dict[tuple[str, str], set[str]] = {}
+        """Those that DebeziumTransform has named, by topic and by the name of the key's schema."""
         self._defaults = lru_cache(maxsize=256)(self._compile_defaults)
 
-    def route(self, record: SinkRecord) -> tuple[Change, list[str]] | None:
+    def route(self, record: SinkRecord, *, marks_unchanged: bool = True) -> tuple[Change, list[str]] | None:
         """Return a record's change and the names of its tables, or None if it changes nothing."""
         value = record.value
         if value is None:
@@ -88,13 +90,22 @@ class Router:
         if not isinstance(value, dict):
             raise UnfitRecordError(f"the value is {type(value).__name__}, not a struct or a JSON object")
         if self._replaces_rows:
-            change = self._replacement(record)
-            return None if change is None else (change, self._tables_of(record, value, is_captured=change.is_captured))
+            if (change := self._replacement(record, marks_unchanged=marks_unchanged)) is None:
+                return None
+            tables = self._tables_of(record, value, is_captured=change.is_captured)
+            if CDC_STRUCT in value and (origin := _origin(record)) is not None:
+                self._captured_tables.setdefault(origin, set()).update(tables)
+            return change, tables
         if _is_truncate(value):
             return None
         value = self._with_defaults(value, record.value_schema)
         change = Change(operation=Operation.INSERT, value=value, schema=record.value_schema)
         return change, self._tables_of(record, value, is_captured=False)
+
+    def lacks_table(self, record: SinkRecord) -> bool:
+        """Return True for a tombstone whose table its topic's events name, if none of those has been routed."""
+        origin = _origin(record) if record.value is None and self._config[ROUTE_FIELD] and self._replaces_rows else None
+        return origin is not None and origin not in self._captured_tables
 
     def _tombstone(self, record: SinkRecord) -> tuple[Change, list[str]] | None:
         if self._config[ROUTE_FIELD]:
@@ -103,14 +114,18 @@ class Router:
                     f"a delete became a tombstone, which has no field {self._config[ROUTE_FIELD]} to select its table: "
                     f"use DebeziumTransform, or unwrap with delete.tombstone.handling.mode=rewrite and set {CDC_FIELD}"
                 )
-            return None
+            # Compaction keeps only the tombstone of a delete.
+            origin = _origin(record)
+            tables = list(self._captured_tables.get(origin, ())) if origin else []
+            delete = Change(operation=Operation.DELETE, key=record.key, key_schema=record.key_schema, is_optional=True)
+            return (delete, tables) if len(tables) == 1 else None
         is_optional = not self._deletes_are_tombstones and (record.key is None or bool(self._config[CDC_FIELD]))
         change = Change(
             operation=Operation.DELETE, key=record.key, key_schema=record.key_schema, is_optional=is_optional
         )
         return change, self._tables
 
-    def _replacement(self, record: SinkRecord) -> Change | None:
+    def _replacement(self, record: SinkRecord, *, marks_unchanged: bool) -> Change | None:
         cdc_field = self._config[CDC_FIELD]
         try:
             # Without a cdc-field, a row that is marked as deleted is kept with its marker: a soft delete.
@@ -127,7 +142,7 @@ class Router:
             operation = Operation.DELETE
         elif isinstance(row, dict):
             plain = self._with_defaults(row, event.schema)
-            row = self._placeholders.mark(plain, event.schema)
+            row = self._placeholders.mark(plain, event.schema) if marks_unchanged else plain
             # An insert replaces too: a snapshot that is taken again repeats rows as inserts.
             operation = Operation.REPLACE if row is plain else Operation.PATCH
         else:
@@ -168,6 +183,12 @@ class Router:
         if is_captured and (conflict := self._case_conflicts.conflict(record, route)):
             raise UnusableNameError(route, conflict)
         return [route.lower()]
+
+
+def _origin(record: SinkRecord) -> tuple[str, str] | None:
+    """Return what tells the captured table of a record from others, even if it is a tombstone."""
+    name = None if record.key_schema is None else record.key_schema.name
+    return (record.topic_partition.topic, name) if name is not None and name.endswith(".Key") else None
 
 
 def _is_truncate(value: dict[str, Any]) -> bool:

@@ -180,6 +180,24 @@ def retyped_columns(columns: Columns, source: DataType) -> dict[str, IcebergType
     return {new.name: new.field_type for old, new in zip(table.fields, wanted.fields, strict=True) if new != old}
 
 
+def with_earlier_ids(struct: StructType, earlier: StructType) -> StructType:
+    """Return a struct in which each field has its earlier ID, if Iceberg allows the step from its earlier type."""
+    columns = []
+    for column in struct.fields:
+        old = earlier.field_by_name(column.name)
+        new_type = column.field_type
+        update: dict[str, object] = {}
+        if old is not None and isinstance(old.field_type, StructType) and isinstance(new_type, StructType):
+            update = {"field_id": old.field_id, "field_type": with_earlier_ids(new_type, old.field_type)}
+        elif old is not None and (new_type == old.field_type or _is_promotion(new_type, old.field_type)):
+            update = {
+                "field_id": old.field_id,
+                "field_type": old.field_type if new_type == old.field_type else new_type,
+            }
+        columns.append(column.model_copy(update=update))
+    return StructType(*columns)
+
+
 def date_count(column_type: IcebergType) -> int:
     """Return how many dates a type has, at any depth."""
     parts = index_by_id(StructType(NestedField(0, "column", column_type))).values()

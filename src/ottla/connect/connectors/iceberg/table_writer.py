@@ -12,6 +12,8 @@ from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.table import Table
 from pyiceberg.table.update.snapshot import ManageSnapshots
 
+from ottla.connect.api import SinkRecord
+from ottla.connect.connectors.changes.errors import RebuildNeededError
 from ottla.connect.connectors.iceberg.buffers import Appends, Buffer
 from ottla.connect.connectors.iceberg.destination import Destination, RewindError, Row, retry_conflicts
 from ottla.connect.connectors.iceberg.incomplete import IncompleteRows
@@ -44,10 +46,14 @@ class TaskResources(Struct, frozen=True, kw_only=True):
     """Says in the status what a table lacks now."""
     has_siblings: Callable[[str], bool]
     """Returns True if the topic of a partition has more than one."""
+    is_merged: Callable[[str], bool]
+    """Returns True if several topics fill a table."""
+    has_earlier_records: Callable[[str, SinkRecord], bool]
+    """Returns True if a table that begins with a record may lack rows."""
 
 
 class TableWriter:
-    """Its methods raise ``RewindError``, ``UnfitRecordError``, or any other error if the table cannot be written."""
+    """Its methods raise the errors of ``Destination``."""
 
     def __init__(self, name: str, options: TableOptions, task: TaskResources) -> None:
         self.starts: Offsets = {}
@@ -55,18 +61,24 @@ class TableWriter:
         self._name = name
         self._options = options
         self._task = task
-        self._destination = Destination(task.catalog, name, options, task.connector)
+        self._destination = Destination(task.catalog, name, options, task.connector, task.is_merged)
         self._ends: Offsets = {}
         self._stored: Offsets = {}
         self._firsts: Offsets = {}
+        self._has_rows = False
         self._buffer: Buffer = (
             Replacements(self._destination, task.hashes) if options.replaces_rows else Appends(self._destination)
         )
 
-    def write(self, partition: str, offset: int, change: Change) -> None:
+    def write(self, partition: str, record: SinkRecord, change: Change) -> None:
         """Buffer a record, unless the table has it already."""
         if not self._destination.is_open and not self._open(change):
             return
+        offset = record.offset
+        if not (self._stored or self._has_rows) and change.operation in (Operation.REPLACE, Operation.PATCH):
+            if self._destination.is_own and self._task.has_earlier_records(self._name, record):
+                raise RebuildNeededError(self._name, "it is new or empty, and its topic has earlier records")
+            self._has_rows = True
         if offset < self._stored.get(partition, 0):
             self._skip(partition, offset, change)
             return

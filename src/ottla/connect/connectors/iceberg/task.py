@@ -2,29 +2,42 @@
 
 The consumer group's offsets never pass a record that is not committed to all its tables. A task starts there, and each
 table skips the records that it has. A blocked table keeps its buffer and drops further records; once it works again,
-the task restarts to read those.
+the task restarts to read those. The copy of a captured table is held instead (``HeldTables``) if it needs a rebuild or
+cannot take a record.
 """
 
 import math
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from msgspec import Struct
+from pyiceberg.exceptions import NoSuchNamespaceError, NoSuchTableError
 
 from ottla.client import TopicMetadata
 from ottla.client.sync import Admin
 from ottla.connect.api import BadRecordError, RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition, Values
+from ottla.connect.connectors.changes.errors import TableError, describe_record
 from ottla.connect.connectors.changes.notices import Notices
+from ottla.connect.connectors.changes.rebuilding.held_tables import HeldTables
+from ottla.connect.connectors.changes.rebuilding.rebuild import Input
+from ottla.connect.connectors.iceberg import ownership
 from ottla.connect.connectors.iceberg.catalog import open_catalog
-from ottla.connect.connectors.iceberg.destination import MissingTableError, RewindError
+from ottla.connect.connectors.iceberg.destination import (
+    REPLACE_REMEDY,
+    KeylessError,
+    MissingTableError,
+    RewindError,
+    is_rebuildable,
+)
 from ottla.connect.connectors.iceberg.incomplete import IncompleteRows
 from ottla.connect.connectors.iceberg.keys import KeyHashes
 from ottla.connect.connectors.iceberg.offsets import Offsets
-from ottla.connect.connectors.iceberg.routing import Router, UnfitRecordError, UnusableNameError
-from ottla.connect.connectors.iceberg.settings import DYNAMIC, INTERVAL, TABLES, table_options
+from ottla.connect.connectors.iceberg.rebuilding import RowReader, TableTarget
+from ottla.connect.connectors.iceberg.routing import Change, Router, UnfitRecordError, UnusableNameError
+from ottla.connect.connectors.iceberg.settings import DYNAMIC, INTERVAL, TABLES, replaces_rows, table_options
 from ottla.connect.connectors.iceberg.table_writer import TableWriter, TaskResources, incomplete_rows
 from ottla.runtime.logging import get_logger
 from ottla.services.errors import describe
@@ -60,6 +73,11 @@ class IcebergSinkTask(SinkTask):
         self._context = context
         self._router = Router(config, context.partition_counts)
         self._catalog = open_catalog(config, context.directories)
+        reader = RowReader(self._router, context.partition_counts)
+        placeholder = config["unavailable.value.placeholder"]
+        self._held = HeldTables(
+            self, Input(context=context, read=reader.read, placeholder=placeholder, backoff_seconds=RETRY_SECONDS)
+        )
         self._resources = TaskResources(
             connector=context.name,
             catalog=self._catalog,
@@ -67,6 +85,8 @@ class IcebergSinkTask(SinkTask):
             warn=self._warn,
             show_incomplete=self._show_incomplete,
             has_siblings=self._has_siblings,
+            is_merged=self._held.is_merged,
+            has_earlier_records=self._held.has_earlier_records,
         )
         self._warnings: list[str] = []
         self._notices = Notices()
@@ -74,30 +94,29 @@ class IcebergSinkTask(SinkTask):
         self._partitions: dict[TopicPartition, str] = {}
         self._writers: dict[str, TableWriter] = {}
         self._blocked: dict[str, _Blockage] = {}
+        self._keyless: dict[str, _Blockage] = {}
+        """The captured tables that wait for a record with a key."""
         self._commit_at: float | None = None
         self._has_unsent_reports = False
 
     def assigned(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
         self._notices.release(offsets)
-        topics = _describe(self._context, {partition.topic for partition in offsets})
-        topic_ids = {topic.name: topic.topic_id for topic in topics}
-        for partition in offsets:
-            self._partitions[partition] = (
-                f"{partition.topic}:{partition.partition}:{topic_ids.get(partition.topic, '')}"
-            )
+        self._held.assigned(offsets)
+        self._partitions |= self._stored_names(offsets)
         return offsets
+
+    def missed(self, partition: TopicPartition, offsets: range) -> None:
+        if replaces_rows(self._config):
+            self._held.missed(partition, offsets)
 
     def put(self, records: Sequence[SinkRecord]) -> None:
         self._commit_if_due()
         if self._blocked and self._blocked.keys() == set(self._config[TABLES]):
             raise RetriableError(self._reasons())
-        missing: dict[str, UnfitRecordError] = {}
-        for record in records:
-            if (error := self._write(record, missing)) is not None:
-                self._report(record, error)
-        if self._commit_at is None:
-            self._commit_at = time.monotonic() + self._config[INTERVAL] / 1000
-        self._limit_memory()
+        self._held.note_records(records)
+        for topic in {record.topic_partition.topic for record in filter(self._router.lacks_table, records)}:
+            self._held.routes.sample(topic)
+        self._write_all(records)
 
     def flush(self, offsets: Mapping[TopicPartition, int], *, closing: bool) -> Mapping[TopicPartition, int]:
         # Dead letters are sent after this call. A table that passed their offsets first would skip them after a crash.
@@ -106,20 +125,78 @@ class IcebergSinkTask(SinkTask):
                 self._commit()
             else:
                 self._commit_if_due()
+        may_recover = not (closing or self._has_unsent_reports)
         self._has_unsent_reports = False
+        if may_recover:
+            self._held.recover(offsets)
         self._review_notices()
+        self._show_status()
         held: Offsets = {}
         pending = [writer.starts for writer in self._writers.values()]
-        for starts in (*pending, *(blockage.dropped for blockage in self._blocked.values())):
+        for starts in (
+            *pending,
+            *(blockage.dropped for blockage in (*self._blocked.values(), *self._keyless.values())),
+        ):
             held |= {partition: min(offset, held.get(partition, offset)) for partition, offset in starts.items()}
         durable = {partition: held.get(self._partitions[partition], offset) for partition, offset in offsets.items()}
-        return self._notices.committable(durable)
+        return self._notices.committable(self._held.committable(durable))
+
+    def rebuild(self, topic: str) -> None:
+        """Begin to replace a topic's tables by the rows that it has. Raises ``TableError`` if the sink may not."""
+        self._held.force_rebuild(topic)
 
     def close(self) -> None:
+        self._held.close()
         self._catalog.close()
 
-    def _write(self, record: SinkRecord, missing: dict[str, UnfitRecordError]) -> UnfitRecordError | None:
-        """Buffer a record for each of its tables, and return the first reason why it does not fit one."""
+    def can_rebuild(self, table: str) -> bool:
+        if not ownership.may_rebuild(table_options(self._config, table)):
+            return False
+        try:
+            return ownership.is_own(self._catalog.load_table(table).schema())
+        except (NoSuchTableError, NoSuchNamespaceError):
+            return True
+
+    def open_target(self, table: str, reason: str) -> TableTarget:
+        del reason
+        self.forget(table)
+        return TableTarget(table, table_options(self._config, table), self._resources, self._stored_names)
+
+    def forget(self, table: str) -> None:
+        """Commit a table's buffer, so that its next writer finds what has been done to it meanwhile."""
+        if table in self._writers and table not in self._blocked:
+            try:
+                self._writers[table].commit()
+            except Exception as error:
+                self._block(table, error)
+            else:
+                del self._writers[table]
+
+    def write_again(self, table: str, records: Sequence[SinkRecord]) -> None:
+        self._write_all(records, only=table)
+
+    def _stored_names(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, str]:
+        """Return the names that partitions have in a table's offsets."""
+        topics = _describe(self._context, {partition.topic for partition in partitions})
+        ids = {topic.name: topic.topic_id for topic in topics}
+        return {
+            partition: f"{partition.topic}:{partition.partition}:{ids.get(partition.topic, '')}"
+            for partition in partitions
+        }
+
+    def _write_all(self, records: Sequence[SinkRecord], only: str | None = None) -> None:
+        missing: dict[str, UnfitRecordError] = {}
+        for record in records:
+            if (error := self._write(record, missing, only)) is not None:
+                self._report(record, error)
+        if self._commit_at is None:
+            self._commit_at = time.monotonic() + self._config[INTERVAL] / 1000
+        self._limit_memory()
+
+    def _write(
+        self, record: SinkRecord, missing: dict[str, UnfitRecordError], only: str | None
+    ) -> UnfitRecordError | None:
+        """Buffer a record for each of its tables or ``only`` one. Return the first reason why it does not fit."""
         partition = self._partitions[record.topic_partition]
         try:
             routed = self._router.route(record)
@@ -129,16 +206,18 @@ class IcebergSinkTask(SinkTask):
             blockage.dropped.setdefault(partition, record.offset)
             return None
         except UnfitRecordError as error:
-            return error
+            return error if only is None else None
         if routed is None:
             return None
         change, tables = routed
         unfit = None
         for table in tables:
+            if only not in (None, table):
+                continue
             if table in missing:
                 return missing[table]
             if table not in self._blocked:
-                write = partial(self._writer(table).write, partition, record.offset, change)
+                write = partial(self._write_row, table, record, change)
                 try:
                     write()
                 except UnfitRecordError as error:
@@ -152,6 +231,37 @@ class IcebergSinkTask(SinkTask):
             if table in self._blocked:
                 self._blocked[table].dropped.setdefault(partition, record.offset)
         return unfit
+
+    def _write_row(self, table: str, record: SinkRecord, change: Change) -> None:
+        """Buffer a change, or hold its table."""
+        partition = self._partitions[record.topic_partition]
+        if table in self._keyless:
+            if change.key is None:
+                self._keyless[table].dropped.setdefault(partition, record.offset)
+                return
+            del self._keyless[table]  # The source repeats all rows with their new key.
+        if self._held.drops(table, record):
+            return
+        try:
+            self._writer(table).write(partition, record, change)
+        except TableError as error:
+            self._hold(error, record)
+        except KeylessError as error:
+            if not (change.is_captured and ownership.may_rebuild(table_options(self._config, table))):
+                raise
+            self._keyless[table] = _Blockage(str(error), math.inf, dropped={partition: record.offset})
+        except UnfitRecordError as error:
+            if not change.is_captured or self._config["errors.tolerance"] == "all":
+                raise
+            problem = f"{describe_record(record)} cannot be written: {error}"
+            if is_rebuildable(change, table_options(self._config, table)):
+                problem += f": {REPLACE_REMEDY}"
+            self._hold(TableError(table, f"{problem} (errors.tolerance=all would skip the record)"), record)
+
+    def _hold(self, error: TableError, record: SinkRecord) -> None:
+        self._held.hold(error, record)
+        if not self._has_unsent_reports:
+            self.forget(error.table)
 
     def _writer(self, table: str) -> TableWriter:
         if table not in self._writers:
@@ -222,13 +332,8 @@ class IcebergSinkTask(SinkTask):
 
     def _commit(self) -> None:
         self._commit_at = None
-        for table in [table for table in self._writers if table not in self._blocked]:
-            try:
-                self._writers[table].commit()
-            except Exception as error:
-                self._block(table, error)
-            else:
-                del self._writers[table]
+        for table in list(self._writers):
+            self.forget(table)
 
     def _retry(self, table: str) -> None:
         blockage = self._blocked[table]
@@ -238,7 +343,7 @@ class IcebergSinkTask(SinkTask):
                 with suppress(UnfitRecordError, *([MissingTableError] if self._config[DYNAMIC] else [])):
                     blockage.failed_write()
                 blockage.failed_write = None
-            self._writers[table].commit()
+            self._writer(table).commit()
         except Exception as error:
             self._block(table, error)
             return
@@ -257,11 +362,14 @@ class IcebergSinkTask(SinkTask):
         return blockage
 
     def _show_status(self) -> None:
-        self._context.waiting(self._reasons() or None, kind="stalled" if self._blocked else "warning")
+        is_stalled = bool(self._blocked or self._keyless) or self._held.is_stalled
+        self._context.waiting(self._reasons() or None, kind="stalled" if is_stalled else "warning")
 
     def _reasons(self) -> str:
-        blocked = [f"cannot write {table}: {blockage.reason}" for table, blockage in self._blocked.items()]
-        return "; ".join(blocked + self._warnings + self._notices.lines)
+        blocked = [
+            f"cannot write {table}: {blockage.reason}" for table, blockage in (self._keyless | self._blocked).items()
+        ]
+        return "; ".join(blocked + self._held.lines + self._warnings + self._notices.lines)
 
 
 def _describe(context: SinkContext, topics: set[str]) -> Sequence[TopicMetadata]:

@@ -6,21 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Default, Field, SinkRecord, TopicPartition, array_of
+from ottla.connect.connectors.changes.families import comment_for, family_of
+from ottla.connect.connectors.changes.holds import Hold, Holds
+from ottla.connect.connectors.changes.rebuilding.plan import Plan, Usage, Version, obstacle, plan_for
+from ottla.connect.connectors.changes.rows import Layout
 from ottla.connect.connectors.databases.model import Column, Constraints, Dialect, Family, find_column
-from ottla.connect.connectors.databases.writes import Layout, Table
+from ottla.connect.connectors.databases.writes import Table
 from ottla.connect.connectors.jdbc.sink import column_types
 from ottla.connect.connectors.jdbc.sink.changes import ANY
-from ottla.connect.connectors.jdbc.sink.evolution import (
-    Rebuild,
-    Retype,
-    comment_for,
-    decide,
-    fallback_type,
-    family_of,
-    may_leave_family,
-)
-from ottla.connect.connectors.jdbc.sink.holds import Hold, Holds
-from ottla.connect.connectors.jdbc.sink.rebuilding.plan import Plan, Usage, Version, obstacle, plan_for
+from ottla.connect.connectors.jdbc.sink.evolution import Rebuild, Retype, decide, fallback_type, may_leave_family
 
 INT = DataType("int32")
 TEXT = DataType("string")

@@ -18,7 +18,7 @@ from ottla.connect.connectors.changes.events import (
     is_keyless_truncate,
     read_event,
 )
-from ottla.connect.connectors.databases.writes import Action, Change, Layout
+from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Action, Change, Layout
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.formats.types.debezium import TIME, VARIABLE_SCALE_DECIMAL
 from ottla.records.columns import has_null
@@ -27,7 +27,6 @@ Form = DataType | tuple[str, ...]
 """What is known about an object: its struct, or without a schema the names of its fields."""
 
 ANY: Final = DataType("any", optional=True)
-LAYOUTS_MAX: Final = 1024
 _COORDINATES: Final = ("__connect_topic", "__connect_partition", "__connect_offset")
 _COORDINATE_TYPES: Final = (DataType("string"), DataType("int32"), DataType("int64"))
 _SOURCE_FIELD: Final = re.compile(r"\$\{source\.([^}]*)\}")
@@ -82,6 +81,20 @@ class ChangeReader:
         if action != "insert" and None in values[: layout.key_size]:
             raise ValueError("a field of its primary key is null")
         return Change(record, table, action, layout, values)
+
+    def read_valid(self, records: Sequence[SinkRecord]) -> tuple[list[Change], int]:
+        """Return the changes of the valid records, and the number of the others."""
+        changes = []
+        invalid_count = 0
+        for record in records:
+            try:
+                change = self.read(record)
+            except (ConfigError, ValueError):
+                invalid_count += 1
+                continue
+            if change is not None:
+                changes.append(change)
+        return changes, invalid_count
 
     def read_run(self, records: Sequence[SinkRecord]) -> list[Change] | None:
         """Return what ``read`` does for records with the same topic and schemas, whose layout is looked up only once.

@@ -9,25 +9,19 @@ from msgspec.structs import replace
 
 from ottla.connect.api import Field
 from ottla.connect.connectors.changes.case_conflicts import CaseConflicts
+from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY, RebuildNeededError, TableError, describe_record
+from ottla.connect.connectors.changes.families import comment_for
+from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Action, Change, Layout
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.databases.model import Column, Constraints, Database, find_column
-from ottla.connect.connectors.databases.writes import Action, Change, Layout, Table, TableError
+from ottla.connect.connectors.databases.writes import Table
 from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration, execute_ddl, postgres_comment
 from ottla.connect.connectors.jdbc.sink.batches import Statement, statement
-from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX
 from ottla.connect.connectors.jdbc.sink.column_types import column_type
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import Encoders
 from ottla.connect.connectors.jdbc.sink.encoding.fitting import Fitting, MisfitError
 from ottla.connect.connectors.jdbc.sink.encoding.row_encoder import RowEncoder, Step
-from ottla.connect.connectors.jdbc.sink.errors import SNAPSHOT_REMEDY, RebuildNeededError, describe_record
-from ottla.connect.connectors.jdbc.sink.evolution import (
-    Rebuild,
-    Retype,
-    comment_for,
-    decide,
-    fallback_type,
-    may_leave_family,
-)
+from ottla.connect.connectors.jdbc.sink.evolution import Rebuild, Retype, decide, fallback_type, may_leave_family
 from ottla.connect.connectors.jdbc.sink.new_columns import NewColumns
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.formats.types.debezium import VARIABLE_SCALE_DECIMAL

@@ -1,18 +1,10 @@
-"""The errors that keep one table from being written, and no other."""
+"""The errors of a database that keep one table from being written, and no other."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
 
-from ottla.connect.api import SinkRecord
+from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.databases.model import Database
-from ottla.connect.connectors.databases.writes import TableError
-
-SNAPSHOT_REMEDY: Final = "take a snapshot of the source's table"
-
-
-class RebuildNeededError(TableError):
-    """A record can be written once the sink has built its table anew."""
 
 
 class TableBusyError(Exception):
@@ -30,8 +22,3 @@ def about_table(database: Database, table: str, faults: tuple[str, ...] = ("tabl
         if database.fault(error) in faults:
             raise TableError(table, error) from error
         raise
-
-
-def describe_record(record: SinkRecord) -> str:
-    topic, partition = record.topic_partition
-    return f"the record {topic}-{partition} at offset {record.offset}"

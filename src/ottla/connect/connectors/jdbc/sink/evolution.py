@@ -11,29 +11,18 @@ has. That shows a later change even where one column type serves several familie
 | other key columns, or a key of another family | rebuilt | it waits for its owner |
 """
 
-from collections.abc import Mapping, Sequence
-from functools import lru_cache
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec import Struct
 
 from ottla.connect.api import DataType, Field
+from ottla.connect.connectors.changes.families import differ, family_in, family_of
+from ottla.connect.connectors.changes.rows import Layout
 from ottla.connect.connectors.databases.model import Column, Dialect, find_column
-from ottla.connect.connectors.databases.writes import Layout, Table
-from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX
+from ottla.connect.connectors.databases.writes import Table
 from ottla.connect.connectors.jdbc.sink.column_types import column_type
 
-_COMMENT_PREFIX: Final = "Copied by Ottla, source type: "
-_UNKNOWN: Final = "unknown"
-"""The family of a field without a schema."""
-_FAMILIES: Final[Mapping[str, str]] = {
-    **dict.fromkeys(("smallint", "integer", "bigint", "numeric"), "number"),
-    **dict.fromkeys(("real", "double precision"), "float"),
-    "varbit": "bit",
-    "bytea": "bytes",
-    "jsonb": "json",
-}
-"""By PostgreSQL's type, which tells the most kinds of fields apart. Any other type is a family of its own."""
 _LOSSLESS: Final = frozenset({("number", "text"), ("uuid", "text"), ("json", "text"), ("date", "timestamp")})
 _UUID_LENGTH: Final = 36
 
@@ -52,28 +41,9 @@ class Rebuild(Struct, frozen=True):
     reason: str
 
 
-@lru_cache(LAYOUTS_MAX)
-def family_of(field: DataType) -> str:
-    """Return the name of the types among which a column can be widened, such as `number` or `text[]`."""
-    if field.kind == "any":
-        return _UNKNOWN
-    declaration = column_type(field, "postgres", is_key=False).lower()
-    name = declaration.rstrip("[]").partition("(")[0]
-    return _FAMILIES.get(name, name) + "[]" * declaration.endswith("[]")
-
-
-def differ(first: str, second: str) -> bool:
-    """Return True if two families are known to be different."""
-    return first != second and _UNKNOWN not in (first, second)
-
-
-def comment_for(field: DataType) -> str:
-    return _COMMENT_PREFIX + family_of(field)
-
-
 def source_family(column: Column) -> str | None:
     """Return the family for which the sink has created a column, or None if the column is someone else's."""
-    return column.comment.removeprefix(_COMMENT_PREFIX) if column.comment.startswith(_COMMENT_PREFIX) else None
+    return family_in(column.comment)
 
 
 def key_columns(table: Table) -> list[Column]:

@@ -16,14 +16,17 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from ottla.connect.api import SinkContext, SinkRecord, TopicPartition
+from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.events import is_envelope, is_keyless_truncate
+from ottla.connect.connectors.changes.families import comment_for, differ, family_of
+from ottla.connect.connectors.changes.rows import Change, Layout
 from ottla.connect.connectors.databases.model import Database, find_column
-from ottla.connect.connectors.databases.writes import Change, Layout, Table, TableError
+from ottla.connect.connectors.databases.writes import Table
 from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration, postgres_comment
 from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
 from ottla.connect.connectors.jdbc.sink.column_types import column_type
 from ottla.connect.connectors.jdbc.sink.errors import about_table
-from ottla.connect.connectors.jdbc.sink.evolution import comment_for, differ, family_of, is_own, source_family
+from ottla.connect.connectors.jdbc.sink.evolution import is_own, source_family
 from ottla.connect.connectors.jdbc.sink.keyless_rows import create_index, delete_rows, drop_index
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.connect.connectors.jdbc.sink.rebuilding.requests import digest

@@ -26,23 +26,23 @@ from ottla.connect.api import (
     SinkTask,
     TopicPartition,
 )
+from ottla.connect.connectors.changes.errors import RebuildNeededError, TableError, describe_record
 from ottla.connect.connectors.changes.events import is_change_event
+from ottla.connect.connectors.changes.holds import Hold, Holds
 from ottla.connect.connectors.changes.keyless import KeylessEvents
+from ottla.connect.connectors.changes.rebuilding.routes import Routes, has_earlier_records
+from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.databases.address import Address
 from ottla.connect.connectors.databases.drivers import connect
 from ottla.connect.connectors.databases.model import Database
-from ottla.connect.connectors.databases.writes import Change, TableError
 from ottla.connect.connectors.jdbc.sink.batches import RUN_MIN
 from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
-from ottla.connect.connectors.jdbc.sink.errors import RebuildNeededError, describe_record
 from ottla.connect.connectors.jdbc.sink.evolution import is_own
-from ottla.connect.connectors.jdbc.sink.holds import Hold, Holds
 from ottla.connect.connectors.jdbc.sink.keyless_tables import KeylessTables, is_keyless_event
 from ottla.connect.connectors.jdbc.sink.options import Options
-from ottla.connect.connectors.jdbc.sink.rebuilding.rebuild import Surroundings
 from ottla.connect.connectors.jdbc.sink.rebuilding.rebuilds import Rebuilds, RequestsChangedError
 from ottla.connect.connectors.jdbc.sink.rebuilding.requests import Request
-from ottla.connect.connectors.jdbc.sink.rebuilding.routes import Routes
+from ottla.connect.connectors.jdbc.sink.rebuilding.target import Surroundings
 from ottla.connect.connectors.jdbc.sink.session import Session
 from ottla.connect.connectors.jdbc.sink.transactions import Reject
 from ottla.connect.connectors.jdbc.sink.waiting.resolver import DUE_MAX
@@ -73,7 +73,7 @@ class JdbcSinkTask(SinkTask):
         self._keyless = KeylessEvents(self._needs_key)
         self._store = WaitingStore()
         self._keyless_tables = KeylessTables(options, context, self._store)
-        self._routes = Routes(context, self._reader)
+        self._routes = Routes(context, self._reader.read_valid)
         self._rebuilds = Rebuilds(
             Surroundings(options=options, context=context, reader=self._reader, connect=self._open_database),
             self._routes,
@@ -112,8 +112,7 @@ class JdbcSinkTask(SinkTask):
         self._is_idle = False
         if len(records) >= _BACKLOG_RECORDS:
             self._backlog_time = time.monotonic()
-        if self._holds.missed:
-            self._forget_missed_plain_records(records)
+        self._holds.forget_missed_plain_records(records)
         with self._connected() as session:
             tombstones = (record for record in records if record.value is None and self._options.deletes)
             for topic in {record.topic_partition.topic for record in tombstones if self._reader.lacks_table(record)}:
@@ -167,28 +166,12 @@ class JdbcSinkTask(SinkTask):
         return len(self._routes.known_topics_of(table)) > 1
 
     def has_earlier_records(self, changes: Sequence[Change]) -> bool:
-        if self._context.config.get("consumer.override.auto.offset.reset", "").strip().lower() == "latest":
-            return False  # The table is meant to begin now.
         firsts = {change.record.topic_partition: change.record.offset for change in reversed(changes)}
-        for partition, offset in firsts.items():
-            extent = self._context.input.extent(partition.topic) if offset else None
-            if partition in self._holds.missed or (extent and offset > extent.starts.get(partition.partition, offset)):
-                return True
-        return False
+        return has_earlier_records(self._context, firsts, self._holds.missed)
 
     def _needs_key(self, _topic: str) -> bool:
         # With a dead letter queue, an event without a key goes there.
         return self._options.key_mode == "record_key" and not self._options.is_tolerant
-
-    def _forget_missed_plain_records(self, records: Sequence[SinkRecord]) -> None:
-        """Only the copy of a table is wrong without old records. For other topics, the worker counts them."""
-        for record in records:
-            if (
-                record.value is not None
-                and record.topic_partition in self._holds.missed
-                and not is_change_event(record)
-            ):
-                del self._holds.missed[record.topic_partition]
 
     def _write_keyless(self, session: Session, records: Sequence[SinkRecord]) -> Sequence[SinkRecord]:
         """Write the events of the tables that have no key, and return the other records."""
@@ -368,11 +351,7 @@ class JdbcSinkTask(SinkTask):
         remedy = "empty the copy, take a snapshot of the source's table, and reset this connector's offsets"
         if self._options.rebuilds:
             remedy = "drop or rename the copy, and then take a snapshot of the source's table"
-        topics = sorted({partition.topic for partition in self._holds.missed})
-        return [
-            f"the copy of {topic} lacks changes that were deleted before the sink read them: {remedy}"
-            for topic in topics
-        ]
+        return self._holds.missed_lines(remedy)
 
     def _changes(self, records: Sequence[SinkRecord], reject: Reject) -> list[Change]:
         changes = []

@@ -10,13 +10,15 @@ from typing import Final
 
 from ottla.client import KafkaError
 from ottla.connect.api import BadRecordError, TopicPartition
+from ottla.connect.connectors.changes.errors import TableError
+from ottla.connect.connectors.changes.rebuilding.rebuild import Input, Rebuild
+from ottla.connect.connectors.changes.rebuilding.routes import Routes
+from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.databases.model import Database
 from ottla.connect.connectors.databases.sqlite import Sqlite
-from ottla.connect.connectors.databases.writes import Change, TableError
 from ottla.connect.connectors.jdbc.sink.errors import about_table
-from ottla.connect.connectors.jdbc.sink.rebuilding.rebuild import Rebuild, Surroundings
 from ottla.connect.connectors.jdbc.sink.rebuilding.requests import Applied, Entry, Request, RequestTable
-from ottla.connect.connectors.jdbc.sink.rebuilding.routes import Routes
+from ottla.connect.connectors.jdbc.sink.rebuilding.target import Surroundings, TableTarget
 from ottla.runtime.logging import get_logger
 from ottla.services.errors import describe
 
@@ -40,6 +42,12 @@ class Rebuilds:
         self._surroundings = surroundings
         self._context = surroundings.context
         self._routes = routes
+        self._input = Input(
+            context=self._context,
+            read=surroundings.reader.read_valid,
+            placeholder=surroundings.options.placeholder,
+            backoff_seconds=surroundings.options.backoff_ms / 1000,
+        )
         self._is_shared = surroundings.options.rebuilds and self._context.task_count > 1
         self._memory: Database | None = None
         self._entries: list[Entry] = []
@@ -148,13 +156,20 @@ class Rebuilds:
 
     def _advance(self, database: Database, request: Request, deadline: float) -> None:
         table = request.table
-        if table in self._running and self._running[table].request != request:
+        if table in self._running and self._running[table].is_forced != request.is_forced:
             self._stop([table])
         if table not in self._running:
-            self._running[table] = Rebuild(request, self._topics(request), database, self._surroundings)
-        results = self._running[table].advance(deadline)
-        if results is None:
-            return
+            target = TableTarget(table, database, self._surroundings)
+            topics = self._topics(request)
+            self._running[table] = Rebuild(table, topics, target, self._input, is_forced=request.is_forced)
+        rebuild = self._running[table]
+        with about_table(database, table):
+            if not rebuild.advance(deadline):
+                return
+        results = [
+            Applied(table=table, topic=topic, number=number, end=end, is_complete=topic not in rebuild.shared_topics)
+            for (topic, number), end in rebuild.ends.items()
+        ]
         self._stop([table])
         requests = [entry for entry in self._entries if isinstance(entry, Request) and entry.table == table]
         self._requests(database).complete(requests, results)

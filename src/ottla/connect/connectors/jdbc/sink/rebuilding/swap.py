@@ -1,10 +1,12 @@
 """Replaces a table by its rebuilt version in one step, and keeps what users have added to it.
 
-Indexes, grants and views are carried over. Anything that cannot be keeps the old table in its place, and is named.
+Indexes, defaults, grants and views are carried over.
+ Anything that cannot be keeps the old table in its place, and is named.
 """
 # ruff: noqa: S608 - names are quoted, and values are the driver's literals
 
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from ottla.connect.connectors.databases.model import Database
@@ -51,11 +53,16 @@ WITH grants AS (
   UNION SELECT 7, format('ALTER TABLE %s REPLICA IDENTITY FULL', {table}) FROM pg_class
     WHERE oid = {table} AND relreplident = 'f'
   UNION SELECT 8, format('COMMENT ON TABLE %s IS %L', {table}, obj_description({table}, 'pg_class'))
+  UNION SELECT 9, format('ALTER TABLE %s ALTER %I SET DEFAULT %s', {table}, old.attname, pg_get_expr(adbin, adrelid))
+    FROM pg_attrdef JOIN pg_attribute old ON (old.attrelid, old.attnum) = (adrelid, adnum)
+    JOIN pg_attribute new ON (new.attrelid, new.attname) = ({new}, old.attname)
+    WHERE adrelid = {table} AND col_description({table}, old.attnum) = col_description({new}, new.attnum)
 )
 SELECT action FROM statements ORDER BY step, action
 """
 """The statements that give the new table what the old one has, once it has that one's name."""
 _MYSQL_INDEXES: Final = ("KEY ", "UNIQUE KEY ", "FULLTEXT KEY ", "SPATIAL KEY ")
+_MYSQL_COLUMN: Final = re.compile(r"(`(?:[^`]|``)+`)(.*?)( DEFAULT .*)?( COMMENT '[^']*'.*)")
 
 
 class Names(NamedTuple):
@@ -86,6 +93,13 @@ def additions(database: Database, table: Table) -> list[str]:
     return found
 
 
+def lost_defaults(old: Table, new: Table) -> list[str]:
+    """Return the columns whose defaults a swap cannot carry over, because the source has dropped or retyped them."""
+    families = {column.name: source_family(column) for column in new.columns}
+    with_defaults = (column for column in old.columns if column.has_default)
+    return [column.name for column in with_defaults if families.get(column.name) != source_family(column)]
+
+
 def swap(database: Database, names: Names) -> None:
     """Give the new table the table's name, and drop the old one.
 
@@ -102,6 +116,8 @@ def swap(database: Database, names: Names) -> None:
             for line in _mysql_lines(database, table):
                 if line.startswith(_MYSQL_INDEXES) and line not in present:
                     execute_ddl(database, f"ALTER TABLE {new} ADD {line}")
+            for column in _with_old_defaults(_mysql_lines(database, table), present):
+                execute_ddl(database, f"ALTER TABLE {new} MODIFY {column}")
             execute_ddl(database, f"RENAME TABLE {table} TO {old}, {new} TO {table}")
             database.execute(f"DROP TABLE {old}")
         case "mysql":
@@ -139,6 +155,18 @@ def _swap_postgres(database: Database, names: Names, *, exists: bool) -> None:
             database.execute("ROLLBACK")
         raise
     database.execute("COMMIT")
+
+
+def _with_old_defaults(old_lines: Sequence[str], new_lines: Sequence[str]) -> Iterator[str]:
+    """Yield the definitions of the new columns that lack the default of the old one with their name and comment."""
+    defaults = {}
+    for match in filter(None, map(_MYSQL_COLUMN.fullmatch, old_lines)):
+        name, _, default, comment = match.groups()
+        defaults[name, comment] = default
+    for match in filter(None, map(_MYSQL_COLUMN.fullmatch, new_lines)):
+        name, declaration, default, comment = match.groups()
+        if (wanted := defaults.get((name, comment))) not in (None, " DEFAULT NULL", default):
+            yield f"{name}{declaration}{wanted}{comment}"
 
 
 def _regclass(database: Database, table: str) -> str:

@@ -1,19 +1,24 @@
 """Which of a connector's topics fill which tables. Transforms decide that, so only records can tell."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
+from typing import Final
 
-from ottla.connect.api import BadRecordError, ConfigError, SinkContext, SinkRecord
-from ottla.connect.connectors.databases.writes import Change
-from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
+from ottla.connect.api import BadRecordError, SinkContext, SinkRecord, TopicPartition
+from ottla.connect.connectors.changes.rows import Change
+
+_SAMPLE_RECORDS_MAX: Final = 100_000
+
+ReadChanges = Callable[[Sequence[SinkRecord]], tuple[list[Change], int]]
+"""Returns the changes of the valid records, and the number of the others."""
 
 
 class Routes:
     """What a task has seen. Other topics are sampled when they are asked for, which raises ``KafkaError``."""
 
-    def __init__(self, context: SinkContext, reader: ChangeReader) -> None:
+    def __init__(self, context: SinkContext, read: ReadChanges) -> None:
         self._context = context
-        self._reader = reader
+        self._read = read
         self._tables: dict[str, set[str]] = {}
         self._sampled: set[str] = set()
 
@@ -43,27 +48,27 @@ class Routes:
         if topic in self._sampled or (extent := self._context.input.extent(topic)) is None:
             return
         batches = self._context.input.read(topic, extent.starts, extent.ends)
+        count = 0
         # The task's ordinary reading reports a record that cannot be converted.
         with closing(batches), suppress(BadRecordError):
             for batch in batches:
-                changes, _ = read_valid(self._reader, batch.records)
+                changes, _ = self._read(batch.records)
                 self.note(changes)
-                if changes:
+                count += len(batch.records)
+                if changes or count >= _SAMPLE_RECORDS_MAX:
                     self._sampled.add(topic)
-                if changes or not batch.records:
+                if topic in self._sampled or not batch.records:
                     return
 
 
-def read_valid(reader: ChangeReader, records: Sequence[SinkRecord]) -> tuple[list[Change], int]:
-    """Return the changes of the valid records, and the number of the others."""
-    changes = []
-    invalid_count = 0
-    for record in records:
-        try:
-            change = reader.read(record)
-        except (ConfigError, ValueError):
-            invalid_count += 1
-            continue
-        if change is not None:
-            changes.append(change)
-    return changes, invalid_count
+def has_earlier_records(
+    context: SinkContext, firsts: Mapping[TopicPartition, int], with_gaps: Collection[TopicPartition]
+) -> bool:
+    """Return True if a new table whose records begin at these offsets may lack rows."""
+    if context.config.get("consumer.override.auto.offset.reset", "").strip().lower() == "latest":
+        return False  # The table is meant to begin now.
+    for partition, offset in firsts.items():
+        extent = context.input.extent(partition.topic) if offset else None
+        if partition in with_gaps or (extent and offset > extent.starts.get(partition.partition, offset)):
+            return True
+    return False

@@ -12,9 +12,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import Field
-from ottla.connect.connectors.databases.writes import Layout
-from ottla.connect.connectors.jdbc.sink.errors import SNAPSHOT_REMEDY
-from ottla.connect.connectors.jdbc.sink.evolution import differ, family_of
+from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY
+from ottla.connect.connectors.changes.families import differ, family_of
+from ottla.connect.connectors.changes.rows import Layout
 
 SNAPSHOT_SECONDS: Final = 10.0
 """How long outdated rows wait for the next row of a snapshot."""

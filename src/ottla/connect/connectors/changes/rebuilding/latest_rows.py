@@ -12,10 +12,9 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from ottla.connect.connectors.changes.rebuilding.plan import Usage, Version
+from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Change, Layout
 from ottla.connect.connectors.changes.unchanged import Placeholders
-from ottla.connect.connectors.databases.writes import Change, Layout
-from ottla.connect.connectors.jdbc.sink.changes import LAYOUTS_MAX
-from ottla.connect.connectors.jdbc.sink.rebuilding.plan import Usage, Version
 
 _SCHEMA: Final = """
 PRAGMA journal_mode = OFF;

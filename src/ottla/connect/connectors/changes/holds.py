@@ -3,11 +3,12 @@
 A held partition's records are dropped and its offset stays, until the task has read them again from the topic.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import Struct
 
 from ottla.connect.api import SinkRecord, TopicPartition
+from ottla.connect.connectors.changes.events import is_change_event
 
 
 class Hold(Struct, frozen=True, kw_only=True):
@@ -39,6 +40,19 @@ class Holds:
 
     def note_missed(self, partition: TopicPartition, offsets: range) -> None:
         self.missed[partition] = range(self.missed.get(partition, offsets).start, offsets.stop)
+
+    def forget_missed_plain_records(self, records: Sequence[SinkRecord]) -> None:
+        """Only the copy of a table is wrong without old records. For other topics, the worker counts them."""
+        for record in records if self.missed else ():
+            if record.value is not None and record.topic_partition in self.missed and not is_change_event(record):
+                del self.missed[record.topic_partition]
+
+    def missed_lines(self, remedy: str) -> list[str]:
+        """Return the lines for the task's status."""
+        return [
+            f"the copy of {topic} lacks changes that were deleted before the sink read them: {remedy}"
+            for topic in sorted({partition.topic for partition in self.missed})
+        ]
 
     def note_rebuilt(self, partition: TopicPartition, end: int) -> None:
         """Forget the missed records of a partition whose table was built from its records before ``end``."""

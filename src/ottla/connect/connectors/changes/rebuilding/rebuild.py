@@ -1,0 +1,242 @@
+"""One rebuild, in steps short enough for its task to write the other tables in between."""
+
+import time
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, suppress
+from typing import Final, Protocol
+
+from msgspec import Struct
+
+from ottla.connect.api import SinkContext, SinkRecord, TopicPartition
+from ottla.connect.api.output import TopicExtent
+from ottla.connect.connectors.changes.errors import TableError
+from ottla.connect.connectors.changes.events import read_event
+from ottla.connect.connectors.changes.rebuilding.latest_rows import Latest, LatestRows
+from ottla.connect.connectors.changes.rebuilding.plan import Plan, obstacle, plan_for
+from ottla.connect.connectors.changes.rebuilding.routes import ReadChanges
+from ottla.connect.connectors.changes.rows import Change
+from ottla.connect.connectors.changes.unchanged import Placeholders
+
+_LOAD_SHARE: Final = 0.2
+"""Loads that fail take at most this share of the time."""
+
+Steps = Generator[bool, None, None]
+"""Yields True if it has to wait for something, and False if it only gives others a turn."""
+
+
+class Target(Protocol):
+    """A table and its new version. After a ``TableError`` from ``load`` or ``swap``, that is tried again later."""
+
+    def exists(self) -> bool: ...
+
+    def obstacle(self) -> str | None:
+        """Return what a user would lose if the table were replaced, with the remedy."""
+        ...
+
+    def old_keys(self) -> Generator[Iterable[str], None, None]:
+        """Yield the keys of the table's rows, in batches."""
+        ...
+
+    def old_keys_of(self, changes: Sequence[Change]) -> Iterable[str]:
+        """Return the keys that changes have in the old table, in the form of ``old_keys``."""
+        ...
+
+    def load(self, samples: Sequence[Change], batches: Iterable[Sequence[Change]]) -> Steps:
+        """Write the new version, and yield after each batch. A later change replaces one with the same key.
+
+        ``samples`` has a change of each layout. The first is the newest, and gives the table its key.
+        """
+        ...
+
+    def swap(self, ends: Mapping[TopicPartition, int]) -> None:
+        """Replace the table by its new version, which has the records before ``ends``."""
+        ...
+
+
+class Input(Struct, frozen=True, kw_only=True):
+    """How the rebuilds of a task get their changes."""
+
+    context: SinkContext
+    read: ReadChanges
+    placeholder: str
+    backoff_seconds: float
+
+
+class Rebuild:
+    """Nothing of it is durable before the swap. After an exception, start another one.
+
+    It ``is_forced`` if the user has given up the rows that the topics do not have.
+    """
+
+    def __init__(self, table: str, topics: Sequence[str], target: Target, given: Input, *, is_forced: bool) -> None:
+        self.status = "starting"
+        self.is_blocked = False
+        """It may need an operator."""
+        self.is_forced = is_forced
+        self.shared_topics: set[str] = set()
+        """Those that also have records that are not in the new table."""
+        self._table = table
+        self._topics = topics
+        self._target = target
+        self._given = given
+        self._input = given.context.input
+        self._rows = LatestRows(Placeholders(given.placeholder))
+        self._extents: dict[str, TopicExtent] = {}
+        self._positions: dict[str, dict[int, int]] = {}
+        self._read_count = 0
+        self._snapshot_time = time.monotonic()
+        self._deadline = 0.0
+        self._steps = self._run()
+
+    @property
+    def ends(self) -> dict[TopicPartition, int]:
+        """The offsets up to which the topics have been read."""
+        return {
+            TopicPartition(topic, number): end
+            for topic, positions in self._positions.items()
+            for number, end in positions.items()
+        }
+
+    def advance(self, deadline: float) -> bool:
+        """Work until the deadline, or until there is nothing to do. Return True once the rebuild is complete.
+
+        Raises ``TableError``, ``KafkaError``, ``BadRecordError``, and the target's errors.
+        """
+        self._deadline = deadline
+        return not any(is_waiting or time.monotonic() >= deadline for is_waiting in self._steps)
+
+    def close(self) -> None:
+        self._steps.close()
+        self._rows.close()
+
+    def _run(self) -> Steps:
+        yield from self._wait_until_replaceable()
+        yield from self._read_old_keys()
+        while True:
+            for topic in self._topics:
+                yield from self._read(topic)
+            plan = plan_for(self._rows.usages())
+            if not plan.sources:
+                return
+            found = obstacle(
+                plan,
+                unknown_rows=self._rows.unknown_count,
+                is_forced=self.is_forced or not self._target.exists(),
+                seconds_without_snapshot=time.monotonic() - self._snapshot_time,
+            )
+            if found is not None:
+                yield from self._wait(found.reason, is_blocked=found.is_lasting)
+            elif (yield from self._try_load(plan)):
+                break
+        yield from self._swap()
+
+    def _wait(self, reason: str, seconds: float = 0.0, *, is_blocked: bool = True) -> Steps:
+        self.status = reason
+        self.is_blocked = is_blocked
+        end = time.monotonic() + seconds
+        yield True
+        while time.monotonic() < end:
+            yield True
+
+    def _report(self, progress: str) -> None:
+        self.status = progress
+        self.is_blocked = False
+
+    def _wait_until_replaceable(self) -> Steps:
+        while (reason := self._target.obstacle()) is not None:
+            yield from self._wait(reason, self._given.backoff_seconds)
+
+    def _read_old_keys(self) -> Steps:
+        if self.is_forced:
+            return
+        with closing(self._target.old_keys()) as batches:
+            for keys in batches:
+                self._rows.add_unknown(keys)
+                self._report(f"read {self._rows.unknown_count} keys of the table")
+                yield False
+
+    def _read(self, topic: str) -> Steps:
+        """Read a topic up to its present end."""
+        extent = self._input.extent(topic)
+        if extent is None or extent.topic_id != self._extents.setdefault(topic, extent).topic_id:
+            raise TableError(self._table, f"the topic {topic} was deleted while it was read")
+        positions = self._positions.setdefault(topic, {})
+        while any(positions.get(number) != end for number, end in extent.ends.items()):
+            is_waiting = False
+            # Only one range can be read at a time, so none stays open between the steps.
+            with closing(self._input.read(topic, {**extent.starts, **positions}, extent.ends)) as batches:
+                for batch in batches:
+                    self._take(topic, batch.records)
+                    positions.update(batch.positions)
+                    is_waiting = not batch.positions
+                    if time.monotonic() >= self._deadline:
+                        break
+            yield is_waiting
+
+    def _take(self, topic: str, records: Sequence[SinkRecord]) -> None:
+        if not records:
+            return
+        valid, invalid_count = self._given.read(records)
+        changes = [change for change in valid if change.table == self._table]
+        if invalid_count or len(changes) < len(valid):
+            self.shared_topics.add(topic)
+        for change in changes:
+            self._rows.add(change)
+        if self._rows.unknown_count:
+            self._rows.remove_unknown(self._target.old_keys_of(changes))
+        if changes and _is_from_snapshot(changes[-1].record):
+            self._snapshot_time = time.monotonic()
+        self._read_count += len(records)
+        if not self.is_blocked:
+            self._report(f"read {self._read_count} records")
+
+    def _try_load(self, plan: Plan) -> Generator[bool, None, bool]:
+        """Return False after waiting, if a row cannot be written. A later record may replace it."""
+        start = time.monotonic()
+        versions = [version for version, source in plan.sources.items() if source.fit != "without key"]
+        has_other_keys = len({version.key for version in versions}) > 1
+        samples = self._changes(plan, [self._rows.samples[version] for version in versions])
+        batches = self._rows.batches(versions, is_ordered=has_other_keys)
+        total = sum(plan.sources[version].count for version in versions)
+        try:
+            yield from self._target.load(samples, self._counted(plan, batches, total))
+        except TableError as error:
+            seconds = max(self._given.backoff_seconds, (time.monotonic() - start) / _LOAD_SHARE)
+            yield from self._wait(error.reason, seconds)
+            return False
+        if without_key := plan.count("without key"):
+            self._given.context.dropped("rows without the columns of their table's new key", without_key)
+        return True
+
+    def _counted(self, plan: Plan, batches: Iterable[Sequence[Latest]], total: int) -> Iterator[list[Change]]:
+        loaded = 0
+        for batch in batches:
+            loaded += len(batch)
+            self._report(f"loaded {loaded} of {total} rows")
+            yield self._changes(plan, batch)
+
+    def _changes(self, plan: Plan, batch: Sequence[Latest]) -> list[Change]:
+        changes = []
+        for version, values, topic, partition, offset in batch:
+            source = plan.sources[version]
+            record = SinkRecord(topic=topic, value=None, partition=partition, offset=offset)
+            row = [values[position] for position in source.positions]
+            changes.append(Change(record, self._table, "delete" if version.is_delete else "upsert", source.layout, row))
+        return changes
+
+    def _swap(self) -> Steps:
+        while True:
+            yield from self._wait_until_replaceable()
+            try:
+                self._target.swap(self.ends)
+            except TableError as error:
+                yield from self._wait(error.reason, self._given.backoff_seconds)
+            else:
+                return
+
+
+def _is_from_snapshot(record: SinkRecord) -> bool:
+    with suppress(ValueError):
+        event = read_event(record)
+        return event is not None and event.operation == "read"
+    return False

@@ -1,0 +1,70 @@
+"""A copy in Iceberg follows its source's key and types, and a table that cannot names its remedy."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+pytest.importorskip("pyiceberg", reason="needs the iceberg extra")
+import pyarrow as pa
+from pyiceberg.schema import Schema
+from pyiceberg.types import BooleanType, IntegerType, NestedField, StringType
+
+from harness.change_pipeline import Pipeline, rename_key
+from harness.iceberg_lake import Lake
+from harness.rebuild_cases import CASES, Store, remove_time_limits, values
+
+
+class Tables:
+    def __init__(self, lake: Lake) -> None:
+        self.settings = lake.recipe_config()
+        self._lake = lake
+
+    def rows(self, table: str) -> list[dict[str, Any]]:
+        return self._lake.rows(f"lake.{table}")
+
+    def drop(self, table: str) -> None:
+        self._lake.catalog.drop_table(f"lake.{table}")
+
+    def add_row(self, table: str, key: int) -> None:
+        found = self._lake.table(f"lake.{table}")
+        found.append(pa.Table.from_pylist([self.rows(table)[0] | {"id": key}], found.schema().as_arrow()))
+
+    def create(self, table: str) -> None:
+        self._lake.catalog.create_namespace("lake")
+        schema = Schema(NestedField(1, "id", IntegerType()), NestedField(2, "n", BooleanType()))
+        self._lake.catalog.create_table(f"lake.{table}", schema)
+
+
+@pytest.fixture
+def store(lake: Lake, monkeypatch: pytest.MonkeyPatch) -> Store:
+    monkeypatch.setattr("ottla.connect.connectors.iceberg.task.RETRY_SECONDS", 0)
+    remove_time_limits(monkeypatch)
+    return Tables(lake)
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_the_promises_of_every_copy(store: Store, case: Callable[[Store], None]) -> None:
+    case(store)
+
+
+def test_snapshots_and_partitions_are_kept_and_a_users_column_is_named(store: Store, lake: Lake) -> None:
+    with Pipeline(store.settings | {"iceberg.tables.default-partition-by": "n, day(_cdc.ts)"}) as copy:
+        copy.write(id=1, n=0)
+        copy.settle()
+        old = lake.table("lake.t")
+        old.update_schema().add_column("note", StringType()).commit()
+        rename_key(copy, [1])
+        copy.run()
+        assert "replacing it would drop the column note: remove that" in copy.status
+        lake.table("lake.t").update_schema().delete_column("note").commit()
+        copy.settle()
+        new = lake.table("lake.t")
+        assert (new.spec(), new.schema().identifier_field_names()) == (old.spec(), {"nr"})
+        assert new.scan(snapshot_id=old.metadata.current_snapshot_id).to_arrow()["id"].to_pylist() == [1]
+        copy.write("nr", nr=1, n="one")
+        copy.run()
+        assert "the column n partitions or sorts it, and cannot keep its type: rename or drop" in copy.status
+        lake.catalog.rename_table("lake.t", "lake.old")
+        copy.settle()
+    assert values(store, "nr", "n") == [(1, "one")]

@@ -1,0 +1,103 @@
+"""Hand-written change events in topics, and the tasks of a sink for them."""
+
+import json
+from collections.abc import Sequence
+from contextlib import ExitStack
+from itertools import count
+from typing import Any, Self
+
+from ottla.client import ProducerRecord, TopicPartition
+from ottla.connect.tasks.contexts import owner_of
+from ottla.connect.testing import MemoryTopics, SinkTester
+
+
+class Json(str):
+    __slots__ = ()
+
+
+class Time(int):
+    __slots__ = ()
+
+
+SCHEMAS: dict[type, dict[str, str]] = {
+    int: {"type": "int32"},
+    float: {"type": "double"},
+    str: {"type": "string"},
+    Json: {"type": "string", "name": "io.debezium.data.Json"},
+    Time: {"type": "int64", "name": "io.debezium.time.MicroTime"},
+}
+
+
+class Pipeline:
+    """Topics of change events whose schemas follow the types of their values, and the tasks of a sink for them."""
+
+    def __init__(self, settings: dict[str, str], *, partitions: int = 1, task_count: int = 1) -> None:
+        self.topics = MemoryTopics(partitions)
+        self.settings = settings
+        self.tasks = [
+            SinkTester(self.settings, topics=self.topics, task=task, task_count=task_count)
+            for task in range(task_count)
+        ]
+        self._timestamps = count(1)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with ExitStack() as stack:
+            for task in self.tasks:
+                stack.enter_context(task)
+
+    @property
+    def status(self) -> str:
+        return "; ".join(task.waiting for task in self.tasks if task.waiting)
+
+    def write(self, key: str = "id", table: str = "t", **row: Any) -> None:
+        names = key.split()
+        after = {"field": "after", **_struct(row, f"{table}.Value")}
+        origin = {"db": "shop", "table": table}
+        source = {"field": "source", **_struct(origin, "Source")}
+        others = [{"field": "op", "type": "string"}, {"field": "ts_ms", "type": "int64"}]
+        schema = {"type": "struct", "name": "Envelope", "fields": [after, source, *others]}
+        value = {"schema": schema, "payload": {"after": row, "source": origin, "op": "u", "ts_ms": 1}}
+        self._append(table, {name: row[name] for name in names}, json.dumps(value).encode())
+
+    def delete(self, table: str = "t", **key: Any) -> None:
+        """Write only the tombstone, which is what compaction leaves of a delete."""
+        self._append(table, key, None)
+
+    def run(self, rounds: int = 4) -> None:
+        for _ in range(rounds):
+            for number in range(len(self.tasks)):
+                self.step(number)
+
+    def step(self, number: int) -> None:
+        records = [record for topic in self.topics.names for record in self.topics.records(topic)]
+        own = [record for record in records if owner_of(record.topic, record.partition, len(self.tasks)) == number]
+        self.tasks[number].consume(own)
+        self.tasks[number].flush()
+
+    def settle(self) -> None:
+        self.run()
+        assert self.status == "", self.status
+        committed = {partition: offset for task in self.tasks for partition, offset in task.offsets.items()}
+        for topic in self.topics.names:
+            for record in self.topics.records(topic):
+                assert committed[TopicPartition(topic, record.partition)] > record.offset
+
+    def _append(self, table: str, key: dict[str, Any], value: bytes | None) -> None:
+        encoded = json.dumps({"schema": _struct(key, f"{table}.Key"), "payload": key}).encode()
+        self.topics.append(ProducerRecord(f"shop.{table}", value, encoded, timestamp_ms=next(self._timestamps)))
+
+
+def _struct(row: dict[str, Any], name: str) -> dict[str, Any]:
+    fields = [{"field": field, "optional": True, **SCHEMAS[type(value)]} for field, value in row.items()]
+    return {"type": "struct", "name": name, "fields": fields}
+
+
+def rename_key(copy: Pipeline, keys: Sequence[int]) -> None:
+    """Emit the backfill after `id` has become `nr`."""
+    for key in keys:
+        copy.write("nr", nr=key, n=key)
+    for key in keys:
+        copy.delete(id=key)
