@@ -12,10 +12,9 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from ottla.client import Admin, KafkaError
+from ottla.connect.api.connector_settings import LOGIN_PREFIX, OFFSETS_TOPIC
 from ottla.connect.config.client_settings import ConnectorClients, override_errors
 from ottla.connect.config.connector_config import ConnectorConfig
-from ottla.connect.config.connector_settings import OFFSETS_TOPIC
-from ottla.connect.config.converter_settings import LOGIN_PREFIX
 from ottla.connect.config.worker_settings import WorkerSettings, worker_settings
 from ottla.connect.rest.access import author_needs
 from ottla.connect.rest.api import ConnectApi, write_error

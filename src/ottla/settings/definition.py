@@ -1,27 +1,30 @@
 """The settings of one component, like Kafka's ``ConfigDef``. Parsing, validation, docs and forms all derive from it::
 
     SETTINGS = Definition(
-        Setting("file", Type.STRING, "The file to read.", required=True),
-        Setting("batch.size", Type.INT, "The maximum number of lines in a batch.", default=2000, minimum=1),
+        FILE := Setting("file", Type.STRING, "The file to read.", required=True),
+        BATCH_SIZE := Setting("batch.size", Type.INT, "The most lines in a batch.", default=2000, minimum=1),
     )
-    SETTINGS.parse({"file": "in.txt", "batch.size": "10"})["batch.size"]  # 10
+    SETTINGS.parse({"file": "in.txt", "batch.size": "10"})[BATCH_SIZE]  # 10, an int for type checkers
 
 A rule that involves several settings is not part of a definition: its component checks the parsed values.
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, TypeVar, overload
 
 from ottla.settings.errors import InvalidSettingsError, SettingError
 from ottla.settings.setting import Setting, Support
 
 MISSING: Final = "this setting is missing"
 
+T = TypeVar("T")
+
 
 class Values:
-    """A parsed configuration. ``values[name]`` is the typed value of a setting, or its default.
+    """A parsed configuration. ``values[setting]`` is the parsed value of a setting, or its default.
 
-    The value of a family, such as ``values["producer.*"]``, maps the given names without the prefix to their values.
+    A setting's name works as a key too, without a static type. Settings of the same name are the same key.
+    The value of a family, such as `producer.*`, maps the given names without the prefix to their values.
     """
 
     def __init__(self, defaults: dict[str, Any]) -> None:
@@ -35,16 +38,20 @@ class Values:
         self.warnings: list[str] = []
         """About values that are accepted but not used."""
 
-    def __getitem__(self, name: str) -> Any:
-        return self._values[name]
+    @overload
+    def __getitem__(self, name: Setting[T]) -> T: ...
+    @overload
+    def __getitem__(self, name: str) -> Any: ...
+    def __getitem__(self, name: Setting | str) -> Any:
+        return self._values[name if isinstance(name, str) else name.name]
 
-    def __contains__(self, name: str) -> bool:
+    def __contains__(self, name: Setting | str) -> bool:
         """Return True if the setting was given, rather than defaulted."""
-        return name in self.keys
+        return str(name) in self.keys
 
-    def error(self, name: str, reason: str) -> SettingError:
+    def error(self, name: Setting | str, reason: str) -> SettingError:
         """Return an error for a setting, under the name that the user gave it."""
-        return SettingError(self.keys.get(name, name), reason)
+        return SettingError(self.keys.get(str(name), str(name)), reason)
 
     def raise_errors(self) -> None:
         """Raise ``InvalidSettingsError`` if there are errors."""

@@ -3,12 +3,22 @@
 import math
 from collections.abc import Callable, Iterable
 from enum import Enum, auto
-from typing import Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypedDict, Unpack, overload
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.settings.values import normalized, parse_boolean, parse_integer, parse_list, parse_number
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    # With a default, an annotation can leave out the type of the value.
+    T = TypeVar("T", covariant=True, default=Any)
+else:
+    from typing import TypeVar
+
+    T = TypeVar("T", covariant=True)
 
 
 class Type(Enum):
@@ -38,9 +48,37 @@ class Support(Enum):
 _BITS: Final = {Type.SHORT: 16, Type.INT: 32, Type.LONG: 64}
 _TEXTS: Final = (Type.STRING, Type.PASSWORD)
 
+_Boolean = Literal[Type.BOOLEAN]
+_Integer = Literal[Type.SHORT, Type.INT, Type.LONG]
+_Double = Literal[Type.DOUBLE]
+_Text = Literal[Type.STRING, Type.PASSWORD, Type.CLASS]
+_List = Literal[Type.LIST]
 
-class Setting(Struct, frozen=True):
-    """A setting. A name that ends with ``*`` stands for all names with that prefix, whose values are not parsed."""
+
+class _Details(TypedDict, total=False):
+    """The arguments of a setting that have no influence on the type of its value."""
+
+    minimum: float | None
+    maximum: float | None
+    validator: Callable[[Any], object] | None
+    hint: str
+    aliases: tuple[str, ...]
+    importance: Literal["HIGH", "MEDIUM", "LOW"]
+    group: str
+    support: Support
+    lenient: bool
+
+
+class _Options(_Details, total=False):
+    choices: tuple[str, ...]
+
+
+class Setting(Struct, Generic[T], frozen=True):
+    """A setting, and the key for its value of type ``T``. That follows from ``type``, ``default`` and ``required``.
+
+    ``Setting[Mode](...)`` narrows a string with ``choices`` to the ``Literal`` type ``Mode``. A name that ends with ``*``
+    stands for all names with that prefix; see ``family``.
+    """
 
     name: str
     type: Type
@@ -64,6 +102,148 @@ class Setting(Struct, frozen=True):
     support: Support = Support.ACTIVE
     lenient: bool = False
     """If True, an invalid value means the default, with a warning. For settings that a release did not validate."""
+
+    if TYPE_CHECKING:
+
+        @overload
+        def __init__(
+            self,
+            name: str,
+            type: _Text,
+            documentation: str,
+            default: T,
+            *,
+            choices: tuple[T, ...],
+            **options: Unpack[_Details],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[bool]",
+            name: str,
+            type: _Boolean,
+            documentation: str,
+            default: bool,
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[bool | None]",
+            name: str,
+            type: _Boolean,
+            documentation: str,
+            default: bool | None = None,
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[int]",
+            name: str,
+            type: _Integer,
+            documentation: str,
+            default: int,
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[int]",
+            name: str,
+            type: _Integer,
+            documentation: str,
+            *,
+            required: Literal[True],
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[int | None]",
+            name: str,
+            type: _Integer,
+            documentation: str,
+            default: int | None = None,
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[float]",
+            name: str,
+            type: _Double,
+            documentation: str,
+            default: float,
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[float | None]",
+            name: str,
+            type: _Double,
+            documentation: str,
+            default: float | None = None,
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[str]", name: str, type: _Text, documentation: str, default: str, **options: Unpack[_Options]
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[str]",
+            name: str,
+            type: _Text,
+            documentation: str,
+            *,
+            required: Literal[True],
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[str | None]",
+            name: str,
+            type: _Text,
+            documentation: str,
+            default: str | None = None,
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[tuple[str, ...]]",
+            name: str,
+            type: _List,
+            documentation: str,
+            default: tuple[str, ...],
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[tuple[str, ...]]",
+            name: str,
+            type: _List,
+            documentation: str,
+            *,
+            required: Literal[True],
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[tuple[str, ...] | None]",
+            name: str,
+            type: _List,
+            documentation: str,
+            default: tuple[str, ...] | None = None,
+            **options: Unpack[_Options],
+        ) -> None: ...
+        @overload
+        def __init__(
+            self: "Setting[Any]",
+            name: str,
+            type: Type,
+            documentation: str,
+            default: Any = None,
+            required: bool = False,
+            **options: Unpack[_Options],
+        ) -> None: ...
+
+    def __str__(self) -> str:
+        return self.name
 
     @property
     def secret(self) -> bool:
@@ -141,6 +321,13 @@ class Setting(Struct, frozen=True):
         if len(self.choices) == 1:
             raise ValueError(f"only {self.choices[0]} is supported")
         raise ValueError(f"the supported values are {', '.join(self.choices)}")
+
+
+def family(name: str, documentation: str, *, secret: bool = False) -> Setting[dict[str, Any]]:
+    """Return the setting for a ``name`` such as `producer.*`. Its value maps the rest of each key to its unparsed value."""
+    kind: Type = Type.PASSWORD if secret else Type.STRING
+    setting: Setting = Setting(name, kind, documentation, required=False)
+    return setting
 
 
 def group(title: str, *settings: Setting) -> tuple[Setting, ...]:

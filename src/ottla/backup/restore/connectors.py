@@ -7,8 +7,8 @@ from typing import Final
 import msgspec
 
 from ottla.backup.restore.logs import LogWriter
+from ottla.connect.api.connector_settings import OFFSETS_TOPIC
 from ottla.connect.config.connector_config import kind_of
-from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.runtime.config_store import Configs
 from ottla.connect.runtime.status_store import NO_WORKER, Status
 from ottla.model.murmur2 import murmur2

@@ -16,7 +16,7 @@ from ottla.connect.api.stages import Converter, Predicate, Transform
 from ottla.formats.types.model import DataType, Default, Field, array_of, map_of, struct_of
 from ottla.runtime.config_sources.providers import ConfigProvider
 from ottla.settings.definition import Definition, Values
-from ottla.settings.setting import Setting, Type
+from ottla.settings.setting import Setting, Type, family
 
 __all__ = [
     "BadRecordError",
@@ -53,6 +53,7 @@ __all__ = [
     "Type",
     "Values",
     "array_of",
+    "family",
     "map_of",
     "predicate",
     "struct_of",

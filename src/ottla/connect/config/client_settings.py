@@ -11,9 +11,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.client._internal import Kind, applicable, client_options, concerns_security, overridden
+from ottla.connect.api.connector_settings import LOGIN_PREFIX
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import AllowedDirectories
-from ottla.connect.config.converter_settings import LOGIN_PREFIX
 from ottla.settings.definition import Values
 
 KINDS: Final[tuple[Kind, ...]] = ("producer", "consumer", "admin")

@@ -11,11 +11,10 @@ from typing import Any, Final
 
 from ottla.client._internal import names_user
 from ottla.connect.api.connector import Connector
+from ottla.connect.api.connector_settings import CONVERTER_PREFIXES, LOGIN_PREFIX, OFFSETS_TOPIC
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.api.remotes import Remote
 from ottla.connect.config.client_settings import KINDS
-from ottla.connect.config.connector_settings import OFFSETS_TOPIC
-from ottla.connect.config.converter_settings import CONVERTER_PREFIXES, LOGIN_PREFIX
 from ottla.connect.config.teams import TEAMS, Team
 from ottla.connect.converters import CONVERTERS
 from ottla.connect.plugins import Plugins

@@ -9,11 +9,11 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.connect.api.connector import SinkConnector, SourceConnector
+from ottla.connect.api.connector_settings import COMMON, OFFSETS_TOPIC, SINK, SOURCE
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.connect.config.client_settings import KINDS, override_errors
 from ottla.connect.config.confinement import confinement_errors
-from ottla.connect.config.connector_settings import COMMON, OFFSETS_TOPIC, SINK, SOURCE
 from ottla.connect.config.converter_settings import converter_configs
 from ottla.connect.config.misplaced_settings import misplaced_settings
 from ottla.connect.config.providers import ConfigProviders

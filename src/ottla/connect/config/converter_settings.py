@@ -3,26 +3,16 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from ottla.connect.api.connector_settings import CONVERTER_PREFIXES, LOGIN_PREFIX
 from ottla.connect.converters import CONVERTERS
 from ottla.connect.converters.construction import ConverterConfig
 from ottla.formats.registry.config import registry_config
 from ottla.model.hosts import canonical_url
 from ottla.settings.errors import ConfigError, SettingError
-from ottla.settings.setting import Setting, Type, prefixed
+from ottla.settings.setting import Setting, prefixed
 from ottla.settings.values import parse_list
 
-LOGIN_PREFIX: Final = "ottla.client."
-_DEFAULTS: Final = {"key": "JsonConverter", "value": "JsonConverter", "header": "SimpleHeaderConverter"}
-CONVERTER_PREFIXES: Final = tuple(f"{part}.converter" for part in _DEFAULTS)
 CONVERTER_REGISTRY: Final = "ottla.converter.registry."
-CONVERTER_SETTINGS: Final = tuple(
-    setting
-    for part, default in _DEFAULTS.items()
-    for setting in (
-        Setting(f"{part}.converter", Type.CLASS, f"The class that converts {part}s: the worker's, or else {default}."),
-        Setting(f"{part}.converter.*", Type.STRING, f"The settings of the {part} converter."),
-    )
-)
 
 
 def registry_defaults(settings: Mapping[str, str]) -> Mapping[str, str]:

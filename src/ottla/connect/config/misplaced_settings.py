@@ -10,7 +10,7 @@ from functools import cache
 from typing import Final
 
 from ottla.client._internal import CLIENT_SETTINGS
-from ottla.connect.config.connector_settings import SINK, SOURCE
+from ottla.connect.api.connector_settings import SINK, SOURCE
 from ottla.connect.connectors import CONNECTORS
 from ottla.settings.definition import Definition
 from ottla.settings.setting import Support, ignored

@@ -6,9 +6,10 @@ config topic and the REST API hold the reference, never the value.
 
 from collections.abc import Mapping
 
+from ottla.connect.api.connector_settings import CONVERTER_PREFIXES
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import AllowedDirectories
-from ottla.connect.config.converter_settings import CONVERTER_PREFIXES, CONVERTER_REGISTRY
+from ottla.connect.config.converter_settings import CONVERTER_REGISTRY
 from ottla.runtime.config_sources import providers
 from ottla.settings.references import PROVIDERS
 

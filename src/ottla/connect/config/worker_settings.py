@@ -7,14 +7,13 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.client._internal import CLIENT_SETTINGS
+from ottla.connect.api.connector_settings import CONVERTER_PREFIXES, CONVERTER_SETTINGS
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
 from ottla.connect.config.client_settings import KINDS, PREFIXES, ConnectorClients, connector_clients
 from ottla.connect.config.connector_config import Restrictions, default_converters
 from ottla.connect.config.converter_settings import (
-    CONVERTER_PREFIXES,
     CONVERTER_REGISTRY,
-    CONVERTER_SETTINGS,
     converter_configs,
     registry_defaults,
     with_own_login,

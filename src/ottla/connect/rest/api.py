@@ -13,8 +13,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from ottla.client import Admin
+from ottla.connect.api.connector_settings import OFFSETS_TOPIC
 from ottla.connect.config.connector_config import kind_of, masked
-from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.rest.access import Access
 from ottla.connect.rest.copy_api import CopyApi
 from ottla.connect.rest.health import TaskHealthView

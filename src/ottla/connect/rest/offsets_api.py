@@ -11,9 +11,9 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from ottla.client import Admin, ErrorCode, KafkaError, TopicPartition
+from ottla.connect.api.connector_settings import OFFSETS_TOPIC
 from ottla.connect.api.errors import PermanentError
 from ottla.connect.config.connector_config import kind_of
-from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.rest.herder import Herder
 from ottla.connect.tasks.offsets import offset_record, partition_key, sink_group
 from ottla.connect.tasks.offsets_topic import Entry, OffsetsTopic, own_offsets_topic, with_fallback

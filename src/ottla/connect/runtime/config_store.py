@@ -11,6 +11,7 @@ from typing import Any, Final, Literal
 import msgspec
 from msgspec import Struct, field
 
+from ottla.connect.api.connector_settings import OFFSETS_TOPIC
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.connector_config import (
     ConnectorConfig,
@@ -20,7 +21,6 @@ from ottla.connect.config.connector_config import (
     stored_secret_keys,
     task_count,
 )
-from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.runtime.stored_json import TaskId, json_record, read_value, set_or_delete
 from ottla.connect.tasks.messages import Recapture
 from ottla.masking.names import is_secret

@@ -11,8 +11,8 @@ from functools import partial
 from typing import Final
 
 from ottla.client import KafkaError
+from ottla.connect.api.connector_settings import OFFSETS_TOPIC, check_topic_name
 from ottla.connect.config.connector_config import Restrictions, kind_of
-from ottla.connect.config.connector_settings import OFFSETS_TOPIC, check_topic_name
 from ottla.connect.config.providers import ConfigProviders
 from ottla.connect.runtime.config_store import Configs
 from ottla.model.machine import Decision

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from ottla.client import Admin, Consumer, ErrorCode, KafkaError, NewTopic, Producer, TopicPartition
+from ottla.connect.api.connector_settings import OFFSETS_TOPIC
 from ottla.connect.api.errors import PermanentError
 from ottla.connect.config.client_settings import ConnectorClients
-from ottla.connect.config.connector_settings import OFFSETS_TOPIC
 from ottla.connect.tasks.offsets import partition_key, read_offset_record
 from ottla.runtime.logging import get_logger
 from ottla.services.replication import replication_factor

@@ -12,9 +12,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.client import ConsumerRecord, ProducerRecord
+from ottla.connect.api.connector_settings import check_topic_name
 from ottla.connect.api.records import Header, Record, SinkRecord, SourceRecord
 from ottla.connect.config.connector_config import ConnectorConfig
-from ottla.connect.config.connector_settings import check_topic_name
 from ottla.connect.converters.key_losses import LossyConverter, describe_loss
 from ottla.connect.tasks.error_policy import ErrorPolicy, Failure, Stage, record_bytes
 from ottla.formats.framing import HEADERS, Headers, Part, schema_header

@@ -5,7 +5,6 @@ A setting is ignored only if the connector behaves the same without it. Any othe
 
 from typing import Final
 
-from ottla.connect.config.converter_settings import CONVERTER_SETTINGS, LOGIN_PREFIX
 from ottla.model.topic_names import topic_name_problem
 from ottla.settings.definition import Definition
 from ottla.settings.setting import Setting, Support, Type, group, ignored
@@ -13,6 +12,17 @@ from ottla.settings.values import check_pattern
 
 TASKS_MAX: Final = 256
 OFFSETS_TOPIC: Final = "offsets.storage.topic"
+LOGIN_PREFIX: Final = "ottla.client."
+_DEFAULT_CONVERTERS: Final = {"key": "JsonConverter", "value": "JsonConverter", "header": "SimpleHeaderConverter"}
+CONVERTER_PREFIXES: Final = tuple(f"{part}.converter" for part in _DEFAULT_CONVERTERS)
+CONVERTER_SETTINGS: Final = tuple(
+    setting
+    for part, default in _DEFAULT_CONVERTERS.items()
+    for setting in (
+        Setting(f"{part}.converter", Type.CLASS, f"The class that converts {part}s: the worker's, or else {default}."),
+        Setting(f"{part}.converter.*", Type.STRING, f"The settings of the {part} converter."),
+    )
+)
 
 
 def check_topic_name(name: str) -> None:
